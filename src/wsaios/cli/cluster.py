@@ -12,8 +12,8 @@ from wsaios.cli.terminal.output import plain, print_json, print_lines
 from wsaios.kernel.errors import InputError
 
 if TYPE_CHECKING:
-    from wsaios.sdk.cluster.members import Member
-    from wsaios.sdk.cluster.status import ClusterStatus
+    from wsaios.transport.cluster.members import Member
+    from wsaios.transport.cluster.status import ClusterStatus
 
 cluster = typer.Typer(name="cluster", help="Show the schedulers that are registered in etcd.", no_args_is_help=True)
 
@@ -25,7 +25,7 @@ def status(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
         import asyncio
 
         from wsaios.config.file import FILE_NAME, read_config
-        from wsaios.sdk.cluster.status import cluster_status
+        from wsaios.transport.cluster.status import cluster_status
 
         configured = read_config(config, Path.cwd()).cluster
         if configured is None:
@@ -64,7 +64,7 @@ def _lines(found: "ClusterStatus") -> list[str]:
 
 
 def _checks(member: "Member", members: "list[Member]") -> str | None:
-    from wsaios.sdk.cluster.members import checks_of
+    from wsaios.transport.cluster.members import checks_of
 
     verdicts = checks_of(member, members)
     if problems := [each for each in verdicts.values() if each]:

@@ -22,8 +22,8 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
 if TYPE_CHECKING:
-    from wsaios.sdk.cluster.membership import Membership
     from wsaios.sdk.embedded.scheduler import Scheduler
+    from wsaios.transport.cluster.membership import Membership
 
 _NO_CHAT_MODEL: Final = """no chat model is configured; to run prompts, add one to wsaios.toml and start again:
   [models.chat]

@@ -28,7 +28,7 @@ from wsaios.scheduler.api.requests import (
 from wsaios.scheduler.api.streams import CompletionStream
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.handles import Batch
-from wsaios.sdk.transport.connect import OpenUpload
+from wsaios.transport.connect import OpenUpload
 
 _ADMISSION_POLLS: Final = 500
 _MAX_FOLLOWED: Final = 100_000_000

@@ -9,7 +9,7 @@ from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client, Scheduler
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import ClusterUnavailable, Forbidden, InputError, InvalidInput, NoOwner
-from wsaios.sdk.transport.http import failover
+from wsaios.transport.http import failover
 
 DOUBLE = "tests.integration.coordination.jobs:double"
 
@@ -74,7 +74,7 @@ def served(tmp_path_factory):
 def test_a_client_leaves_a_server_that_hangs(served, monkeypatch):
     monkeypatch.setattr(failover, "_CHECK_EVERY_S", 0.1)
     monkeypatch.setattr(failover, "_SILENT_S", 1.5)
-    monkeypatch.setattr("wsaios.sdk.transport.http.connection._TIMEOUT", ClientTimeout())
+    monkeypatch.setattr("wsaios.transport.http.connection._TIMEOUT", ClientTimeout())
     with socket.create_server(("127.0.0.1", 0)) as silent:
         urls = [f"http://127.0.0.1:{silent.getsockname()[1]}", served.url]
         with Client(urls, api_key=ADMIN_KEY, retry_s=90) as client:

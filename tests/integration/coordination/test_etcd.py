@@ -14,8 +14,8 @@ from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client, Scheduler
 from wsaios.cli.root import app
 from wsaios.config.file import read_config
-from wsaios.sdk.cluster.members import Member, leader_of, successor_of
-from wsaios.sdk.cluster.status import cluster_status
+from wsaios.transport.cluster.members import Member, leader_of, successor_of
+from wsaios.transport.cluster.status import cluster_status
 
 DOUBLE = "tests.integration.coordination.jobs:double"
 TIMEOUT_S = 90

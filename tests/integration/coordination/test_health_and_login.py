@@ -14,10 +14,10 @@ from tests.servers.etcd import served_etcd
 from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.kernel.errors import ClusterUnavailable, InvalidInput
-from wsaios.sdk.cluster.credentials import read_credentials
-from wsaios.sdk.cluster.etcd import Etcd
-from wsaios.sdk.cluster.members import checks_of
-from wsaios.sdk.cluster.status import service_addresses
+from wsaios.transport.cluster.credentials import read_credentials
+from wsaios.transport.cluster.etcd import Etcd
+from wsaios.transport.cluster.members import checks_of
+from wsaios.transport.cluster.status import service_addresses
 
 
 @pytest.mark.slow

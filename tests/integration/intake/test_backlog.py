@@ -26,10 +26,10 @@ from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.requests import ActOn
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.tasks.admission import Admission
-from wsaios.sdk.transport import encoding
-from wsaios.sdk.transport.postgres import client as postgres_client
-from wsaios.sdk.transport.postgres import intake_reader
-from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
+from wsaios.transport import encoding
+from wsaios.transport.postgres import client as postgres_client
+from wsaios.transport.postgres import intake_reader
+from wsaios.transport.postgres.intake_reader import IntakeReader
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from wsaios import AsyncClient, Scheduler
 from wsaios.ledger import prepared
 from wsaios.scheduler.runtime import commit_pipeline
 from wsaios.sdk.admin.maintenance import reading_of
-from wsaios.sdk.transport.postgres import intake_reader
+from wsaios.transport.postgres import intake_reader
 
 TEXTS = [f"{number:03}" * 10_000 for number in range(60)]
 SMALL = 100_000

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from wsaios import AsyncClient, Scheduler
-from wsaios.sdk.transport.postgres import completions, notify, server
+from wsaios.transport.postgres import completions, notify, server
 
 LIMIT_S = 60
 WAITS = {"name": "waits", "steps": [{"id": "told", "wait_for": {"event": "go"}}]}

@@ -16,7 +16,7 @@ from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.postgres.partitions import DAY_US
 from wsaios.sdk.admin.maintenance import prune
-from wsaios.sdk.transport.postgres import intake_writer
+from wsaios.transport.postgres import intake_writer
 
 
 def _bad() -> None:

@@ -18,8 +18,8 @@ from wsaios.kernel.ports.events import Scope
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.requests import ActOn, EmitEvent
-from wsaios.sdk.transport.postgres.completions import CompletionListener
-from wsaios.sdk.transport.postgres.server import IntakeServer
+from wsaios.transport.postgres.completions import CompletionListener
+from wsaios.transport.postgres.server import IntakeServer
 
 
 @pytest.fixture

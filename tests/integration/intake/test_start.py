@@ -14,8 +14,8 @@ from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.handles import Task
-from wsaios.sdk.transport.postgres import intake_reader, server
-from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
+from wsaios.transport.postgres import intake_reader, server
+from wsaios.transport.postgres.intake_reader import IntakeReader
 
 
 class IntakeGate:

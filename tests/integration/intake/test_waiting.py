@@ -14,9 +14,9 @@ from wsaios.kernel.errors import NoOwner
 from wsaios.ledger.postgres.standby import PostgresWatch
 from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.sdk.remote.owner_lookup import live_owner
-from wsaios.sdk.transport.postgres import completions
-from wsaios.sdk.transport.postgres.completions import CompletionListener
-from wsaios.sdk.transport.retry import RetryState
+from wsaios.transport.postgres import completions
+from wsaios.transport.postgres.completions import CompletionListener
+from wsaios.transport.retry import RetryState
 
 
 async def killed(owner: Owner, url: str) -> None:

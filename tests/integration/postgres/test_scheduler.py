@@ -213,9 +213,7 @@ def test_without_its_extra_it_says_what_to_install(
     for name in [name for name in sys.modules if name.partition(".")[0] == "asyncpg"]:
         monkeypatch.delitem(sys.modules, name)
     for name in [
-        name
-        for name in sys.modules
-        if name.startswith(("wsaios.ledger.postgres.", "wsaios.sdk.transport.postgres.client"))
+        name for name in sys.modules if name.startswith(("wsaios.ledger.postgres.", "wsaios.transport.postgres.client"))
     ]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "asyncpg", None)

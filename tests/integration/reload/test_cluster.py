@@ -24,7 +24,7 @@ from tests.integration.reload.helpers import (
 from tests.servers.etcd import served_etcd
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_worker import WorkerProcess
-from wsaios.sdk.cluster.etcd import Etcd, _base64
+from wsaios.transport.cluster.etcd import Etcd, _base64
 
 KEY = "/wsaios/default/config"
 

@@ -11,8 +11,8 @@ import msgspec
 from tests.posix_only import skip_on_windows
 from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION
 from wsaios.scheduler.api.messages import PROTOCOL, Hello
-from wsaios.sdk.transport.unix.frames import FrameReader, framed
 from wsaios.system import files
+from wsaios.transport.unix.frames import FrameReader, framed
 
 
 def hello(

@@ -19,9 +19,9 @@ from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome
 from wsaios.scheduler.api.requests import A, AnyRequest, Request
 from wsaios.scheduler.service.service import Service
-from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES, framed
-from wsaios.sdk.transport.unix.server import SocketServer
-from wsaios.sdk.transport.unix.session import SessionLimits
+from wsaios.transport.unix.frames import MAX_FRAME_BYTES, framed
+from wsaios.transport.unix.server import SocketServer
+from wsaios.transport.unix.session import SessionLimits
 
 WELCOME, REFUSED, CLOSING, DONE, FAILED = 6, 7, 5, 3, 4
 TAGS = [kind.__struct_config__.tag for kind in get_args(AnyRequest)]
@@ -289,7 +289,7 @@ class GatedDispatcher(Dispatcher):
 async def test_an_answer_may_be_late_while_the_scheduler_greets_others(
     ledger: Path, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.01)
+    monkeypatch.setattr("wsaios.transport.unix.connection._LATE_S", 0.01)
     served, gate, greeted = Served(ledger, SessionLimits()), Gate(1), asyncio.Semaphore(0)
     admit = served.socket_server._host.admit  # noqa: SLF001  # as below
 

@@ -14,7 +14,7 @@ from wsaios import AsyncClient, Client, Limit, Rate, Scheduler, Settings
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NoOwner, TaskFailed, UnknownTask
 from wsaios.kernel.policy import Fcfs, Priority
-from wsaios.sdk.transport.unix.connection import Connection
+from wsaios.transport.unix.connection import Connection
 
 
 def deaths(ledger: Path) -> list[int]:

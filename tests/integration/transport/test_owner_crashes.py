@@ -85,8 +85,8 @@ async def test_a_frozen_owner_is_named_and_continues_later(
     await client.submit("echo")
     owner.process.send_signal(signal.SIGSTOP)
     with monkeypatch.context() as short_timeouts:
-        short_timeouts.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.1)
-        short_timeouts.setattr("wsaios.sdk.transport.unix.connection._HELLO_S", 0.1)
+        short_timeouts.setattr("wsaios.transport.unix.connection._LATE_S", 0.1)
+        short_timeouts.setattr("wsaios.transport.unix.connection._HELLO_S", 0.1)
         with pytest.raises(Unacknowledged, match="check whether its process is stopped"):
             await client.submit("echo", {"value": 1})
         with pytest.raises(LedgerUnavailable, match="check whether its process is stopped"):
@@ -108,8 +108,8 @@ async def test_waits_continue_when_another_request_finds_the_owner_frozen(
     await client.status(held.id)
     owner.process.send_signal(signal.SIGSTOP)
     with monkeypatch.context() as short_timeouts:
-        short_timeouts.setattr("wsaios.sdk.transport.unix.connection._LATE_S", 0.1)
-        short_timeouts.setattr("wsaios.sdk.transport.unix.connection._HELLO_S", 0.1)
+        short_timeouts.setattr("wsaios.transport.unix.connection._LATE_S", 0.1)
+        short_timeouts.setattr("wsaios.transport.unix.connection._HELLO_S", 0.1)
         for _ in range(3):
             with pytest.raises(LedgerUnavailable, match="check whether its process is stopped"):
                 await client.status(held.id)

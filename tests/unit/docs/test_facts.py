@@ -23,7 +23,7 @@ from wsaios.kernel.task import (
 )
 from wsaios.scheduler.components.executor.ready_index import ROOM, ROWS_IN_MEMORY
 from wsaios.scheduler.runtime.prune import RETENTION_S
-from wsaios.sdk.transport.retry import RETRY_S
+from wsaios.transport.retry import RETRY_S
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 DAY_S = 86_400

@@ -22,7 +22,7 @@ from wsaios.monitoring.loadtest.results import Report, Step
 from wsaios.monitoring.loadtest.run import LoadTest, run
 from wsaios.monitoring.loadtest.target import ChatRequest, TaskRequest
 from wsaios.registry.event_loop import loop_factory
-from wsaios.sdk.transport.http.connection import checked_key
+from wsaios.transport.http.connection import checked_key
 
 _USERS: Final = "1000,2000,5000,10000"
 _MAX_LOAD: Final = 100_000

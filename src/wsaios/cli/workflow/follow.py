@@ -26,7 +26,7 @@ from wsaios.sdk.identifiers import number_of
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.owner_lookup import live_owner
-from wsaios.sdk.transport.retry import RETRY_S
+from wsaios.transport.retry import RETRY_S
 
 T = TypeVar("T")
 _FRAME_S: Final = 0.25

@@ -7,8 +7,8 @@ from typing import Final, Protocol
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.sdk.embedded.run_handlers import HandlerResolver, restore_trigger_handlers
-from wsaios.sdk.transport.connect import server_for
 from wsaios.sdk.triggers import Declarations
+from wsaios.transport.connect import server_for
 
 _WARN_AFTER_POLLS: Final = 3
 

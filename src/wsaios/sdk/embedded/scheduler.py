@@ -70,18 +70,18 @@ from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
 from wsaios.sdk.remote.call_client import away_from_owner, call_client
 from wsaios.sdk.subtasks import Subtasks
-from wsaios.sdk.transport.encoding import with_json_schema
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflows import check_arguments
+from wsaios.transport.encoding import with_json_schema
 
 if TYPE_CHECKING:
     from wsaios.inference.serving.cost_estimates import Preview
 
 if TYPE_CHECKING:
-    from wsaios.sdk.cluster.members import Health
-    from wsaios.sdk.cluster.members import Role as MemberRole
-    from wsaios.sdk.cluster.membership import Membership
     from wsaios.sdk.embedded.metrics import Metrics
+    from wsaios.transport.cluster.members import Health
+    from wsaios.transport.cluster.members import Role as MemberRole
+    from wsaios.transport.cluster.membership import Membership
 
 _HANDLER_WAIT_S: Final = 1.0
 """If a handler runs this long after a task that it created called stop or drain, assume that it awaits that call."""
@@ -203,7 +203,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             self._ownership.prerequisites += [self._config, self._service.rollouts]
         self._membership: Membership | None = None
         if config.cluster is not None and settings.serves:
-            from wsaios.sdk.cluster import membership  # noqa: PLC0415  # httpx is slow to import
+            from wsaios.transport.cluster import membership  # noqa: PLC0415  # httpx is slow to import
 
             self._membership = membership.Membership(config.cluster, self._describe, wiring.log)
 

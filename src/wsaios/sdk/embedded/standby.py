@@ -18,10 +18,10 @@ from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.handles import Batch, Task, ranges_of
 from wsaios.sdk.remote.call_client import call_client
 from wsaios.sdk.remote.client import AsyncClient
-from wsaios.sdk.transport.connect import OpenUpload, open_upload
+from wsaios.transport.connect import OpenUpload, open_upload
 
 if TYPE_CHECKING:
-    from wsaios.sdk.cluster.membership import Membership
+    from wsaios.transport.cluster.membership import Membership
 
 P = ParamSpec("P")
 T = TypeVar("T")

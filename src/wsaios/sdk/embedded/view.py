@@ -21,8 +21,8 @@ from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.reload.follower import Follower, Part
 
 if TYPE_CHECKING:
-    from wsaios.sdk.cluster.membership import Membership
     from wsaios.sdk.embedded.metrics import Metrics
+    from wsaios.transport.cluster.membership import Membership
 
 Role = Literal["owner", "standby"]
 

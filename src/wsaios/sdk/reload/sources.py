@@ -17,7 +17,7 @@ from wsaios.kernel.errors import InputError
 from wsaios.system import files
 
 if TYPE_CHECKING:
-    from wsaios.sdk.cluster.etcd import Etcd
+    from wsaios.transport.cluster.etcd import Etcd
 
 SETTLE_S: Final = 1.0
 """How long the file must stay the same before it is used."""
@@ -128,7 +128,7 @@ class ConfigKey:
         return Change(document, "unknown")
 
     def _client(self) -> "Etcd":
-        from wsaios.sdk.cluster import etcd  # noqa: PLC0415  # httpx is slow to import
+        from wsaios.transport.cluster import etcd  # noqa: PLC0415  # httpx is slow to import
 
         self._etcd = self._etcd or etcd.Etcd(self._urls)
         return self._etcd

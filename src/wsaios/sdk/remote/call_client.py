@@ -32,7 +32,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.requests import A, Ranges, Request
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.remote.client import AsyncClient
-from wsaios.sdk.transport.connect import Transport
+from wsaios.transport.connect import Transport
 
 _PAGE: Final = 10_000
 _RETRY_S: Final = 0.2

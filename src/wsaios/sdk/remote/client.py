@@ -47,11 +47,11 @@ from wsaios.sdk.remote.blocking import (
 )
 from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.remote.owner_lookup import live_owner
-from wsaios.sdk.transport.connect import OpenUpload, Transport, open_upload, transport_for
-from wsaios.sdk.transport.encoding import chunked, chunked_async, plain, with_json_schema
-from wsaios.sdk.transport.retry import RETRY_S
-from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES
 from wsaios.sdk.triggers import Triggers
+from wsaios.transport.connect import OpenUpload, Transport, open_upload, transport_for
+from wsaios.transport.encoding import chunked, chunked_async, plain, with_json_schema
+from wsaios.transport.retry import RETRY_S
+from wsaios.transport.unix.frames import MAX_FRAME_BYTES
 
 if TYPE_CHECKING:
     from wsaios.inference.serving.cost_estimates import Preview

@@ -15,7 +15,7 @@ from wsaios.sdk.batch.hosts.driver import TICK_S
 from wsaios.sdk.map.options import MapCall
 from wsaios.sdk.map.shared import SharedScheduler
 from wsaios.sdk.operations import Operations
-from wsaios.sdk.transport.encoding import plain
+from wsaios.transport.encoding import plain
 
 Upload = Callable[[BatchOpen, Iterator[Mapping[str, object]]], Coroutine[Any, Any, object]]
 _ADMIT_TICKS: Final = 600

@@ -15,7 +15,7 @@ from wsaios.kernel.ids import encode
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
 from wsaios.ledger.statements import migrations, oldest_usable
 from wsaios.scheduler.service.submit import Limits
-from wsaios.sdk.transport.encoding import plain
+from wsaios.transport.encoding import plain
 
 _TYPES: Final = ("text", "bytea", "bytea", "bytea", "text", "bigint", "bigint[]")
 _UNDEFINED: Final = {"3F000", "42883", "42P01"}  # undefined schema, function or table

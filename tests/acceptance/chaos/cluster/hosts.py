@@ -17,7 +17,7 @@ from tests.acceptance.chaos.cluster.network import ETCD, HOSTS, SCHEDULERS, WORK
 from tests.acceptance.crash.postgres_rows import fetch
 from tests.servers import postgres
 from wsaios.config.cluster import ClusterConfig
-from wsaios.sdk.cluster.status import cluster_status
+from wsaios.transport.cluster.status import cluster_status
 
 TIMEOUT_S = 120
 SILENCE_S = 10

@@ -11,12 +11,12 @@ from wsaios.scheduler.api.requests import A, BatchEnd, BatchOpen, FollowBatch, J
 from wsaios.sdk.batch.hosts.driver import BatchListener, Host, Rows
 from wsaios.sdk.batch.hosts.run_needs import needs_of
 from wsaios.sdk.batch.plan.planner import BatchPlan
-from wsaios.sdk.transport.encoding import chunked, plain
-from wsaios.sdk.transport.owner_upload import send_batch
-from wsaios.sdk.transport.retry import ConnectionLost
-from wsaios.sdk.transport.unix.client import SocketClient
-from wsaios.sdk.transport.unix.connection import Connection
-from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES
+from wsaios.transport.encoding import chunked, plain
+from wsaios.transport.owner_upload import send_batch
+from wsaios.transport.retry import ConnectionLost
+from wsaios.transport.unix.client import SocketClient
+from wsaios.transport.unix.connection import Connection
+from wsaios.transport.unix.frames import MAX_FRAME_BYTES
 
 _MARGIN_BYTES: Final = 1 << 16
 _TRIAL_PRIORITY: Final = INTERACTIVE_FROM - 1

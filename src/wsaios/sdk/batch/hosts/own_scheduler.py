@@ -39,7 +39,7 @@ from wsaios.sdk.batch.hosts.joined_runs import JoinedRuns, RunDispatcher
 from wsaios.sdk.batch.plan.on_workers import is_stand_in, refuse_other_model
 from wsaios.sdk.batch.plan.planner import BatchPlan
 from wsaios.sdk.batch.plan.worker_signature import planned_for
-from wsaios.sdk.transport.connect import server_for
+from wsaios.transport.connect import server_for
 
 
 class OwnScheduler(Host):

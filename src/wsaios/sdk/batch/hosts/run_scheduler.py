@@ -20,8 +20,8 @@ from wsaios.sdk.batch.hosts.run_claims import Claims
 from wsaios.sdk.batch.plan.planner import BatchPlan
 from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.batch.plan.supplied import Supplied
-from wsaios.sdk.transport.offline import OfflineAccess
-from wsaios.sdk.transport.retry import ConnectionLost
+from wsaios.transport.offline import OfflineAccess
+from wsaios.transport.retry import ConnectionLost
 
 if TYPE_CHECKING:
     from wsaios.sdk.batch.hosts.first_run import FirstRun

@@ -14,8 +14,8 @@ from wsaios.ledger.postgres import records
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.ownership import claim_of
 from wsaios.scheduler.runtime.waiters import Waiters
-from wsaios.sdk.transport.postgres.notify import Wakeup
-from wsaios.sdk.transport.retry import ConnectionLost
+from wsaios.transport.postgres.notify import Wakeup
+from wsaios.transport.retry import ConnectionLost
 
 _POLL_S: Final = 1.0
 _PAGE: Final = 5000

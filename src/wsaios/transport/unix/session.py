@@ -12,7 +12,7 @@ from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.errors import EncodedError, encode_error
 from wsaios.scheduler.api.messages import Closing, Done, Drop, Failed, FromClient, Hello, Refused, RequestFrame, Welcome
 from wsaios.scheduler.api.requests import Request
-from wsaios.sdk.transport.unix.frames import MAX_ANSWER_BYTES, MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter
+from wsaios.transport.unix.frames import MAX_ANSWER_BYTES, MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter
 
 _HELLO_BYTES: Final = 65_536
 

@@ -21,10 +21,10 @@ from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Hello
 from wsaios.scheduler.api.requests import A, Flush, FollowEnd, FollowNext, FollowOpen, Ranges, Request
 from wsaios.scheduler.service.id_set import IdSet
-from wsaios.sdk.transport.offline import OfflineAccess
-from wsaios.sdk.transport.retry import RETRY_S, ConnectionLost, RetryState, already_applied
-from wsaios.sdk.transport.unix.connection import Connection, not_responding
 from wsaios.system import files, sockets
+from wsaios.transport.offline import OfflineAccess
+from wsaios.transport.retry import RETRY_S, ConnectionLost, RetryState, already_applied
+from wsaios.transport.unix.connection import Connection, not_responding
 
 _PAGE: Final = 2000
 _TAKEOVER_S: Final = 2.0

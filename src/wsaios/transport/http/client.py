@@ -19,8 +19,8 @@ from wsaios.scheduler.api.http_frames import MAX_BODY_BYTES, framed
 from wsaios.scheduler.api.messages import answer_type, encode_request
 from wsaios.scheduler.api.requests import A, BatchOpen, Flush, FollowOpen, Ranges, Request
 from wsaios.scheduler.service.id_set import IdSet
-from wsaios.sdk.transport.http.failover import Failover
-from wsaios.sdk.transport.retry import ConnectionLost, RetryState, already_applied
+from wsaios.transport.http.failover import Failover
+from wsaios.transport.retry import ConnectionLost, RetryState, already_applied
 
 _REQUESTS_AT_ONCE: Final = 64
 _WAITS_AT_ONCE: Final = 256

@@ -6,7 +6,7 @@ import pytest
 
 from wsaios.definitions.calls import TaskBuilder
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.transport.encoding import CHUNK_BYTES, CHUNK_ROWS, chunked, chunked_async, plain
+from wsaios.transport.encoding import CHUNK_BYTES, CHUNK_ROWS, chunked, chunked_async, plain
 
 
 def encode(row: Mapping[str, object]) -> bytes:

@@ -57,15 +57,15 @@ from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.submit import Limits
 from wsaios.scheduler.service.wait import result_of
-from wsaios.sdk.transport.offline import OfflineAccess
-from wsaios.sdk.transport.owner_upload import OwnerBatchUpload
-from wsaios.sdk.transport.postgres.batch_upload import PostgresBatchUpload
-from wsaios.sdk.transport.postgres.completions import CompletionListener
-from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
-from wsaios.sdk.transport.postgres.intake_writer import IntakeWriter
-from wsaios.sdk.transport.postgres.notify import Notifier
-from wsaios.sdk.transport.postgres.results import Results
-from wsaios.sdk.transport.retry import ConnectionLost, RetryState, already_applied
+from wsaios.transport.offline import OfflineAccess
+from wsaios.transport.owner_upload import OwnerBatchUpload
+from wsaios.transport.postgres.batch_upload import PostgresBatchUpload
+from wsaios.transport.postgres.completions import CompletionListener
+from wsaios.transport.postgres.intake_reader import IntakeReader
+from wsaios.transport.postgres.intake_writer import IntakeWriter
+from wsaios.transport.postgres.notify import Notifier
+from wsaios.transport.postgres.results import Results
+from wsaios.transport.retry import ConnectionLost, RetryState, already_applied
 
 T = TypeVar("T")
 _PAGE: Final = 2000

@@ -8,7 +8,7 @@ from wsaios.kernel.errors import LedgerUnavailable, Unacknowledged
 from wsaios.kernel.intake import IntakeTask
 from wsaios.kernel.task import NewTask
 from wsaios.ledger.postgres.connection import SharedConnection
-from wsaios.sdk.transport.postgres.intake_writer import IntakeWriter
+from wsaios.transport.postgres.intake_writer import IntakeWriter
 
 LEFT = IntakeTask(NewTask("any", b"{}"))
 

@@ -12,8 +12,8 @@ import msgspec
 
 from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.kernel.errors import ClusterUnavailable, InvalidInput, LedgerUnavailable, NoOwner, NotRunning
-from wsaios.sdk.transport.http.connection import Connection, checked_key
-from wsaios.sdk.transport.retry import ConnectionLost
+from wsaios.transport.http.connection import Connection, checked_key
+from wsaios.transport.retry import ConnectionLost
 
 _SCHEMES: Final = {"etcd": "http", "etcds": "https"}
 _NEXT_URL: Final = re.compile(r",(?=\s*https?://)", re.IGNORECASE)
@@ -105,7 +105,7 @@ class Failover:
                             wait.reschedule(0)
 
     async def _discover(self, cluster: ClusterConfig) -> None:
-        from wsaios.sdk.cluster.status import service_addresses  # noqa: PLC0415  # httpx is slow to import
+        from wsaios.transport.cluster.status import service_addresses  # noqa: PLC0415  # httpx is slow to import
 
         async with self._discovering:
             if time.monotonic() - self._discovered_s < _REDISCOVER_S and self._order:

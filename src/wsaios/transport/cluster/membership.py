@@ -16,9 +16,9 @@ from wsaios.engines.health.checker import Checker
 from wsaios.engines.health.probe import Target
 from wsaios.kernel.errors import ClusterUnavailable
 from wsaios.kernel.ports.log import Log
-from wsaios.sdk.cluster.credentials import read_credentials
-from wsaios.sdk.cluster.etcd import TIMEOUT_S, Etcd
-from wsaios.sdk.cluster.members import Health, Member, Role, prefix_of, read_members, successor_of
+from wsaios.transport.cluster.credentials import read_credentials
+from wsaios.transport.cluster.etcd import TIMEOUT_S, Etcd
+from wsaios.transport.cluster.members import Health, Member, Role, prefix_of, read_members, successor_of
 
 _POLL_S: Final = 0.1
 _RETRY_S: Final = 0.5

@@ -11,7 +11,7 @@ from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged,
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.intake import IntakeBatch, IntakeKind, IntakeRows, IntakeTask
 from wsaios.kernel.task import Batch, BatchState
-from wsaios.sdk.transport.postgres.intake_writer import IntakeEntry, IntakeWriter
+from wsaios.transport.postgres.intake_writer import IntakeEntry, IntakeWriter
 
 WithLedger = Callable[[Callable[[], Awaitable[None]]], Awaitable[None]]
 _FIRST_RANGE: Final = 4096

@@ -28,9 +28,9 @@ from wsaios.scheduler.api.messages import (
     encode_request,
 )
 from wsaios.scheduler.api.requests import A, AnyRequest, BatchAbort, BatchOpen, FollowEnd, FollowOpen, Request
-from wsaios.sdk.transport.retry import ConnectionLost
-from wsaios.sdk.transport.unix.frames import MAX_ANSWER_BYTES, BadFrame, FrameReader, FrameWriter
 from wsaios.system import sockets
+from wsaios.transport.retry import ConnectionLost
+from wsaios.transport.unix.frames import MAX_ANSWER_BYTES, BadFrame, FrameReader, FrameWriter
 
 _HELLO_S: Final = 10.0
 _LATE_S: Final = 5.0

@@ -22,8 +22,8 @@ from wsaios.kernel.message import CERTIFICATE_ADVICE
 from wsaios.scheduler.api import http_frames
 from wsaios.scheduler.api.errors import decode_error
 from wsaios.scheduler.api.messages import Closing, Failed, FromOwner
-from wsaios.sdk.transport.retry import ConnectionLost
 from wsaios.system import sockets
+from wsaios.transport.retry import ConnectionLost
 
 KEY_VARIABLE: Final = "WSAIOS_API_KEY"
 _CERT_VARIABLE: Final = "WSAIOS_CLIENT_CERT"

@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from wsaios.sdk.cluster.etcd import Etcd
+from wsaios.transport.cluster.etcd import Etcd
 
 Role = Literal["leader", "standby"]
 Health = Literal["healthy", "drained", "no ledger"]

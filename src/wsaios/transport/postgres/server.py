@@ -22,10 +22,10 @@ from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.errors import encode_error
 from wsaios.scheduler.api.messages import Done, Failed
 from wsaios.scheduler.api.requests import AnyRequest
-from wsaios.sdk.transport.postgres.intake_reader import IntakeReader
-from wsaios.sdk.transport.postgres.intake_writer import IntakeWriter
-from wsaios.sdk.transport.postgres.notify import Notifier, Wakeup
-from wsaios.sdk.transport.retry import RETRY_S
+from wsaios.transport.postgres.intake_reader import IntakeReader
+from wsaios.transport.postgres.intake_writer import IntakeWriter
+from wsaios.transport.postgres.notify import Notifier, Wakeup
+from wsaios.transport.retry import RETRY_S
 
 _POLL_S: Final = 1.5
 _FIRST_POLL_S: Final = 5.0

@@ -10,7 +10,7 @@ import httpx
 import msgspec
 
 from wsaios.kernel.errors import ClusterUnavailable
-from wsaios.sdk.cluster.credentials import Credentials, read_credentials
+from wsaios.transport.cluster.credentials import Credentials, read_credentials
 
 T = TypeVar("T")
 TIMEOUT_S: Final = 2.0

@@ -11,8 +11,8 @@ import msgspec
 from wsaios.kernel.errors import Interrupted, LedgerOwned, NotRunning, Unacknowledged
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.scheduler.api.requests import BatchAbort, BatchFind, BatchOpen, BatchRows, BatchSeal, Responder
-from wsaios.sdk.transport.offline import OfflineAccess
-from wsaios.sdk.transport.retry import ConnectionLost, RetryState
+from wsaios.transport.offline import OfflineAccess
+from wsaios.transport.retry import ConnectionLost, RetryState
 
 _IN_MEMORY_BYTES: Final = 8 << 20
 _ROWS: Final = msgspec.msgpack.Decoder(list[bytes])

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.sdk.transport.unix.frames import MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter, framed
+from wsaios.transport.unix.frames import MAX_FRAME_BYTES, BadFrame, FrameReader, FrameWriter, framed
 
 
 @given(bodies=st.lists(st.binary(max_size=50), max_size=8), cuts=st.lists(st.integers(0, 400), max_size=8))

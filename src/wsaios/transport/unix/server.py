@@ -12,8 +12,8 @@ from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, is_compatible,
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome
 from wsaios.scheduler.service.service import Service
-from wsaios.sdk.transport.unix.session import ClientSession, SessionHost, SessionLimits
 from wsaios.system import files, sockets
+from wsaios.transport.unix.session import ClientSession, SessionHost, SessionLimits
 
 _BACKLOG: Final = 512
 _CLOSE_TIMEOUT_S: Final = 1.0

@@ -6,8 +6,8 @@ import msgspec
 
 from wsaios.config.cluster import ClusterConfig
 from wsaios.kernel.errors import ClusterUnavailable
-from wsaios.sdk.cluster.etcd import Etcd
-from wsaios.sdk.cluster.members import Member, checks_of, leader_of, prefix_of, read_members, successor_of
+from wsaios.transport.cluster.etcd import Etcd
+from wsaios.transport.cluster.members import Member, checks_of, leader_of, prefix_of, read_members, successor_of
 
 
 class EtcdHealth(msgspec.Struct, frozen=True):

@@ -9,13 +9,13 @@ from wsaios.kernel.task import Batch
 from wsaios.ledger.location import is_service, locate
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.requests import A, BatchOpen, Ranges, Request
-from wsaios.sdk.transport.owner_upload import OwnerBatchUpload
-from wsaios.sdk.transport.unix.client import SocketClient
-from wsaios.sdk.transport.unix.server import NullServer, SocketServer
+from wsaios.transport.owner_upload import OwnerBatchUpload
+from wsaios.transport.unix.client import SocketClient
+from wsaios.transport.unix.server import NullServer, SocketServer
 
 if TYPE_CHECKING:
-    from wsaios.sdk.transport.http.client import HttpClient
-    from wsaios.sdk.transport.postgres.client import PostgresClient
+    from wsaios.transport.http.client import HttpClient
+    from wsaios.transport.postgres.client import PostgresClient
 
 
 class OpenUpload(Protocol):
@@ -70,14 +70,14 @@ def transport_for(url: str, retry_s: float, api_key: str | None = None) -> Trans
         MissingExtra: the database driver is not installed.
     """
     if is_service(url):
-        from wsaios.sdk.transport.http.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
+        from wsaios.transport.http.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
 
         return HttpClient(url, retry_s, api_key)
     if not locate(url).remote:
         return SocketClient(url, retry_s)
     try:
         # Imported late: the driver is optional and takes 0.1 s to import.
-        from wsaios.sdk.transport.postgres.client import PostgresClient  # noqa: PLC0415  # see above
+        from wsaios.transport.postgres.client import PostgresClient  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error
     return PostgresClient(url, retry_s)
@@ -106,7 +106,7 @@ def server_for(url: str, wiring: Wiring, of_run: Callable[..., Dispatcher] | Non
         return NullServer()
     if location.remote:
         # Imported late because the driver is optional. The ledger has already loaded it, so this cannot fail.
-        from wsaios.sdk.transport.postgres.server import IntakeServer  # noqa: PLC0415  # see above
+        from wsaios.transport.postgres.server import IntakeServer  # noqa: PLC0415  # see above
 
         return IntakeServer(url, wiring, dispatcher, admits=of_run is None)
     if location.path is None:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from wsaios.kernel.errors import NoOwner, NotRunning
-from wsaios.sdk.transport.retry import ConnectionLost, RetryState
+from wsaios.transport.retry import ConnectionLost, RetryState
 
 
 async def test_the_error_does_not_advise_starting_a_scheduler_that_runs_elsewhere() -> None:
@@ -22,7 +22,7 @@ async def test_the_reason_a_scheduler_ended_is_reported_in_its_own_words() -> No
 
 async def test_an_owner_that_came_back_and_dies_again_is_waited_for_anew(monkeypatch: pytest.MonkeyPatch) -> None:
     now_s, trouble = 0.0, RetryState("the ledger", 6, waits=True)
-    monkeypatch.setattr("wsaios.sdk.transport.retry.time", SimpleNamespace(monotonic=lambda: now_s))
+    monkeypatch.setattr("wsaios.transport.retry.time", SimpleNamespace(monotonic=lambda: now_s))
     await trouble.backoff(ConnectionLost("it died"))
     now_s = 2.0
     await trouble.backoff(NotRunning())

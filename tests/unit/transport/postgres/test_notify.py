@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from wsaios.sdk.transport.postgres.notify import Wakeup
+from wsaios.transport.postgres.notify import Wakeup
 
 
 @pytest.mark.parametrize("turns", range(6))
