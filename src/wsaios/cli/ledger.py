@@ -113,9 +113,9 @@ def copy(
     After a crash or Ctrl-C, run the same command to resume. The two ledgers are compared at the end.
     """
     with reporting_errors(as_json=as_json):
+        from wsaios.batches.progress.displays import progress_for
         from wsaios.kernel.views import amount
         from wsaios.sdk.admin.copy import copy as copied
-        from wsaios.sdk.progress.displays import progress_for
 
         progress = progress_for(quiet=as_json)
         try:
@@ -177,7 +177,7 @@ def prune(
 @contextmanager
 def _copy_progress(*, quiet: bool) -> Iterator[Callable[[int, int], None]]:
     """Yield a function that shows how many bytes of a total have been copied."""
-    from wsaios.sdk.progress.displays import progress_for
+    from wsaios.batches.progress.displays import progress_for
 
     progress, begun = progress_for(quiet=quiet), False
 

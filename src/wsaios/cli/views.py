@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.batches.trial.method import method_fields, method_of
 from wsaios.cli.terminal.output import fields, plain, printable, table
 from wsaios.kernel.cascade import cascade_status
 from wsaios.kernel.durable import TaskStep
@@ -15,10 +16,9 @@ from wsaios.kernel.policy import CriticalPath, Ordering
 from wsaios.kernel.stage import Queue
 from wsaios.kernel.usage import format_cost, format_usage
 from wsaios.kernel.views import BatchView, Status, Transition, about, amount, format_rate
-from wsaios.sdk.trial.method import method_fields, method_of
 
 if TYPE_CHECKING:
-    from wsaios.sdk.batch.results.reader import RowId
+    from wsaios.batches.results.reader import RowId
     from wsaios.sdk.remote.client import Client
 
 UNSUCCESSFUL: Final = ("failed", "cancelled", "expired", "lost")

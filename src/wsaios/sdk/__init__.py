@@ -1,1 +1,1 @@
-"""`Scheduler`, clients and their transports, file batches, workers and maintenance."""
+"""The Python API: `Scheduler`, clients, `map`, `compare`, workers and maintenance."""

@@ -9,6 +9,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Literal, Unpack, overload
 
+from wsaios.batches.costs.estimate import estimate_alone
+from wsaios.batches.hosts.driver import CommandHost
+from wsaios.batches.map.job import MapJob
+from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
+from wsaios.batches.map.options import parse
+from wsaios.batches.plan.supplied import Supplied
 from wsaios.engines.local.slot_release import CALL
 from wsaios.inference.serving.cost_estimates import Preview
 from wsaios.kernel.errors import InvalidInput, UnknownTask
@@ -18,15 +24,9 @@ from wsaios.ledger.location import STARTS_OVER, is_in_memory, is_service
 from wsaios.ledger.ownership import Holder
 from wsaios.registry.event_loop import loop_factory
 from wsaios.registry.working_dir import ledger_from
-from wsaios.sdk.batch.costs.estimate import estimate_alone
-from wsaios.sdk.batch.hosts.driver import CommandHost
-from wsaios.sdk.batch.plan.supplied import Supplied
-from wsaios.sdk.map.job import MapJob
-from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
-from wsaios.sdk.map.options import parse
+from wsaios.sdk.hosts.command_client import CommandClientHost
 from wsaios.sdk.open_host import open_host
 from wsaios.sdk.plugin_handlers import plugin_handlers
-from wsaios.sdk.remote.batch_run import RunningScheduler
 from wsaios.sdk.remote.call_client import call_client
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import owned
@@ -79,7 +79,7 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
     run = parse("", given).run
     url = ledger_from(Path.cwd(), run.ledger)
     with open_host(url, run.grace_s, dry_run=dry_run) as host:
-        if not isinstance(host, RunningScheduler):
+        if not isinstance(host, CommandClientHost):
             return _in_this_process(MapJob(data, given), host, can_resume=not is_in_memory(url))
         if (advice := None if is_service(url) else _why_unusable(host.holder, given)) is None:
             with Client(url) as client:

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
+from wsaios.batches.hosts.driver import CommandHost
+from wsaios.batches.hosts.owner_or_joined import OwnerOrJoinedHost
+from wsaios.batches.plan.supplied import Supplied
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.ledger.location import is_service
-from wsaios.sdk.batch.hosts.driver import CommandHost
-from wsaios.sdk.batch.hosts.run_scheduler import RunScheduler
-from wsaios.sdk.batch.plan.supplied import Supplied
+from wsaios.ledger.ownership import Holder
 from wsaios.sdk.plugin_handlers import plugin_handlers
 from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
 
@@ -24,9 +25,19 @@ def open_host(url: str, grace_s: float = GRACE_S, *, dry_run: bool = False) -> I
     """
     holder = None if dry_run and not is_service(url) else live_owner(url)
     if holder is None or holder.is_run:
-        yield RunScheduler(url, grace_s, Supplied(writes_file=True, plugins=plugin_handlers))
+        yield OwnerOrJoinedHost(url, grace_s, Supplied(writes_file=True, plugins=plugin_handlers))
         return
-    from wsaios.sdk.remote.batch_run import RunningScheduler  # noqa: PLC0415  # most runs need no client
-
     with nullcontext() if is_service(url) else using_owner(url, holder):
-        yield RunningScheduler(url, holder, has_grace=grace_s != GRACE_S)
+        yield _client_host(url, holder, has_grace=grace_s != GRACE_S)
+
+
+def _client_host(url: str, holder: Holder, *, has_grace: bool) -> CommandHost:
+    # Most runs need no client, and it is slow to import.
+    from wsaios.sdk.hosts.command_client import CommandClientHost, OpenClient  # noqa: PLC0415
+    from wsaios.sdk.remote.client import AsyncClient  # noqa: PLC0415
+
+    def connect(address: str) -> OpenClient:
+        client = AsyncClient(address)
+        return OpenClient(client, client._upload_batch, client.aclose)  # noqa: SLF001  # not part of the public API
+
+    return CommandClientHost(url, holder, connect, has_grace=has_grace)

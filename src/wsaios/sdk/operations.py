@@ -32,9 +32,9 @@ from wsaios.kernel.views import BatchView, Overview, RunView, Status, StepView, 
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.api.requests import A, Request, TimedWait
-from wsaios.sdk.definitions import Definition, plan_from
 from wsaios.sdk.identifiers import Handle, number_of, scope_of
 from wsaios.sdk.task_signals import receipt_of, signal_request
+from wsaios.sdk.workflow_loader import Definition, plan_from
 
 
 class Operations(ABC):

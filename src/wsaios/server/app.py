@@ -6,14 +6,14 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any
 
+from wsaios.batches.costs.estimate import DescribedModel, estimate
+from wsaios.batches.costs.stored_trials import summarize, wrong_rows
+from wsaios.batches.results.export import BatchExport
 from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.inference.serving.cost_estimates import Preview
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import HandlerSpec
-from wsaios.sdk.batch.costs.estimate import DescribedModel, estimate
-from wsaios.sdk.batch.costs.stored_trials import summarize, wrong_rows
-from wsaios.sdk.batch.results.export import BatchExport
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.server.access.caller import is_offered

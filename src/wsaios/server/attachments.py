@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import IO, Final
 
+from wsaios.batches.plan.attachments import Attachments
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.plan.attachments import Attachments
 
 MAX_EXPANDED_BYTES: Final = 512 << 20
 # Python expands the other methods without a bound on memory.

@@ -7,6 +7,13 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.batches.plan.on_workers import refuse_untyped
+from wsaios.batches.plan.planner import PROMPT_OPTIONS, prepare
+from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.rows.prompts import Prompts
+from wsaios.batches.rows.reader import InputEntry, entries, text_column, wanted_columns
+from wsaios.batches.rows.stored_rows import definition_options, stored_rows
 from wsaios.config.file import Config
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.batch_options import OPTIONS, check_options
@@ -18,13 +25,6 @@ from wsaios.kernel.message import option, spell
 from wsaios.kernel.task import MODEL
 from wsaios.registry.handler_info import function_stand_in, model_stand_in
 from wsaios.registry.registry import Registry
-from wsaios.sdk.batch.plan.on_workers import refuse_untyped
-from wsaios.sdk.batch.plan.planner import PROMPT_OPTIONS, prepare
-from wsaios.sdk.batch.plan.request import BatchRequest
-from wsaios.sdk.batch.plan.supplied import Supplied
-from wsaios.sdk.batch.rows.prompts import Prompts
-from wsaios.sdk.batch.rows.reader import InputEntry, entries, text_column, wanted_columns
-from wsaios.sdk.batch.rows.stored_rows import definition_options, stored_rows
 from wsaios.sdk.embedded.view import SchedulerView
 from wsaios.server.access.caller import is_offered
 from wsaios.server.attachments import UploadedAttachments

@@ -18,10 +18,10 @@ import wsaios
 from tests.acceptance.reruns.command import FUNCTION, reverse
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import AsyncClient, BatchStopped, Client, Scheduler
+from wsaios.batches.hosts import driver
 from wsaios.cli.application import build_app
 from wsaios.cli.exit_codes import TRY_AGAIN
 from wsaios.inference.provider_batches import host, job, sender
-from wsaios.sdk.batch.hosts import driver
 from wsaios.server.app import Server
 
 _POLL_S = 0.01

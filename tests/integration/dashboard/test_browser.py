@@ -12,7 +12,7 @@ from tests.acceptance.two_models import answer, asked, number_in
 from tests.integration.service.helpers import finished, ok, problem, submit, unique
 from tests.servers.wsaios_serve import ADMIN_KEY
 from tests.servers.wsaios_worker import WorkerProcess
-from wsaios.sdk.trial.order import random_order
+from wsaios.batches.trial.order import random_order
 from wsaios.server.dashboard.files import FOLDER
 
 pytestmark = pytest.mark.slow

@@ -29,7 +29,7 @@ def provider(shared_provider, monkeypatch):
 def patient_map(monkeypatch):
     """On a busy machine, a Ray actor takes longer to start than `map` waits for a worker."""
     for module in ("job", "shared"):
-        monkeypatch.setattr(f"wsaios.sdk.map.{module}.HANDLER_WAIT_S", 600)
+        monkeypatch.setattr(f"wsaios.batches.map.{module}.HANDLER_WAIT_S", 600)
 
 
 @pytest.fixture(scope="session")

@@ -9,8 +9,8 @@ import pytest
 
 from tests.integration.front_ends.ways import CONFIG, HANDLER, finished
 from wsaios import Scheduler
+from wsaios.batches.results.export import BatchExport
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput
-from wsaios.sdk.batch.results.export import BatchExport
 
 JUDGE = "model/unpriced"
 SCHEMA = {"type": "object", "properties": {"mood": {"type": "string"}}, "required": ["mood"]}

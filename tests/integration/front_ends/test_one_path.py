@@ -15,10 +15,10 @@ import wsaios
 from tests.acceptance.model_service import chat, error
 from tests.integration.front_ends.ways import CONFIG
 from tests.servers.wsaios_serve import ADMIN_KEY
+from wsaios.batches.results.tally import label_lines
+from wsaios.batches.trial.report import trial_lines
 from wsaios.cli.application import build_app
 from wsaios.kernel.trial_views import BatchSummary
-from wsaios.sdk.batch.results.tally import label_lines
-from wsaios.sdk.trial.report import trial_lines
 
 FILE = "tickets.xlsx"
 TICKETS = [

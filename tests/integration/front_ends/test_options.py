@@ -13,6 +13,7 @@ import wsaios
 from tests.integration.front_ends.ways import CONFIG
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Client, Scheduler
+from wsaios.batches.hosts.driver import BatchDriver
 from wsaios.cli.application import build_app
 from wsaios.cli.flags import flag_spelling
 from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS
@@ -21,7 +22,6 @@ from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.kernel.message import Option
 from wsaios.scheduler.api.requests import BatchDefinitionOf
-from wsaios.sdk.batch.hosts.driver import BatchDriver
 
 ROWS = [{"id": "a", "text": "tea"}]
 LEDGER = "sqlite:///work.db"

@@ -16,9 +16,9 @@ import wsaios
 from tests.acceptance.model_service import Reply, chat, error
 from tests.integration.front_ends.ways import CONFIG, RUNNING
 from tests.servers.wsaios_serve import Served
+from wsaios.batches.trial.order import random_order
 from wsaios.cli.application import build_app
 from wsaios.kernel.errors import BatchStopped, InvalidInput
-from wsaios.sdk.trial.order import random_order
 
 ROWS = 20
 ASKED = ("--model", "chat", "--prompt", "Say {text}", "--labels", "odd,even")

@@ -3,7 +3,7 @@
 import json
 
 from wsaios import AsyncClient
-from wsaios.sdk.batch.results.export import BatchExport
+from wsaios.batches.results.export import BatchExport
 
 
 async def test_tasks_and_rows_in_the_intake_give_their_arguments(url):

@@ -8,9 +8,9 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_dialects import LOGPROBS, Dialect
-from tests.unit.sdk.batches import Listener, request_with
-from wsaios.sdk.batch.plan.planner import prepare
-from wsaios.sdk.batch.run.file_run import BatchRun
+from tests.unit.batches.bench import Listener, request_with
+from wsaios.batches.plan.planner import prepare
+from wsaios.batches.run.file_run import BatchRun
 
 DOSE = {"type": "object", "properties": {"mg": {"type": "integer"}}, "required": ["mg"]}
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.model_service import error
-from tests.unit.sdk.batches import Listener, request_with
+from tests.unit.batches.bench import Listener, request_with
+from wsaios.batches.plan.planner import BatchPlan, prepare
+from wsaios.batches.run.file_run import BatchRun
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
-from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
-from wsaios.sdk.batch.run.file_run import BatchRun
 
 MESSAGES = [{"role": "user", "content": "tea"}]
 

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.sdk.batches import Listener, request_with
+from tests.unit.batches.bench import Listener, request_with
+from wsaios.batches.plan.planner import prepare
+from wsaios.batches.rows.prompts import Prompts
+from wsaios.batches.run.file_run import BatchRun
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.sdk.batch.plan.planner import prepare
-from wsaios.sdk.batch.rows.prompts import Prompts
-from wsaios.sdk.batch.run.file_run import BatchRun
 
 ASK = {"role": "user", "content": "tea"}
 ANSWER = {"role": "assistant", "content": "milk"}

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.model_service import Reply, chat, error
-from tests.unit.sdk.batches import Listener, request_with
+from tests.unit.batches.bench import Listener, request_with
+from wsaios.batches.plan.planner import prepare
+from wsaios.batches.run.file_run import BatchRun
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.sdk.batch.plan.planner import prepare
-from wsaios.sdk.batch.run.file_run import BatchRun
 
 
 @pytest.fixture(autouse=True)

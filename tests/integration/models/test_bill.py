@@ -10,13 +10,13 @@ from typer.testing import CliRunner
 from tests.acceptance.model_service import Reply, chat, delta, error, events
 from tests.integration.models.test_batch import plan
 from tests.integration.models.test_usage import LEDGER, finished
-from tests.unit.sdk.batches import Listener
+from tests.unit.batches.bench import Listener
 from wsaios import Scheduler, Usage
+from wsaios.batches.run.file_run import BatchRun
 from wsaios.cli.batch.run import summary_lines
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.usage import format_usage
-from wsaios.sdk.batch.run.file_run import BatchRun
 from wsaios.sdk.embedded.scheduler import view_of
 
 PRICE = {"input": 1000, "output": 4000}

@@ -9,12 +9,12 @@ import pytest
 
 from tests.acceptance.model_service import Reply, chat, error
 from tests.integration.models.test_batch import plan
-from tests.unit.sdk.batches import Listener
+from tests.unit.batches.bench import Listener
 from wsaios import Limit, Rate, Scheduler, Usage
+from wsaios.batches.costs.estimate import estimate
+from wsaios.batches.run.file_run import BatchRun
 from wsaios.cli.batch.run import summary_lines
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.costs.estimate import estimate
-from wsaios.sdk.batch.run.file_run import BatchRun
 
 LEDGER = "sqlite:///work.db"
 PRICE = "1000,4000"

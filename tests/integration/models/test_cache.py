@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.model_service import chat, error
-from tests.unit.sdk.batches import Listener, request_with
+from tests.unit.batches.bench import Listener, request_with
 from wsaios import Scheduler
+from wsaios.batches.plan.planner import prepare
+from wsaios.batches.run.file_run import BatchRun
 from wsaios.cli.batch.run import summary_lines
 from wsaios.kernel.errors import TaskFailed
-from wsaios.sdk.batch.plan.planner import prepare
-from wsaios.sdk.batch.run.file_run import BatchRun
 
 
 @pytest.fixture

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.sdk.batches import request_with
+from tests.unit.batches.bench import request_with
+from wsaios.batches.plan.planner import prepare
 from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
@@ -14,7 +15,6 @@ from wsaios.config.models import ModelConfig
 from wsaios.definitions.chains import Chain
 from wsaios.kernel.errors import InvalidInput
 from wsaios.registry.registry import Registry
-from wsaios.sdk.batch.plan.planner import prepare
 
 
 def fields(*names):

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.sdk.batches import Listener, request_with
+from tests.unit.batches.bench import Listener, request_with
 from wsaios import AsyncClient
+from wsaios.batches.plan.planner import prepare
+from wsaios.batches.run.file_run import BatchRun
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.api.requests import WRITTEN_FILES, PutRecords, ScanRecords
-from wsaios.sdk.batch.plan.planner import prepare
-from wsaios.sdk.batch.run.file_run import BatchRun
 
 LEDGER = "sqlite:///work.db"
 OUT = Path("out.jsonl")

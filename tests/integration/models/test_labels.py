@@ -16,13 +16,13 @@ import pytest
 import wsaios
 from tests.acceptance.model_service import Reply, chat, error
 from tests.acceptance.two_models import PRICES, is_hard, number_in
-from tests.unit.sdk.batches import Listener, request_with
-from tests.unit.sdk.read_back import read_back
+from tests.unit.batches.bench import Listener, request_with
+from tests.unit.batches.read_back import read_back
 from wsaios import Scheduler
+from wsaios.batches.plan.planner import prepare
+from wsaios.batches.results.export import BatchExport
+from wsaios.batches.run.file_run import BatchRun
 from wsaios.kernel.errors import InputError
-from wsaios.sdk.batch.plan.planner import prepare
-from wsaios.sdk.batch.results.export import BatchExport
-from wsaios.sdk.batch.run.file_run import BatchRun
 
 
 def first_line(request):

@@ -8,12 +8,12 @@ import pytest
 from msgspec.structs import replace
 
 from tests.acceptance.model_service import chat
-from tests.unit.sdk.batches import Listener, request_with
-from tests.unit.sdk.read_back import read_back
+from tests.unit.batches.bench import Listener, request_with
+from tests.unit.batches.read_back import read_back
 from wsaios import Scheduler
+from wsaios.batches.plan.planner import prepare
+from wsaios.batches.run.file_run import BatchRun
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.batch.plan.planner import prepare
-from wsaios.sdk.batch.run.file_run import BatchRun
 from wsaios.server.app import Server
 
 SCHEMA = {"type": "object", "properties": {name: {} for name in ("id", "review", "stars", "note")}}

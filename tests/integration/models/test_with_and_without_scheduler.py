@@ -11,7 +11,7 @@ import pytest
 
 import wsaios
 from tests.integration.models.test_changed_command import LEDGER, files, run  # noqa: F401
-from tests.unit.sdk.batches import Listener
+from tests.unit.batches.bench import Listener
 from wsaios.kernel.errors import BatchStopped, LedgerOwned
 from wsaios.kernel.ids import encode
 from wsaios.scheduler.api.requests import BatchLookUp

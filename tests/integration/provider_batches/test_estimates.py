@@ -1,7 +1,7 @@
 """The service's estimates take the model's settings into account."""
 
 from wsaios import Scheduler
-from wsaios.sdk.batch.costs.estimate import DescribedModel, estimate
+from wsaios.batches.costs.estimate import DescribedModel, estimate
 from wsaios.sdk.embedded.scheduler import view_of
 
 

@@ -16,7 +16,7 @@ from tests.acceptance.model_service import error
 from tests.integration.openai_api import batch_helpers
 from tests.integration.provider_batches.helpers import HANDLER, LEDGER, outcome, rows_of
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
-from tests.unit.sdk.batches import request_with
+from tests.unit.batches.bench import request_with
 from wsaios import Scheduler
 from wsaios.cli.batch.dry_run import print_preview
 from wsaios.kernel.errors import BatchStopped, InvalidInput

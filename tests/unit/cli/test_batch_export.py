@@ -6,8 +6,8 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from tests.unit.sdk.batches import Bench, imports_as_before
-from tests.unit.sdk.read_back import read_back
+from tests.unit.batches.bench import Bench, imports_as_before
+from tests.unit.batches.read_back import read_back
 from wsaios import Client
 from wsaios.cli.root import app
 

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from wsaios.batches.plan.prompts import prompts_of
 from wsaios.config.models import ModelConfig
 from wsaios.definitions.batch_options import BatchOptions
 from wsaios.inference.errors import InvalidRequest
@@ -14,7 +15,6 @@ from wsaios.inference.huggingface.params import GenerationParams, parse
 from wsaios.inference.huggingface.prompts import render_chat, text_messages
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
-from wsaios.sdk.batch.plan.prompts import prompts_of
 
 
 def backend_of(folder, architecture, api=None, **config):

@@ -15,12 +15,12 @@ import pyarrow.parquet as pq
 import pydantic
 import pytest
 
-from tests.unit.sdk.read_back import read_back
+from tests.unit.batches.read_back import read_back
+from wsaios.batches.map.inputs import frame_of
+from wsaios.batches.map.results import Results
 from wsaios.definitions.json_schema import Mismatch, parse_answer, schema_fields
 from wsaios.definitions.schema_types import type_of
 from wsaios.inference.answer_schema import answer_schema
-from wsaios.sdk.map.inputs import frame_of
-from wsaios.sdk.map.results import Results
 from wsaios.tables.output.formats import writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.layout import ResultLayout

@@ -164,13 +164,13 @@ def errors(
 
     from msgspec.structs import replace
 
+    from wsaios.batches.results.reader import RowId
+    from wsaios.batches.results.row_ids import ids_of, stored_ids
+    from wsaios.batches.trial.trial import sample_in
     from wsaios.cli.views import error_json, error_lines, unsuccessful
     from wsaios.kernel.errors import InputError
     from wsaios.kernel.ids import decode
-    from wsaios.sdk.batch.results.reader import RowId
-    from wsaios.sdk.batch.results.row_ids import ids_of, stored_ids
     from wsaios.sdk.remote.client import AsyncClient
-    from wsaios.sdk.trial.trial import sample_in
 
     async def from_ledger(rows: list[int]) -> dict[int, RowId]:
         async with AsyncClient(ledger) as client:

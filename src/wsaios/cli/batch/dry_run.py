@@ -9,6 +9,9 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from wsaios.batches.costs.estimate import estimate_alone, estimate_plan
+from wsaios.batches.plan.planner import BatchPlan, prepare
+from wsaios.batches.plan.request import BatchRequest
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.definitions.batch_definitions import no_effect
@@ -18,9 +21,6 @@ from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import is_service
 from wsaios.registry.working_dir import ledger_from
-from wsaios.sdk.batch.costs.estimate import estimate_alone, estimate_plan
-from wsaios.sdk.batch.plan.planner import BatchPlan, prepare
-from wsaios.sdk.batch.plan.request import BatchRequest
 from wsaios.sdk.open_host import open_host
 
 _WAYS: Final = {

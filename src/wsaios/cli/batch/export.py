@@ -7,6 +7,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from wsaios.batches.results.export import BatchExport
+from wsaios.batches.results.files import Paths, refuse_held, temp_path
+from wsaios.batches.results.row_ids import OriginalInput
+from wsaios.batches.run.backups import back_up
+from wsaios.batches.trial.trial import EXPECT
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.flags import flag_spelling
 from wsaios.cli.terminal.output import print_json, print_lines, printable
@@ -14,12 +19,7 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import files_of, is_service, locate
-from wsaios.sdk.batch.results.export import BatchExport
-from wsaios.sdk.batch.results.files import Paths, refuse_held, temp_path
-from wsaios.sdk.batch.results.row_ids import OriginalInput
-from wsaios.sdk.batch.run.backups import back_up
 from wsaios.sdk.remote.client import AsyncClient
-from wsaios.sdk.trial.trial import EXPECT
 from wsaios.system import files
 
 _RECENT_BATCHES: Final = 1000

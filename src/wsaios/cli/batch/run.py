@@ -14,6 +14,17 @@ from typing import Final
 import typer
 from msgspec.structs import asdict, replace
 
+from wsaios.batches.costs.changes import describe_no_work, describe_usage, how_to_ask_again
+from wsaios.batches.hosts.provider_progress import WAITING
+from wsaios.batches.plan.planner import prepare
+from wsaios.batches.plan.request import BatchRequest, request_of
+from wsaios.batches.plan.text_forms import parse_params, parse_price
+from wsaios.batches.progress.displays import progress_for
+from wsaios.batches.progress.eta import speed
+from wsaios.batches.results.tally import label_lines, warning_lines
+from wsaios.batches.run.file_run import BatchRun
+from wsaios.batches.run.summary import Summary
+from wsaios.batches.trial.report import trial_lines
 from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.errors import reporting_errors, status_of_stop
 from wsaios.cli.exit_codes import INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
@@ -28,18 +39,7 @@ from wsaios.kernel.views import amount
 from wsaios.ledger.location import STARTS_OVER, is_in_memory
 from wsaios.registry.event_loop import loop_factory
 from wsaios.registry.working_dir import ledger_flag, ledger_from
-from wsaios.sdk.batch.costs.changes import describe_no_work, describe_usage, how_to_ask_again
-from wsaios.sdk.batch.hosts.provider_progress import WAITING
-from wsaios.sdk.batch.plan.planner import prepare
-from wsaios.sdk.batch.plan.request import BatchRequest, request_of
-from wsaios.sdk.batch.plan.text_forms import parse_params, parse_price
-from wsaios.sdk.batch.results.tally import label_lines, warning_lines
-from wsaios.sdk.batch.run.file_run import BatchRun
-from wsaios.sdk.batch.run.summary import Summary
 from wsaios.sdk.open_host import open_host
-from wsaios.sdk.progress.displays import progress_for
-from wsaios.sdk.progress.eta import speed
-from wsaios.sdk.trial.report import trial_lines
 from wsaios.system import signals
 from wsaios.tables.files.opening import label_of
 from wsaios.tables.formats.mapping import ColumnMapping

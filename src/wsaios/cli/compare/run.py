@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from wsaios.batches.plan.text_forms import parse_params
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import TERMINATED
 from wsaios.cli.flags import flag_spelling
@@ -15,7 +16,6 @@ from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import print_json, print_lines, printable
 from wsaios.definitions import credentials
 from wsaios.kernel.message import Option, spell
-from wsaios.sdk.batch.plan.text_forms import parse_params
 from wsaios.sdk.compare.function import run_comparison
 from wsaios.sdk.compare.result import ComparisonResult
 from wsaios.system import shell, signals

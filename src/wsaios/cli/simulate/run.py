@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.batches.progress.displays import Progress, progress_for
 from wsaios.cli.errors import exit_with_error, reporting_errors
 from wsaios.cli.flags import flag_spelling
 from wsaios.cli.simulate.options import ReplayOptions, SimulateOptions
@@ -17,7 +18,6 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import spell
 from wsaios.kernel.policy import Mlfq, Ordering
-from wsaios.sdk.progress.displays import Progress, progress_for
 from wsaios.simulation.figures import Result, result
 from wsaios.simulation.page import page
 from wsaios.simulation.quanta import with_longer_quanta

@@ -8,10 +8,10 @@ from typing import Any, Final, TextIO
 
 import typer
 
+from wsaios.batches.progress.streams import discard_output, try_write
 from wsaios.bootstrap.log import redirected
 from wsaios.cli.flags import flag_spelling
 from wsaios.kernel.message import spell
-from wsaios.sdk.progress.streams import discard_output, try_write
 from wsaios.system import files
 
 UNWRITABLE: Final = 74

@@ -6,6 +6,7 @@ from typing import cast
 
 import msgspec
 
+from wsaios.batches.progress.displays import progress_for
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.flags import flag_spelling
 from wsaios.cli.simulate.run import trace_of
@@ -19,7 +20,6 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.goal import SamplerName
 from wsaios.kernel.message import spell
 from wsaios.scheduler.search.standalone import Search
-from wsaios.sdk.progress.displays import progress_for
 from wsaios.simulation.figures import ALL
 from wsaios.simulation.replay import LANE, ReplaySettings
 from wsaios.simulation.trace import Trace

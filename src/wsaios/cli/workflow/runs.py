@@ -268,8 +268,8 @@ def _starter(request: RunOptions, origin: Path, models: list[str]) -> Any:
     from wsaios.registry.registry import look_up
     from wsaios.registry.working_dir import ledger_from
     from wsaios.sdk.admin.find_run import require_models, unfinished_run
-    from wsaios.sdk.definitions import name_in
     from wsaios.sdk.remote.owner_lookup import live_owner
+    from wsaios.sdk.workflow_loader import name_in
     from wsaios.sdk.workflows import read_plan
 
     here = not request.detach and live_owner(request.ledger) is None

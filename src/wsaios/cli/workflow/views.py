@@ -4,10 +4,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from wsaios.batches.progress.eta import span
 from wsaios.cli.terminal.output import fields, plain, printable, table
 from wsaios.kernel.usage import format_usage
 from wsaios.kernel.views import RunView, StepView, amount
-from wsaios.sdk.progress.eta import span
 
 BAR: Final = 24
 _MARKS: Final = {"failed": "!", "cancelled": "x", "lost": "!", "expired": "!"}

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import msgspec
 
+from wsaios.batches.results.files import refuse_held, temp_path
+from wsaios.batches.run.backups import back_up, backup_note
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import Spelling, option
-from wsaios.sdk.batch.results.files import refuse_held, temp_path
-from wsaios.sdk.batch.run.backups import back_up, backup_note
 from wsaios.sdk.compare.findings import side_by_side
 from wsaios.sdk.compare.report import Comparison, page
 from wsaios.sdk.compare.rounds import Rounds

@@ -6,14 +6,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from wsaios.batches.results.error_counts import one_line
+from wsaios.batches.trial.figures import share_of
+from wsaios.batches.trial.grading import Score
 from wsaios.kernel.trial_views import LabelRecall
-from wsaios.sdk.batch.results.error_counts import one_line
 from wsaios.sdk.compare.label_checks import ENOUGH_ROWS
 from wsaios.sdk.compare.report import Comparison
 from wsaios.sdk.compare.result import Agreement, CandidateResult, MissedLabel
 from wsaios.sdk.compare.rounds import Answers, Rounds
-from wsaios.sdk.trial.figures import share_of
-from wsaios.sdk.trial.grading import Score
 from wsaios.tables.output.formats import writer_for
 from wsaios.tables.output.layout import INPUT_PREFIX, free_names
 

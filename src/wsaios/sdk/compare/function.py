@@ -4,6 +4,10 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
+from wsaios.batches.map.inputs import frame_of
+from wsaios.batches.progress.displays import LineProgress, SilentProgress
+from wsaios.batches.progress.notebook import notebook_progress
+from wsaios.batches.progress.streams import try_write
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.kernel.message import Spelling, python_spelling, spell
 from wsaios.sdk.compare.files import check_files, write_files
@@ -11,11 +15,7 @@ from wsaios.sdk.compare.findings import result_of
 from wsaios.sdk.compare.options import parse_comparison
 from wsaios.sdk.compare.report import Comparison
 from wsaios.sdk.compare.rounds import Rounds
-from wsaios.sdk.map.inputs import frame_of
 from wsaios.sdk.map_function import in_background
-from wsaios.sdk.progress.displays import LineProgress, SilentProgress
-from wsaios.sdk.progress.notebook import notebook_progress
-from wsaios.sdk.progress.streams import try_write
 from wsaios.tables.files.opening import named_in
 from wsaios.tables.options import TableOptions
 

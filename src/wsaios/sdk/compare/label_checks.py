@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import exp, fsum, lgamma, log
 from typing import Final, NamedTuple
 
-from wsaios.sdk.trial.figures import Labels
+from wsaios.batches.trial.figures import Labels
 
 ENOUGH_ROWS: Final = 30
 _MOST_ROWS: Final = 100

@@ -8,11 +8,11 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from wsaios.batches.map.options import MapCall, parse
 from wsaios.config.file import read_config
 from wsaios.definitions.batch_options import Rule, check_options, number, text
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.sdk.map.options import MapCall, parse
 from wsaios.tables.files.opening import Named, names_of
 from wsaios.tables.input_file import STANDARD_INPUT
 from wsaios.tables.options import TableOptions

@@ -4,12 +4,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 from typing import Final
 
+from wsaios.batches.trial.method import method_fields
+from wsaios.batches.trial.report import confusion_table, label_table, overall_line
 from wsaios.kernel.message import Spelling, python_spelling, spell
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.sdk.compare.result import ComparisonResult
-from wsaios.sdk.trial.method import method_fields
-from wsaios.sdk.trial.report import confusion_table, label_table, overall_line
 
 _LEFT, _RIGHT, _TOP, _BOTTOM = 60, 560, 20, 280
 _TICKS: Final = 4

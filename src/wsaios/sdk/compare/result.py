@@ -5,12 +5,12 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.batches.trial.method import Method
+from wsaios.batches.trial.report import SHOWN_LABELS, aligned, recall_text
 from wsaios.kernel.message import option
 from wsaios.kernel.trial_views import Accuracy, LabelRecall
 from wsaios.kernel.usage import Usage, format_cost, format_usage
 from wsaios.kernel.views import amount
-from wsaios.sdk.trial.method import Method
-from wsaios.sdk.trial.report import SHOWN_LABELS, aligned, recall_text
 
 _SHOWN_MISSES: Final = 3
 

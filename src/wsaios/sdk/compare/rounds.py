@@ -13,6 +13,18 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from wsaios.batches.costs.projection import project
+from wsaios.batches.hosts.driver import BatchDriver, CommandHost
+from wsaios.batches.map.frames import DictRows, Frame
+from wsaios.batches.map.job import HANDLER_WAIT_S
+from wsaios.batches.map.results import Results
+from wsaios.batches.plan.planner import PROMPT_OPTIONS, BatchPlan, prepare
+from wsaios.batches.plan.supplied import InputRows
+from wsaios.batches.progress.displays import SilentProgress
+from wsaios.batches.trial.figures import Labels
+from wsaios.batches.trial.grading import Grader
+from wsaios.batches.trial.method import Method, method_of, with_batch
+from wsaios.batches.trial.order import random_order
 from wsaios.definitions.credentials import without_credentials
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import BatchStopped, InvalidInput
@@ -23,21 +35,9 @@ from wsaios.kernel.usage import BILLION, NOTHING
 from wsaios.kernel.views import amount
 from wsaios.registry.working_dir import ledger_from
 from wsaios.scheduler.api.requests import BatchStatusOf
-from wsaios.sdk.batch.costs.projection import project
-from wsaios.sdk.batch.hosts.driver import BatchDriver, CommandHost
-from wsaios.sdk.batch.plan.planner import PROMPT_OPTIONS, BatchPlan, prepare
-from wsaios.sdk.batch.plan.supplied import InputRows
 from wsaios.sdk.compare.options import Candidate, CompareOptions
 from wsaios.sdk.compare.schedule import Schedule
-from wsaios.sdk.map.frames import DictRows, Frame
-from wsaios.sdk.map.job import HANDLER_WAIT_S
-from wsaios.sdk.map.results import Results
 from wsaios.sdk.open_host import open_host
-from wsaios.sdk.progress.displays import SilentProgress
-from wsaios.sdk.trial.figures import Labels
-from wsaios.sdk.trial.grading import Grader
-from wsaios.sdk.trial.method import Method, method_of, with_batch
-from wsaios.sdk.trial.order import random_order
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.source import Source
 

@@ -7,9 +7,9 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from wsaios.batches.trial.figures import Labels
 from wsaios.sdk.compare.decision import Decision, round_ends
 from wsaios.sdk.compare.label_checks import ENOUGH_ROWS, LabelChecks
-from wsaios.sdk.trial.figures import Labels
 
 
 class Round(NamedTuple):

@@ -20,8 +20,8 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.run import Published
-from wsaios.sdk.definitions import SUFFIXES
 from wsaios.sdk.identifiers import user
+from wsaios.sdk.workflow_loader import SUFFIXES
 from wsaios.sdk.workflows import read_plan
 
 _STEP_MS: Final = 100

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
 
 import msgspec
 
+from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.bootstrap.log import StderrLog
@@ -46,7 +47,6 @@ from wsaios.scheduler.components.state import StateStore
 from wsaios.scheduler.service.durable import Subtask
 from wsaios.scheduler.service.service import Importers
 from wsaios.scheduler.service.submit import Limits
-from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.embedded.actions import Actions
 from wsaios.sdk.embedded.arguments import chosen_settings
 from wsaios.sdk.embedded.folder_watcher import FolderWatcher, WatchedFile
@@ -63,7 +63,6 @@ from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.embedded.view import Role, SchedulerView
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
-from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
@@ -71,6 +70,7 @@ from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
 from wsaios.sdk.remote.call_client import away_from_owner, call_client
 from wsaios.sdk.subtasks import Subtasks
 from wsaios.sdk.triggers import Declarations, Triggers
+from wsaios.sdk.workflow_loader import Definition, name_in, plan_from
 from wsaios.sdk.workflows import check_arguments
 from wsaios.transport.encoding import with_json_schema
 
@@ -556,7 +556,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             BatchStopped, InvalidInput, UnknownHandler, UnknownModel: see `wsaios.map`.
             NotRunning, NotPossible: the scheduler has not been started, or is on standby.
         """
-        from wsaios.sdk.map.in_scheduler import LocalScheduler  # noqa: PLC0415  # most programs never need it
+        from wsaios.sdk.hosts.in_process import InProcessHost  # noqa: PLC0415  # most programs never need it
 
         given: dict[str, Any] = {**options, "dry_run": dry_run}
         if self._is_remote():
@@ -565,7 +565,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             raise self._wiring.loop.not_running()
         if self.on_standby:
             raise NotPossible("use map on", "this scheduler", "on standby", "use a client's map")
-        return await LocalScheduler(self, self._registry, self._service.submissions, self._subtasks).map(data, given)
+        return await InProcessHost(self, self._registry, self._service.submissions, self._subtasks).map(data, given)
 
     async def as_completed(self, tasks: Batch | Iterable[Task]) -> AsyncIterator[Task]:
         """Yield each task once, as it finishes in any state; tasks that have already finished come first."""

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overl
 
 import msgspec
 
+from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.definitions.calls import TaskBuilder, check_name
 from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
@@ -31,10 +32,8 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.service.timeouts import wait_with_timeout
-from wsaios.sdk.definitions import Definition, name_in, plan_from
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
-from wsaios.sdk.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.blocking import (
     Blocking,
@@ -48,6 +47,7 @@ from wsaios.sdk.remote.blocking import (
 from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.triggers import Triggers
+from wsaios.sdk.workflow_loader import Definition, name_in, plan_from
 from wsaios.transport.connect import OpenUpload, Transport, open_upload, transport_for
 from wsaios.transport.encoding import chunked, chunked_async, plain, with_json_schema
 from wsaios.transport.retry import RETRY_S
@@ -204,9 +204,9 @@ class AsyncClient(Operations):
             BatchStopped, InvalidInput: see `wsaios.map`.
             UnknownHandler, NoOwner: the scheduler does not offer the handler or model, or none is running.
         """
-        from wsaios.sdk.remote.map import RemoteScheduler  # noqa: PLC0415  # most programs never need it
+        from wsaios.sdk.hosts.client import ClientHost  # noqa: PLC0415  # most programs never need it
 
-        return await RemoteScheduler(self, self._upload_batch).map(data, {**options, "dry_run": dry_run})
+        return await ClientHost(self, self._upload_batch).map(data, {**options, "dry_run": dry_run})
 
     async def _upload_batch(self, opening: requests.BatchOpen, rows: Rows) -> object:
         return await self._add_rows(await open_upload(self._transport, opening), rows)

@@ -2,10 +2,10 @@
 
 from msgspec.structs import replace
 
-from tests.unit.sdk.batches import request_with
+from tests.unit.batches.bench import request_with
+from wsaios.batches.results.error_counts import ErrorCount
+from wsaios.batches.run.summary import Summary
 from wsaios.cli.batch.run import summary_lines
-from wsaios.sdk.batch.results.error_counts import ErrorCount
-from wsaios.sdk.batch.run.summary import Summary
 
 IN = request_with(source="in.csv", out="out.jsonl")
 DONE = Summary(

@@ -7,7 +7,7 @@ import threading
 import pyarrow.parquet as pq
 import pytest
 
-from tests.unit.sdk.read_back import read_back
+from tests.unit.batches.read_back import read_back
 from wsaios.kernel.errors import InvalidInput
 from wsaios.tables.output import parquet_file
 from wsaios.tables.output import table as table_module

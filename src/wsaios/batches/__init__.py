@@ -1,0 +1,1 @@
+"""Batches from their input to their results: plan, estimate, run, grade and write them."""

@@ -1,0 +1,165 @@
+"""Compare a plan with an earlier batch, and say what a run will pay for."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from wsaios.batches.plan.identity import SCHEMA_FIELDS, SHARED_KEY
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.trial.trial import SAMPLE
+from wsaios.inference.serving.identity import changes, chooses_other_models, has_moved
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.ids import encode
+from wsaios.kernel.message import joined, option
+from wsaios.kernel.reuse import CACHED
+from wsaios.kernel.task import MODEL, Batch
+from wsaios.kernel.usage import Usage, format_usage
+from wsaios.kernel.views import BatchView, amount
+from wsaios.registry.handler_info import DESCRIBED
+
+
+def _any_of(*names: str) -> str:
+    return joined(", ", map(option, names[:-1])) + " or " + option(names[-1])
+
+
+ROW_CONTENT: Final = frozenset({"digest", "attachments"})
+_LABELS: Final = {
+    "digest": "the content of the input",
+    "reading": "how the input is read",
+    "map": option("mapping"),
+    "id": option("id_column"),
+    "handler": _any_of("handler", "model"),
+    "limit": option("limit"),
+    SAMPLE: "which rows are sampled",
+    "lane": option("lane"),
+    "batch_size": option("batch_size"),
+    "max_attempts": option("max_attempts"),
+    "way": _any_of("then", "buffer", "overflow"),
+    "template": "the prompt template",
+    "then_prompts": option("then_prompt"),
+    "attach": option("attach"),
+    "attachments": "the attached files",
+    "system": option("system"),
+    "params": option("params"),
+    "schema": option("schema"),
+    "labels": option("labels"),
+    "cheap": _any_of("cheap_model", "agreement", "recall", "confidence"),
+    "models": "the model's settings",
+}
+
+
+def how_to_ask_again(request: BatchRequest) -> str:
+    """Return the advice on how to get new answers. With the option ``cache``, the cache would give the old ones."""
+    without = " without " + option("cache", value=True) if request.cache else ""
+    return option("fresh", value=True) + without + " asks again and pays again"
+
+
+def differences(mine: Mapping[str, Any], meta: Mapping[str, Any]) -> list[str]:
+    """Return the keys in which the metadata of two batches differs."""
+    return [name for name in _LABELS if meta.get(name) != mine.get(name)]
+
+
+def is_related(plan: BatchPlan, earlier: BatchView) -> bool:
+    """Return whether an earlier batch has the plan's rows, or its prompt template, or without one its handler."""
+    question = "template" if plan.meta().get("template") else "handler"
+    return not {"digest", question}.issubset(differences(plan.meta(), earlier.meta))
+
+
+def describe_change(plan: BatchPlan, earlier: BatchView) -> str | None:
+    """Say how the plan differs from an earlier batch; None if no difference is recorded."""
+    names, before = differences(plan.meta(), earlier.meta), dict(earlier.meta.get("revisions", {}))
+    if "schema" in names:
+        before.pop(SCHEMA_FIELDS, None)  # the order is compared only for the same fields
+    if any(has_moved(before.get(name, now), now) for name, now in plan.revisions.items() if name.startswith(MODEL)):
+        names = [name for name in names if name != "models"]  # a running scheduler does not tell its settings
+    labels = [_LABELS[name] for name in names] + changes(before, plan.revisions)
+    return f"changed since {earlier.id}: " + joined(", ", labels) if labels else None
+
+
+def describe_cost(plan: BatchPlan, reused: int, asked: int) -> str:
+    """Say how many rows have an answer from the plan's first handler, and how many are sent to it."""
+    request = plan.request
+    if request.model is None:
+        return f"reusing {amount(reused, 'row')}, running {amount(asked, 'row')}"
+    if request.cheap_model is not None and plan.reuses:
+        # Which of the cheap model's earlier answers are kept is decided only during the run.
+        return f"reusing at least {amount(reused, 'row')}, paying for at most {amount(asked, 'row')}"
+    cost = f"reusing {amount(reused, 'row')}, paying for {amount(asked, 'row')}"
+    if request.fresh and request.cache:
+        return f"{cost}, unless the cache has their answers; to ask again, leave out " + option("cache", value=True)
+    if asked and not request.fresh and _uses_cache(plan):
+        cost = f"reusing {amount(reused, 'row')}, paying for at most {amount(asked, 'row')}"
+    if plan.reuses and any(name.startswith(MODEL) for name in request.then):
+        return f"{cost} of {request.model}; later models are paid only for requests that have no answer"
+    return cost
+
+
+def _uses_cache(plan: BatchPlan) -> bool:
+    return any(model.cache is not None for model in plan.models.served.values())
+
+
+def describe_usage(usage: Usage, rows: int, before: int) -> str:
+    """Return a summary's line on the usage of a batch, of whose `rows` some had finished `before` this run."""
+    earlier = ", all in earlier runs" if before >= rows else ", earlier runs included" if before else ""
+    return f"usage: {format_usage(usage)}{earlier}"
+
+
+def describe_no_work(request: BatchRequest, *, at_provider: bool) -> str:
+    """Return a summary's line for a run in which no row finished. A provider's answers may arrive before it begins."""
+    what = "the provider has finished the batch; no request was sent"
+    what = what if at_provider else "the batch had already finished; nothing was run"
+    return f"{what} (" + how_to_ask_again(request) + ")"
+
+
+def functions_of(meta: Mapping[str, Any]) -> set[str]:
+    """Return the handlers of a batch of ``batch run`` that are not models."""
+    names = [meta.get("handler", MODEL), *(stage["handler"] for stage in meta.get("way") or ())]
+    return {name for name in names if not name.startswith(MODEL)}
+
+
+def is_same_request(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
+    """Return whether a batch has the plan's rows, options and handlers, with or without a running scheduler."""
+    return plan.shared_key is not None and meta.get(SHARED_KEY) == plan.shared_key
+
+
+def earlier_revisions(plan: BatchPlan, meta: Mapping[str, Any]) -> dict[str, str]:
+    """Return a batch's revisions, without those that differ from the plan's only because of where it was planned."""
+    before, is_same = meta.get("revisions", {}), is_same_request(plan, meta)
+    return {
+        name: each for name, each in before.items() if not (is_same and has_moved(each, plan.revisions.get(name, "")))
+    }
+
+
+def is_moved(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
+    """Return whether a batch has the same request as the plan, and only one of the two is a running scheduler's."""
+    return bool(meta.get("revisions", {}).keys() - earlier_revisions(plan, meta).keys())
+
+
+def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool, str | None]:
+    """Return whether the batch with the plan's key is continued, and a note if something has changed since it started.
+
+    After a change to a handler's source or a server's address, the batch continues only for its `own_file`. That
+    allows fixing a bug and resuming, while a new file never gets old results. The same holds for a batch that an
+    earlier release started without columns that are sent now.
+    """
+    name, before = encode(found.id, "batch"), earlier_revisions(plan, found.meta)
+    if unsent := [each for each in plan.sent_columns if each not in found.meta.get("sent_columns", ())]:
+        what = f"an earlier release started {name} without sending {listed(unsent)}"
+        if not own_file:
+            return False, f"{what}, so its results are not reused"
+        plan.warn(f"{what}, and it stays that way for all its rows; " + how_to_ask_again(plan.request))
+    if CACHED in found.meta and not _uses_cache(plan):
+        return False, f"{name} used the cache and this run does not, so it is not continued"
+    changed = {each: now for each, now in plan.revisions.items() if before.get(each, now) != now}
+    if not changed:
+        return True, None
+    what = f"{' and '.join(changes(before, changed))} changed after {name} started"
+    is_code = not changed.keys().isdisjoint(functions_of(found.meta))
+    # The revision of a running scheduler's model also covers its settings, which are otherwise part of the key.
+    of_models = (revision for each in changed if each.startswith(MODEL) for revision in (before[each], changed[each]))
+    is_other_model = any(revision.startswith(DESCRIBED) for revision in of_models)
+    is_other_model |= any(chooses_other_models(before[each], now) for each, now in changed.items())
+    if not own_file or is_other_model or (is_code and plan.request.overwrite):
+        return False, f"{what}, so it is not continued"
+    again = option("overwrite", value=True) + " runs them again" if is_code else how_to_ask_again(plan.request)
+    return True, f"{what}; rows that have finished keep their results (" + again + ")"

@@ -1,0 +1,61 @@
+"""Summarize a batch whose plan is gone, such as an upload, and list its wrong rows."""
+
+from typing import Final
+
+from wsaios.batches.costs.projection import project_stored
+from wsaios.batches.results.reader import Ask, ResultReader
+from wsaios.batches.trial.grading import as_text
+from wsaios.batches.trial.report import input_text
+from wsaios.kernel.errors import NotPossible
+from wsaios.kernel.ids import decode
+from wsaios.kernel.trial_views import BatchSummary, WrongRow
+from wsaios.kernel.views import BatchView
+from wsaios.scheduler.api.requests import BatchProgressOf
+
+_SCANNED_ROWS: Final = 10_000
+_PAGE_BYTES: Final = 8 << 20
+
+
+async def summarize(ask: Ask, batch: BatchView) -> BatchSummary:
+    """Return the figures of the command's summary, for the rows that have finished."""
+    reader = await ResultReader.of_batch(ask, batch)
+    if reader.trial is not None or reader.tally.labels is not None:
+        async for _ in reader.pages(inputs=reader.trial is not None):
+            pass
+    spent = (await ask(BatchProgressOf(decode(batch.id, "batch")))).spent
+    return BatchSummary(
+        id=batch.id,
+        finished=batch.finished,
+        rows=batch.rows,
+        ended=batch.ended,
+        reused=batch.reused,
+        usage=spent.view() if spent.calls else None,
+        labels=reader.tally.labels,
+        accuracy=None if reader.trial is None else reader.trial.accuracy,
+        projection=await project_stored(ask, batch) if batch.finished else None,
+    )
+
+
+async def wrong_rows(ask: Ask, batch: BatchView, after: int, limit: int) -> tuple[list[WrongRow], int]:
+    """Return up to `limit` wrong rows that follow the first `after` of the batch, and the last that was examined.
+
+    Raises:
+        NotPossible: the ledger has no expected answers for the batch.
+    """
+    reader = await ResultReader.of_batch(ask, batch)
+    if (trial := reader.trial) is None:
+        raise NotPossible("grade", batch.id, "a batch without stored expected answers", "upload it with `expect`")
+    found, size_bytes = list[WrongRow](), 0
+    columns = [name for name in batch.meta.get("wanted", ()) if name != batch.meta.get("id")]
+    async for page in reader.pages(inputs=True, after=after):
+        for row in page:
+            if row.correct is False:
+                expected = as_text(trial.expected(row.number, row.inputs))
+                answer = None if row.error else trial.answer_text(row.value)
+                text = input_text(row.inputs, columns)
+                found.append(WrongRow(row.number, row.outcome.id, row.input_id, text, expected, answer, row.error))
+                size_bytes += len(text) + len(row.outcome.result)
+            examined = row.outcome.row
+            if len(found) >= limit or examined >= after + _SCANNED_ROWS or size_bytes > _PAGE_BYTES:
+                return found, examined
+    return found, batch.rows

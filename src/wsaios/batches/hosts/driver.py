@@ -1,0 +1,443 @@
+"""Take a planned batch to its end with requests alone, so that it works alike in this process and over a connection."""
+
+import asyncio
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
+from functools import partial
+from typing import Any, Final, Literal, Protocol
+
+from msgspec.structs import replace
+
+from wsaios.batches.costs.changes import describe_change, describe_cost, is_moved, is_same_request, may_continue
+from wsaios.batches.costs.repricing import describe_repricing
+from wsaios.batches.costs.reusable_rows import answered_rows_on
+from wsaios.batches.hosts.cascade_progress import CascadeProgress
+from wsaios.batches.hosts.provider_progress import ProviderProgress
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.results.error_counts import one_line
+from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of, operator_caps, pauses
+from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
+from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler, WrongVersion
+from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
+from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.record import Record, RecordChange
+from wsaios.kernel.reuse import FRESH, PAYS_AGAIN, REUSED, pays_again_note
+from wsaios.kernel.states import ENDED, State
+from wsaios.kernel.task import Batch
+from wsaios.kernel.usage import NOTHING, Usage, format_cost
+from wsaios.kernel.views import BatchView, amount
+from wsaios.registry.working_dir import ledger_flag
+from wsaios.scheduler.api.blob_upload import upload_blob
+from wsaios.scheduler.api.requests import (
+    WRITTEN_FILES,
+    A,
+    ActOn,
+    BatchLookUp,
+    BatchProgressOf,
+    BatchResume,
+    BatchStatusOf,
+    GetRecords,
+    ListBatches,
+    PutRecords,
+    Request,
+    Responder,
+    WhyOf,
+)
+from wsaios.scheduler.core.dispatch.caps import UNCOUNTED
+
+Phase = Literal["check", "accept", "run", "write"]
+Rows = Callable[[], Iterator[Mapping[str, object]]]
+"""Yields the rows to submit, anew for each attempt."""
+TICK_S: Final = 0.1
+_STOP_CHARS: Final = 1500
+"""Enough for a provider's error and the advice that follows it."""
+STALL_S: Final = 10.0
+CHUNK_ROWS: Final = 1000
+_RECENT_BATCHES: Final = 100
+_TRANSIENT: Final = frozenset({"slot", "order", "nothing"})
+
+
+class BatchListener(Protocol):
+    """Receives the progress of a batch run."""
+
+    def phase(self, phase: Phase, total: int) -> None:
+        """Start a phase; `total` is in bytes for "check", otherwise in rows."""
+
+    def advance(self, done: int, failed: int = 0) -> None:
+        """Report how much of the current phase is done, and how many of those rows failed."""
+
+    def used(self, usage: Usage) -> None:
+        """Report the tokens and cost of the batch so far. Not called while it has used none."""
+
+    def note(self, text: str) -> None:
+        """Show a message to the user."""
+
+
+class Host(ABC):
+    """The scheduler on which a batch runs."""
+
+    url: str = ""
+    """The address of its ledger, if that is known."""
+
+    @abstractmethod
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+
+    @abstractmethod
+    async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
+        """Accept a batch that is never pruned, and that `BatchLookUp` finds by its key."""
+
+    @abstractmethod
+    async def release(self, batch: Batch, listener: BatchListener) -> None:
+        """Let the rows of a resumed batch start, or raise an error that says why they cannot."""
+
+    @abstractmethod
+    async def wait(self, batch: Batch) -> None:
+        """Wait until every row of the batch has finished."""
+
+    async def checked(self, plan: BatchPlan, listener: BatchListener, wait_s: float | None) -> BatchPlan:  # noqa: ARG002  # for subclasses
+        """Return the plan whose rows are submitted, after the checks that need a running scheduler."""
+        return plan
+
+    async def final_progress(self, batch: Batch) -> BatchProgress:
+        """Return the progress of a batch that has finished."""
+        return await self.ask(BatchProgressOf(batch.id))
+
+
+class CommandHost(Host):
+    """The host that `open_host` yields for the ledger at `url`: call `planning`, `start` and at last `stop`."""
+
+    @property
+    def runs_here(self) -> bool:
+        """Whether this process calls the handlers, and so knows their prices and caches."""
+        return False
+
+    @abstractmethod
+    async def planning(self, request: BatchRequest) -> tuple[BatchRequest, Supplied]:
+        """Return the request to plan, with stand-ins for the handlers that only the scheduler has."""
+
+    @abstractmethod
+    async def start(self, plan: BatchPlan, who: str, listener: BatchListener) -> None:
+        """Get ready to run a plan, under the name `who`."""
+
+    async def finish(self) -> None:
+        """Complete what this process has begun for other runs. Call it before `stop`, unless the run is interrupted."""
+
+    async def pause(self, batch: int, note: Callable[[str], None]) -> None:
+        """Keep the rows of an interrupted run from starting, if they would after `stop`."""
+
+    @abstractmethod
+    async def stop(self) -> None:
+        """Release what the run has used."""
+
+    @abstractmethod
+    def afterwards(self) -> AbstractAsyncContextManager[Responder]:
+        """Return a context in which reads are answered after `stop`."""
+
+    def exclusive(self, name: str) -> AbstractAsyncContextManager[Any]:  # noqa: ARG002  # for subclasses
+        """Return a lock against other runs, unless `start` has excluded them."""
+        return nullcontext()
+
+    async def written_files(self, keys: list[str]) -> list[Record]:
+        """Return the records of output files that have these keys."""
+        return await self.ask(GetRecords(WRITTEN_FILES, keys))
+
+    async def record_written(self, values: dict[str, bytes]) -> None:
+        """Store records of output files, by key."""
+        await self.ask(PutRecords([RecordChange(WRITTEN_FILES, key, value) for key, value in values.items()]))
+
+
+class BatchDriver:
+    """One run of a plan: call `find`, `announce`, `start` and `follow`, in this order.
+
+    With `handler_wait_s`, it is an error if nothing offers one of the batch's handlers for that long.
+
+    Attributes:
+        batch: The batch with its latest counts; None until it has been found or accepted.
+        before: The rows that had finished when this run began.
+        spent: What the batch has used, including its earlier runs.
+        stopped: Why the batch stopped by itself, in the terms of the request's options.
+    """
+
+    def __init__(
+        self, plan: BatchPlan, host: Host, listener: BatchListener, *, handler_wait_s: float | None = None
+    ) -> None:
+        self._plan = plan
+        self._key = plan.key
+        self._host = host
+        self._listener = listener
+        self._handler_wait_s = handler_wait_s
+        self._held = self._paused = self._pays_again = False
+        self.provider = ProviderProgress(listener.note, no_wait=plan.request.no_wait)
+        self.cascade = CascadeProgress(listener.note)
+        self.batch: Batch | None = None
+        self.before = 0
+        self.spent = NOTHING
+        self.stopped: Stop | None = None
+        self._kept_caps: dict[str, Any] = {}
+
+    async def find(self, is_own_file: Callable[[Batch], bool] = lambda _: False) -> FoundBatch | None:
+        """Return the earlier batch of the same plan, unless there is none or its results must not be used."""
+        plan = self._plan
+        # The plan's own key comes last, because a host submits under the key that it was last asked for.
+        for key in dict.fromkeys((await self._newest_key(), plan.key)):
+            found = await self._host.ask(BatchLookUp(key))
+            if found is None or plan.request.fresh:
+                continue
+            continues, note = may_continue(plan, found.batch, own_file=is_own_file(found.batch))
+            if note is not None:
+                self._listener.note(note)
+            if continues:
+                self._key = key
+                return found
+        return None
+
+    async def _newest_key(self) -> str:
+        """Return the key of the plan's newest batch, which differs if only one of the two is a running scheduler's."""
+        plan = self._plan
+        if plan.shared_key is None or plan.request.fresh:
+            return plan.key
+        recent = await self._host.ask(ListBatches(_RECENT_BATCHES, handler=plan.request.callee, states=["sealed"]))
+        alike = (each.meta for each in recent if each.meta.get("key") == plan.key or is_same_request(plan, each.meta))
+        return str(next(alike, {}).get("key", plan.key))
+
+    async def announce(self, found: FoundBatch | None, earlier: BatchView | None) -> None:
+        """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for."""
+        plan, ended = self._plan, {} if found is None else found.batch.ended
+        if earlier is None or (found is not None and encode(found.batch.id, "batch") == earlier.id):
+            return
+        if (change := describe_change(plan, earlier)) is not None:
+            self._listener.note(change)
+        reused = ended.get(State.SUCCEEDED, 0)
+        failed = 0 if plan.request.retry_failed else ended.get(State.FAILED, 0) + ended.get(State.LOST, 0)
+        failed = max(failed, len(plan.table.findings.failed_rows))  # rows that cannot be read make no call
+        if plan.reuses and reused + failed < plan.checked.rows:
+            try:
+                reused = max(reused, len(await answered_rows_on(plan, self._host.ask)))
+            except WrongVersion:  # the scheduler is of an earlier release, and cannot count them
+                return
+        self._listener.note(describe_cost(plan, reused, max(0, plan.checked.rows - reused - failed)))
+
+    async def start(self, found: FoundBatch | None) -> Batch:
+        """Resume the batch that `find` returned, or submit a new one, and return it."""
+        plan, accepted = self._plan, None
+        if found is None:
+            if plan.request.resume:
+                self._listener.note("there is nothing to resume; starting the batch")
+            self.batch = accepted = await self._submit()
+        elif plan.request.retry_failed:
+            replayed = await self._host.ask(ActOn("replay", Scope("batch", found.batch.id), ""))
+            self._listener.note(f"running {amount(int(replayed), 'failed row')} again")
+        elif found.has_work:
+            self._listener.note(f"resuming {encode(found.batch.id, 'batch')}")
+        options = None if accepted else plan.request.changeable()
+        out = plan.meta().get("out", "")
+        self.batch = await self._host.ask(BatchResume(self._key, options, out, bool(out) and not plan.request.fresh))
+        if is_moved(plan, self.batch.meta):
+            await self._end_pause(self.batch)
+        self._keep_operator_caps(self.batch)
+        self.before = 0 if accepted else sum(self.batch.ended.values())
+        return self.batch
+
+    async def _end_pause(self, batch: Batch) -> None:
+        """Undo the pause with which a running scheduler keeps the batch of an interrupted run for its next one."""
+        view = await self._host.ask(BatchStatusOf(batch.id))
+        if view.paused and view.stopped is None:
+            await self._host.ask(ActOn("resume", Scope("batch", batch.id), ""))
+
+    def _keep_operator_caps(self, batch: Batch) -> None:
+        """Note the caps that are in effect in place of the request's, because an operator has set them."""
+        caps, request = operator_caps(batch.meta), self._plan.request
+        self._kept_caps = {name: value for name, value in caps.items() if value != getattr(request, name)}
+        for name, value in () if is_finished(batch) else self._kept_caps.items():
+            self._listener.note("an operator has set " + option(name, value) + ", which only an operator can change")
+
+    async def follow(self, batch: Batch) -> None:
+        """Report the progress of the batch that `start` returned, until it has finished or stopped."""
+        if is_finished(batch):
+            final = await self._host.final_progress(batch)
+            self.spent = final.spent
+            self.provider.batches = [each for each in final.view.provider_batches if each.id]
+            self.cascade.report(final.view)
+        else:
+            await self._run(batch)
+        if self.before and (repricing := describe_repricing(self._plan, self.spent)) is not None:
+            self._listener.note(repricing)
+
+    async def _run(self, batch: Batch) -> None:
+        host, listener = self._host, self._listener
+        await host.release(batch, listener)
+        finished = asyncio.ensure_future(host.wait(batch))
+        listener.phase("run", batch.rows)
+        try:
+            await self._poll(batch, finished)
+            if self.stopped is None:
+                await finished
+                self._report(batch, await host.final_progress(batch))
+        finally:
+            finished.cancel()
+
+    async def _submit(self) -> Batch:
+        plan = self._plan
+        checked = await self._host.checked(plan, self._listener, self._handler_wait_s)
+        self._listener.phase("accept", plan.checked.rows)
+        rows = partial(self._counted, checked)
+        options = {"then": plan.request.way, **checked.definition(), **plan.request.changeable()}
+        options |= {"reuse": True} if plan.reuses or plan.reuses_after_function else {}
+        meta = plan.meta() | ({FRESH: True} if plan.request.fresh and not plan.request.cache else {})
+        try:
+            await self._store_attachments()
+            accepted = await self._host.submit(plan.request.callee, rows, options, plan.key, meta)
+        except (Unacknowledged, Interrupted) as error:
+            # Whether or not the batch was accepted, the next run finds out by its key.
+            again = "this" if plan.files is None else "the same command"
+            reason = f"{error.reason or 'it was briefly unavailable'}; nothing is lost, so run {again} again"
+            raise LedgerUnavailable("the ledger", reason) from error
+        # The core counts outcomes in its own record before they are committed.
+        return replace(accepted, ended=dict(accepted.ended))
+
+    async def _store_attachments(self) -> None:
+        """Store one attachment at a time, so that memory does not grow with their number."""
+        if self._plan.intake.attachments is None:
+            return
+        blobs = self._plan.blobs()
+        while (blob := await asyncio.to_thread(next, blobs, None)) is not None:
+            await upload_blob(self._host.ask, "", blob)
+
+    def _counted(self, plan: BatchPlan) -> Iterator[Mapping[str, object]]:
+        for count, row in enumerate(plan.rows(), 1):
+            yield row
+            if count % CHUNK_ROWS == 0:
+                self._listener.advance(count)
+
+    async def _poll(self, batch: Batch, finished: "asyncio.Future[None]") -> None:
+        done, moved_s, explained_s, stall_s, unavailable = -1, 0.0, 0.0, STALL_S, False
+        while not finished.done():
+            try:
+                progress = await self._host.ask(BatchProgressOf(batch.id))
+                view, now_s = progress.view, time.monotonic()
+                if done < 0 and progress.spent.unpriced and self._plan.request.max_cost is not None:
+                    unpriced = f"the earlier calls without a price ({progress.spent.unpriced:,})"
+                    self._listener.note(option("max_cost") + f" leaves out {unpriced}")
+                self._report(batch, progress)
+                if view.stopped is not None and not view.finished and not self._fails_rows(view.stopped):
+                    stop = replace(view.stopped, message=one_line(view.stopped.message, _STOP_CHARS))
+                    is_new_cap = stop.reason == "cap" and _caps(view.definition) != _caps(definition_of(batch.meta))
+                    self.stopped = stop if is_new_cap else self._explained(stop)
+                    return
+                if (waiting := self.provider.stop(progress)) is not None:
+                    self.stopped = waiting
+                    return
+                self._report_outage(view, progress.outage)
+                self._report_pause(view)
+                is_explained = self._held or self._paused or progress.waits_for_provider
+                if view.done + self.cascade.asked != done or is_explained:
+                    done, moved_s, explained_s, stall_s = view.done + self.cascade.asked, now_s, now_s, STALL_S
+                elif now_s - explained_s > stall_s:
+                    await self._explain_stall(batch, now_s - moved_s)
+                    explained_s, stall_s = time.monotonic(), 2 * stall_s
+                unavailable = False
+            except LedgerUnavailable as error:
+                # Running rows continue; `finished` fails if the outage is permanent.
+                if not unavailable:
+                    self._listener.note(f"waiting for the ledger: {error.reason}")
+                unavailable = True
+            await asyncio.wait([finished], timeout=TICK_S)
+
+    def _fails_rows(self, stop: Stop) -> bool:
+        """Return whether the request wants this stop to fail the remaining rows, so that the batch finishes."""
+        return self._plan.request.on_stop == "fail" and not pauses(BatchDefinition(on_stop="fail"), stop)
+
+    def _explained(self, stop: Stop) -> Stop:
+        """Return a stop in the terms of the request's options, if these offer a way on."""
+        request, spent = self._plan.request, self.spent
+        if stop.reason == "not_online":
+            return replace(stop, message=stop.message + ", or leave out " + option("finish_within_s"))
+        if stop.reason == "account" and request.provider_batch and "OperationNotSupported" in stop.message:
+            # Rows went online before any went to Azure's batch deployment, as they do once the time limit has passed.
+            hint = "; set online_model to a deployment of the same model that takes online calls"
+            if request.finish_within_s is not None:
+                hint += ", or leave out " + option("finish_within_s")
+            return replace(stop, message=stop.message + hint)
+        if stop.reason == "not_found":
+            return replace(stop, message=stop.message + " with " + option("retry_failed", value=True))
+        if stop == UNCOUNTED:
+            caps = option("max_cost") + " and " + option("token_budget")
+            message = "the model reports no token counts, so " + caps + " cannot work"
+        elif stop.reason != "cap":
+            return stop
+        elif self._kept_caps:
+            message = f"{stop.message}; ask an operator for a higher cap"
+        elif request.token_budget is not None and spent.tokens >= request.token_budget:
+            cap = option("token_budget", request.token_budget)
+            message = f"the batch has used {amount(spent.tokens, 'token')}, which reaches " + cap
+        elif request.max_cost is not None:
+            cap = option("max_cost") + f" {request.max_cost:g}"
+            message = f"the batch has cost {format_cost(spent.view().cost)}, which reaches " + cap
+        else:
+            return stop
+        return Stop(stop.reason, message)
+
+    def take_counts(self, batch: Batch, progress: BatchProgress) -> None:
+        """Bring `batch` and `spent` up to date."""
+        ended = {state: progress.view.ended.get(state.word, 0) for state in ENDED}
+        self.batch = replace(batch, ended=ended, meta=batch.meta | {REUSED: progress.view.reused})
+        self.spent = progress.spent
+
+    def _report(self, batch: Batch, progress: BatchProgress) -> None:
+        view = progress.view
+        self.take_counts(batch, progress)
+        self.provider.report(progress)
+        self.cascade.report(view)
+        if PAYS_AGAIN in view.meta and not self._pays_again:
+            self._pays_again = True
+            self._plan.warn(pays_again_note(view.meta[PAYS_AGAIN]))
+        if self.spent.tokens or self.spent.nanocost:
+            self._listener.used(self.spent.view())
+        self._listener.advance(view.done, view.done - view.ended.get(State.SUCCEEDED.word, 0))
+
+    def _report_outage(self, view: BatchView, outage: str | None) -> None:
+        if outage is not None and not self._held:
+            holding = f"holding the batch for up to {view.definition.outage_timeout_s:g} s"
+            self._listener.note(f"the provider is not answering; {holding}: {one_line(outage)}")
+        elif outage is None and self._held:
+            self._listener.note("the batch continues")
+        self._held = outage is not None
+
+    def _report_pause(self, view: BatchView) -> None:
+        if view.paused and not self._paused:
+            command = f"wsaios batch resume {view.id}{ledger_flag(self._host.url)}"
+            self._listener.note(f"{view.id} was paused; `{command}` lets it continue")
+        elif self._paused and not view.paused:
+            self._listener.note("the batch continues")
+        self._paused = view.paused
+
+    async def _explain_stall(self, batch: Batch, stalled_s: float) -> None:
+        """Say why no row has finished recently, unless rows are running and merely slow."""
+        progress, note = await self._host.ask(BatchProgressOf(batch.id, explain=True)), self._listener.note
+        if progress.retry is not None:
+            reason, *_ = progress.retry.splitlines() or [""]
+            note(f"rows are waiting for a retry; the next one: {reason:.200}")
+        elif progress.waiting:
+            why = await self._host.ask(WhyOf(progress.waiting))
+            is_missing = why.waits_for in {"handler", "lane"}
+            if is_missing and self._handler_wait_s is not None and stalled_s >= self._handler_wait_s:
+                raise UnknownHandler(batch.handler, why.detail)
+            if why.cause == "no_worker":
+                note(why.detail)
+            elif why.waits_for not in _TRANSIENT:
+                note(f"nothing is running: {why.id} is {why.state}: {why.detail}")
+
+
+def _caps(definition: BatchDefinition) -> tuple[float | None, int | None]:
+    return definition.max_cost, definition.token_budget
+
+
+def is_finished(batch: Batch) -> bool:
+    """Return whether every row of a batch has finished."""
+    return sum(batch.ended.values()) >= batch.rows

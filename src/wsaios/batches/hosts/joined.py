@@ -1,0 +1,81 @@
+"""The scheduler of the run that owns a SQLite ledger, as a later run of the same user reaches it."""
+
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.batches.hosts.driver import BatchListener, Host, Rows
+from wsaios.batches.hosts.run_needs import needs_of
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.definitions.calls import TaskBuilder
+from wsaios.kernel.errors import LedgerUnavailable, NotRunning
+from wsaios.kernel.task import INTERACTIVE_FROM, Batch
+from wsaios.scheduler.api.requests import A, BatchEnd, BatchOpen, FollowBatch, JoinRun, Request
+from wsaios.transport.encoding import chunked, plain
+from wsaios.transport.owner_upload import send_batch
+from wsaios.transport.retry import ConnectionLost
+from wsaios.transport.unix.client import SocketClient
+from wsaios.transport.unix.connection import Connection
+from wsaios.transport.unix.frames import MAX_FRAME_BYTES
+
+_MARGIN_BYTES: Final = 1 << 16
+_TRIAL_PRIORITY: Final = INTERACTIVE_FROM - 1
+"""The highest priority that takes no reserved calls. Without it, a trial would wait for all rows of a long run."""
+
+
+class JoinedHost(Host):
+    """One connection to the owner. The batch runs only while it is open; once it is not, `ConnectionLost` is raised."""
+
+    _connection: Connection
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self._client = SocketClient(url)
+        self._is_trial = False
+
+    async def join(self, plan: BatchPlan) -> str | None:
+        """Return why the owner cannot run the plan: an empty text if it can, and None if it does not listen now."""
+        needs = needs_of(plan)
+        self._is_trial = plan.request.sample is not None or plan.request.limit is not None
+        try:
+            connection = await self._client.connect()
+        except LedgerUnavailable as error:
+            return f"it cannot be reached ({error.reason})"
+        if connection is None:
+            return None
+        self._connection = connection
+        if plan.on_workers:
+            return "this run needs workers"
+        return await self.ask(JoinRun(msgspec.json.encode(needs)))
+
+    async def stop(self) -> None:
+        """Close the connection."""
+        await self._client.close()
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+        try:
+            return await self._connection.ask(request)
+        except NotRunning as error:
+            raise ConnectionLost(str(error)) from error
+
+    async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
+        """Upload the batch. The rows of a trial go ahead of those that wait."""
+        if self._is_trial and not options.get("priority"):
+            options = options | {"priority": _TRIAL_PRIORITY}
+        builder = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
+        chunks = chunked(rows(), lambda row: builder.encode(row, None))
+        return await send_batch(self, BatchOpen(handler, plain(options), keep=True, meta=meta, key=key), chunks)
+
+    async def release(self, batch: Batch, listener: BatchListener) -> None:
+        """Let the rows of the batch start. Raises `NotPossible` if they are paused."""
+        for note in await self.ask(FollowBatch(batch.id)):
+            listener.note(note)
+
+    async def continue_batch(self, batch: Batch) -> None:
+        """Take up a batch that was released on an earlier scheduler."""
+        await self.ask(FollowBatch(batch.id, continues=True))
+
+    async def wait(self, batch: Batch) -> None:
+        """Wait until every row of the batch has finished."""
+        await self.ask(BatchEnd(batch.id))

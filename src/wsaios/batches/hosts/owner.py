@@ -1,0 +1,177 @@
+"""A scheduler that owns the ledger for the sake of one batch, and runs only it and those of the runs that join it."""
+
+import asyncio
+import os
+import time
+from collections import ChainMap
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from wsaios.batches.hosts.blockers import describe_limits, refuse_paused
+from wsaios.batches.hosts.driver import TICK_S, BatchListener, Host, Rows
+from wsaios.batches.hosts.joined_runs import JoinedRuns, RunDispatcher
+from wsaios.batches.plan.on_workers import is_stand_in, refuse_other_model
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.plan.worker_signature import planned_for
+from wsaios.bootstrap.interpreter import TUNING
+from wsaios.bootstrap.limits import configured_limits
+from wsaios.bootstrap.settings import Settings
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.config.lanes import local_lanes
+from wsaios.inference.serving.cache import ANSWERS
+from wsaios.kernel.batch_progress import BatchProgress
+from wsaios.kernel.config_version import ModelUpdate
+from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, UnknownHandler
+from wsaios.kernel.message import option
+from wsaios.kernel.ports.events import Hold, RestrictToBatches
+from wsaios.kernel.task import MODEL, Batch, HandlerSpec
+from wsaios.ledger.location import locate
+from wsaios.registry.handler_info import described_by
+from wsaios.registry.plugins.loading import Plugins
+from wsaios.registry.provider_batches import connect_provider_batches
+from wsaios.registry.working_dir import lanes_from
+from wsaios.scheduler.api.dispatcher import Dispatcher
+from wsaios.scheduler.api.records import Records
+from wsaios.scheduler.api.requests import A, BatchEnd, Request
+from wsaios.scheduler.service.explain import NO_WORKER
+from wsaios.scheduler.service.read_retry import read_with_retry
+from wsaios.transport.connect import server_for
+
+
+class OwnerHost(Host):
+    """Runs the handlers of one plan. `grace_s` is how long `stop` waits for running rows."""
+
+    def __init__(self, plan: BatchPlan, url: str, grace_s: float) -> None:
+        self._plan = plan
+        self.url = url
+        self._refusal: InvalidInput | None = None
+        settings = Settings(lanes_from(plan.folder), grace_s=grace_s, serves=False)
+        settings = replace(settings, retention_s=plan.models.config.ledger.retention_s)
+        settings = replace(settings, lanes=local_lanes(plan.models.config.lanes, settings.lanes))
+        settings = replace(settings, limits=configured_limits(settings.limits, plan.models.config))
+        self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote, for_run=True)
+        self._dispatcher = Dispatcher(self.wiring.service)
+        self.wiring.follow_workers(self._take_offer)
+        self._runs = JoinedRuns(plan, self.wiring, url, self._dispatcher)
+        models = ChainMap(plan.models.served, self._runs.registry.models.served)
+        connect_provider_batches(self.wiring, plan.registry.handlers, models)
+        self._server = server_for(url, self.wiring, partial(RunDispatcher, self._runs, self._refuse_other_work))
+        self._plugins = Plugins(None, self.wiring, plan.models.config, [])
+        plan.registry.connect(self.wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
+
+    async def start(self, who: str) -> None:
+        """Acquire the ledger under the name `who`. No work starts until `release`."""
+        self.wiring.loop.post(RestrictToBatches(frozenset()))
+        self.wiring.loop.post(Hold(held=True))
+        await self.wiring.start(who)
+        self._who = who
+        # Where there can be no socket, the batch still runs, and other runs wait for it.
+        with suppress(LedgerUnavailable):
+            await self._server.open()
+        self._plugins.start()
+        if self.wiring.remote is not None:
+            # This run follows the file, so workers must drop what was applied to an earlier scheduler.
+            self.wiring.remote.update_models(ModelUpdate())
+
+    async def finish_other_runs(self, note: Callable[[str], None]) -> None:
+        """Start no more rows, and wait for the calls in progress if other runs have rows here."""
+        core = self.wiring.loop.core
+        if self._runs.has_run_others and core is not None:
+            if core.executor.slots.taken():
+                note("letting the running calls finish before another run takes over")
+            await self.wiring.lifecycle.drain()
+
+    async def stop(self) -> None:
+        """Let running rows finish, release the ledger and unload the models."""
+        await self.wiring.stop(self._server.stop_accepting)
+        await self._server.close()
+        await self._plugins.stop()
+        await self._runs.registry.stop()
+        await self._plan.registry.stop()
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+        return await self._dispatcher.ask(request)
+
+    async def checked(self, plan: BatchPlan, listener: BatchListener, wait_s: float | None) -> BatchPlan:
+        """If only workers can import the handler, wait for one, and check the rows against its arguments.
+
+        Raises:
+            UnknownHandler: no worker has joined within `wait_s`.
+        """
+        name, remote = plan.request.callee, self.wiring.remote
+        handler = plan.registry.handlers.get(name)
+        if remote is None or handler is None or not is_stand_in(handler.function):
+            return plan
+        if not remote.is_offered_now(name):
+            listener.note(f"{NO_WORKER} yet: waiting for a worker with {name!r} to join lane {plan.request.lane!r}")
+        began_s = time.monotonic()
+        while not remote.is_offered_now(name):
+            if wait_s is not None and time.monotonic() - began_s > wait_s:
+                raise UnknownHandler(name, f"{NO_WORKER} after {wait_s:g} s")
+            await asyncio.sleep(TICK_S)
+        return await asyncio.to_thread(planned_for, plan, described_by(remote.offers[name]))
+
+    async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
+        """Accept the batch."""
+        return await self.wiring.service.submissions.submit_many(
+            handler, rows(), options, keep=True, key=key, meta=meta, checked=True
+        )
+
+    async def release(self, batch: Batch, listener: BatchListener) -> None:
+        """Load the models, and start the rows of this batch.
+
+        Raises:
+            NotPossible: the work is paused.
+            ModelUnavailable: a model cannot be loaded.
+            InvalidInput: the workers have other settings for a model.
+        """
+        await refuse_paused(self.wiring, self.url, self._plan.specs, batch)
+        await self.continue_batch(batch)
+        for note in await describe_limits(self.wiring, self.url, self._plan.specs, batch):
+            listener.note(note)
+
+    async def continue_batch(self, batch: Batch) -> None:
+        """Do what `release` does, also for a paused batch, and without notes."""
+        plan = self._plan
+        await plan.models.load(skip={name.removeprefix(MODEL) for name in plan.on_workers})
+        TUNING.expect_requests(plan.models.concurrent_requests)
+        if self._refusal is not None:
+            raise self._refusal
+        self._runs.follow(self, batch.id)
+
+    async def wait(self, batch: Batch) -> None:
+        """Wait until every row of the batch has finished. Raises `InvalidInput` if a worker with other models joins."""
+        finished = asyncio.ensure_future(self._dispatcher.wait(BatchEnd(batch.id)))
+        try:
+            while self._plan.on_workers and not finished.done():
+                await asyncio.wait([finished], timeout=TICK_S)
+                if self._refusal is not None:
+                    raise self._refusal
+            await finished
+        finally:
+            finished.cancel()
+
+    def _refuse_other_work(self) -> LedgerOwned:
+        advice = "it takes no other work than batch runs, so wait until it has finished, or use another "
+        owner = f"{self._who!r} (pid {os.getpid()})"
+        return LedgerOwned(locate(self.url).name, owner, advice + option("ledger"))
+
+    def _take_offer(self, offered: HandlerSpec) -> HandlerSpec:
+        """Pass on what workers offer. If their model is another one, hold all rows before any of them is sent there."""
+        models, name, offer = self._plan.models, offered.name.removeprefix(MODEL), self.wiring.offer_of(offered.name)
+        if offered.name in self._plan.on_workers and offer is not None and name in models.config.models:
+            try:
+                refuse_other_model(models.served[name], models.config.models[name], offer.settings)
+            except InvalidInput as error:
+                self._refusal = error
+                self.wiring.lifecycle.hold()
+        return self._plan.registry.take_offer(offered)
+
+    async def final_progress(self, batch: Batch) -> BatchProgress:
+        """Return the progress of a finished batch, waiting out a short outage of the ledger."""
+        return await read_with_retry(self.wiring.loop, super().final_progress, batch)

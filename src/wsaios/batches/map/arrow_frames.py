@@ -1,0 +1,141 @@
+"""Polars frames, Arrow tables, and the other frames that narwhals supports, whose columns each have one type."""
+
+import sys
+from array import array
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final
+
+import narwhals as nw
+
+from wsaios.batches.map.frames import ColumnFrame, Columns, Types, Warn
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.errors import InputError
+from wsaios.kernel.value_type import ValueType
+from wsaios.tables.output.column_types import Misfit, converted
+from wsaios.tables.output.table import json_text
+
+_MAX_SPARSE_FIELDS: Final = 32
+_VECTOR_LENGTH: Final = 64
+"""A list of at least so many floats is kept as an array, which takes a quarter of the memory."""
+_CHUNK_ROWS: Final = 64
+_DECLARED: Final = {"integer": nw.Int64, "number": nw.Float64, "boolean": nw.Boolean, "date": nw.Date}
+
+
+class ArrowFrame(ColumnFrame):
+    """A frame with typed columns. `restore` turns its eager form back into the kind that the user gave."""
+
+    def __init__(self, frame: "nw.DataFrame[Any]", restore: Callable[[Any], Any]) -> None:
+        self._frame = frame
+        self._restore = restore
+        self.names, self.rows = frame.columns, len(frame)
+
+    def column(self, at: int) -> list[Any]:
+        """Return the values of a column. NaN counts as missing."""
+        cells = self._frame.get_column(self.names[at])
+        kind = cells.dtype
+        if kind == nw.Float32:
+            # The shortest text of a 32-bit 0.7 is 0.7, while its exact value is 0.699999988079071.
+            return [None if text is None else float(text) for text in cells.fill_nan(None).cast(nw.String).to_list()]
+        return list((cells.fill_nan(None) if kind == nw.Float64 else cells).to_list())
+
+    def take(self, positions: list[int]) -> "ArrowFrame":
+        """Return the rows at these positions."""
+        return ArrowFrame(self._frame[positions, :], self._restore)
+
+    def compact(self, result: Any) -> Any:
+        """Return a vector as an array of 64-bit floats, and any other result as it is."""
+        if type(result) is list and len(result) >= _VECTOR_LENGTH and set(map(type, result)) == {float}:
+            return array("d", result)
+        return result
+
+    def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:
+        """Return a new frame. A column whose values have no common type holds them as JSON text."""
+        added = []
+        for name, values in columns.items():
+            if name not in types and set(map(type, values)) - {type(None)} == {array}:
+                added.append(self._vectors(name, values))
+                continue
+            cells, kind = _typed_cells(name, _as_lists(values), types.get(name), warn)
+            added.append(nw.new_series(name, cells, kind, backend=self._frame.implementation))
+        return self._restore(self._frame.head(rows).with_columns(added).to_native())
+
+    def _vectors(self, name: str, values: list[Any]) -> "nw.Series[Any]":
+        """Return a column of vectors. Only a few of them are lists of Python floats at a time."""
+        parts = (_as_lists(values[at : at + _CHUNK_ROWS]) for at in range(0, len(values), _CHUNK_ROWS))
+        columns = [nw.new_series(name, each, nw.List(nw.Float64), backend=self._frame.implementation) for each in parts]
+        return nw.concat([each.to_frame() for each in columns]).get_column(name)
+
+
+def arrow_frame(data: Any) -> ArrowFrame | None:
+    """Return the frame, or None if `data` is none. A lazy Polars frame is collected, and returned as a lazy one."""
+    arrow, polars = sys.modules.get("pyarrow"), sys.modules.get("polars")
+    restore: Callable[[Any], Any] = _unchanged
+    if arrow is not None and isinstance(data, arrow.RecordBatch):
+        data, restore = arrow.Table.from_batches([data]), _record_batch
+    elif polars is not None and isinstance(data, polars.LazyFrame):
+        data, restore = data.collect(), polars.DataFrame.lazy
+    try:
+        frame = nw.from_native(data, eager_only=True, pass_through=True)
+    except nw.exceptions.DuplicateError:
+        raise InputError(ArrowFrame.label, "", "two columns have the same name; give each its own") from None
+    return ArrowFrame(frame, restore) if isinstance(frame, nw.DataFrame) else None
+
+
+def _unchanged(frame: Any) -> Any:
+    return frame
+
+
+def _record_batch(table: Any) -> Any:
+    columns = [each.combine_chunks() for each in table.columns]
+    return sys.modules["pyarrow"].RecordBatch.from_arrays(columns, schema=table.schema)
+
+
+def _as_lists(values: list[Any]) -> list[Any]:
+    return [each.tolist() if type(each) is array else each for each in values]
+
+
+def _typed_cells(name: str, values: list[Any], declared: ValueType | None, warn: Warn) -> tuple[list[Any], Any]:
+    """Return a column's cells and their type: the declared one, or else the one of its values, or else JSON text."""
+    if declared is not None:
+        with suppress(Misfit):
+            left_out: set[str] = set()
+            cells = converted(values, declared, left_out)
+            if left_out:
+                warn(f"column {name!r} lacks the keys that the schema does not name ({listed(sorted(left_out))})")
+            return cells, _dtype(declared)
+    if (kind := _common_type(values)) is not None:
+        return values, kind
+    return [None if each is None else json_text(each) for each in values], nw.String()
+
+
+def _dtype(declared: ValueType) -> Any:
+    if declared.items is not None:
+        return nw.List(_dtype(declared.items))
+    if declared.fields:
+        return nw.Struct({name: _dtype(each) for name, each in declared.fields.items()})
+    return _DECLARED.get(declared.kind, nw.String)()
+
+
+def _common_type(values: list[Any]) -> Any:
+    """Return the type that holds all these JSON values, or None if there is none."""
+    present = [each for each in values if each is not None]
+    kinds = set(map(type, present))
+    if kinds == {list}:
+        inner = _common_type([item for each in present for item in each])
+        return None if inner is None else nw.List(inner)
+    if kinds == {dict}:
+        names = {name: None for each in present for name in each}
+        # A struct gives each row the keys of all others, so with free keys it grows with the square of the rows.
+        if len(names) > _MAX_SPARSE_FIELDS and len(names) * len(present) > 2 * sum(map(len, present)):
+            return None
+        fields = {name: _common_type([each.get(name) for each in present]) for name in names}
+        return nw.Struct(fields) if fields and all(each is not None for each in fields.values()) else None
+    if int in kinds:
+        exact = 2**63 if kinds == {int} else 2**53
+        if not kinds <= {int, float} or any(type(each) is int and abs(each) >= exact for each in present):
+            return None
+        return nw.Int64() if kinds == {int} else nw.Float64()
+    return next(
+        (kind() for of, kind in ((str, nw.String), (float, nw.Float64), (bool, nw.Boolean)) if kinds <= {of}), None
+    )

@@ -1,0 +1,31 @@
+"""Recognize the kind of input that `map` was given."""
+
+import sys
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from wsaios.batches.map.frames import DictRows, Frame, PandasFrame
+from wsaios.kernel.errors import InvalidInput
+
+_KINDS: Final = "a pandas or Polars DataFrame, an Arrow table, a list of dicts, or the path of a file"
+
+
+def frame_of(data: object) -> Frame:
+    """Return the frame for what the user gave.
+
+    Raises:
+        InvalidInput: it is of another kind.
+    """
+    pandas = sys.modules.get("pandas")
+    if pandas is not None and isinstance(data, pandas.DataFrame):
+        return PandasFrame(data)
+    if not isinstance(data, list | tuple):
+        from wsaios.batches.map.arrow_frames import arrow_frame  # noqa: PLC0415  # imports narwhals
+
+        if (frame := arrow_frame(data)) is not None:
+            return frame
+    if hasattr(data, "to_frame"):
+        raise InvalidInput("data", f"must be {_KINDS}; for a Series, call to_frame() first")
+    if isinstance(data, Mapping | bytes) or not isinstance(data, Iterable):
+        raise InvalidInput("data", f"must be {_KINDS}, not {type(data).__name__}")
+    return DictRows(data)

@@ -1,0 +1,225 @@
+"""One call of `map`: plan the batch, run it on a scheduler, and return the rows."""
+
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from wsaios.batches.costs.changes import describe_no_work, describe_usage, how_to_ask_again, is_related
+from wsaios.batches.costs.projection import project
+from wsaios.batches.hosts.driver import BatchDriver, Host
+from wsaios.batches.map.frames import DictRows, Frame
+from wsaios.batches.map.inputs import frame_of
+from wsaios.batches.map.options import parse
+from wsaios.batches.map.results import Results, replaced_beside, result_column
+from wsaios.batches.plan.planner import BatchPlan, prepare
+from wsaios.batches.plan.supplied import InputRows, Supplied
+from wsaios.batches.progress.displays import SilentProgress, progress_for
+from wsaios.batches.progress.notebook import NotebookProgress, notebook_progress
+from wsaios.batches.results.error_counts import one_line
+from wsaios.batches.results.kept_columns import typed_rows
+from wsaios.batches.results.tally import label_lines, warning_lines
+from wsaios.batches.trial.report import trial_lines
+from wsaios.definitions.batch_definitions import no_effect
+from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.errors import BatchStopped, InvalidInput
+from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
+from wsaios.kernel.reuse import REUSED
+from wsaios.kernel.trial_views import Projection
+from wsaios.kernel.views import BatchView, amount
+from wsaios.ledger.location import STARTS_OVER
+from wsaios.scheduler.api.requests import ListBatches
+from wsaios.tables.files.opening import named_in
+from wsaios.tables.formats.header import folded
+from wsaios.tables.options import TableOptions
+
+HANDLER_WAIT_S: Final = 30.0
+"""How long rows may wait for a worker that has their handler."""
+_RECENT_BATCHES: Final = 50
+_BEFORE_RESUMING: Final = {
+    "cap": "raise the cap, and ",
+    "uncounted": "remove the cap, and ",
+    "cheap_model": "name another cheap_model, or fix its server and ",
+}
+
+
+class MapJob:
+    """The steps of one call. Inside `reporting`, call `prepare`, then `run` if there are rows, then `rows`.
+
+    Attributes:
+        call: The validated options.
+        listener: Shows the progress.
+        plan: The batch, once `prepare` has returned.
+        projection: What the whole input would cost, once a sample has run.
+    """
+
+    plan: BatchPlan
+    projection: Projection | None = None
+
+    def __init__(self, data: object, options: Mapping[str, Any]) -> None:
+        """Validate the kind of input and the options. Raises `InvalidInput`."""
+        named = named_in(data)
+        is_path = named is not None
+        self.call = parse(named or "", options)
+        for name, spelled in self.call.given.items():
+            if name in TableOptions.__struct_fields__ and not is_path:
+                raise no_effect(spelled, "applies only to a file")
+        self._frame: Frame = DictRows([]) if is_path else frame_of(data)
+        self._is_path = is_path
+        self._folder = Path.cwd()
+        self.listener = SilentProgress() if self.call.run.quiet else notebook_progress() or progress_for(quiet=False)
+        self._results = Results()
+        self._driver: BatchDriver | None = None
+
+    @contextmanager
+    def reporting(self) -> Iterator[None]:
+        """Show the progress during the block."""
+        try:
+            yield
+        finally:
+            self.listener.close()
+
+    def note(self, text: str) -> None:
+        """Show a message to the user."""
+        self.listener.note(text)
+
+    def _warn(self, text: str) -> None:
+        """Show a message about the input or the results, also in a quiet run."""
+        if not self.call.run.quiet:
+            self.listener.note(text)
+        elif sys.stderr is not None:
+            with suppress(OSError, ValueError):
+                sys.stderr.write(f"{text}\n")
+
+    def prepare(self, given: Supplied) -> BatchPlan:
+        """Check every row, and plan the batch. `given` describes the handlers that a scheduler or a plugin has."""
+        call, listener = self.call, self.listener
+        supplied = replace(
+            given,
+            rows=None if self._is_path else InputRows(self._frame, call.request.attach),
+            functions={**call.functions, **given.functions},
+            # A function's name holds the digest of its code.
+            revisions={**dict.fromkeys(call.functions, "code:"), **given.revisions},
+        )
+        self.plan = plan = prepare(
+            call.request,
+            self._folder,
+            lambda size: listener.phase("check", size),
+            listener.advance,
+            self._warn,
+            supplied,
+        )
+        if self._is_path:
+            self._frame = DictRows(typed_rows(plan.table, plan.checked.rows))
+        elif plan.table.only is not None:
+            self._frame = self._frame.take([number - 1 for number in plan.numbers])
+        self._check_result_column()
+        return plan
+
+    def _check_result_column(self) -> None:
+        into, names = self.call.run.into, self._frame.names
+        if into is None and "result" in names:
+            where = f"the column 'result' exists and is kept, so the new results are in {result_column(names)!r}"
+            self.plan.warn(f"{where}; " + option("into", "result") + " replaces it, or name another column")
+        elif into in names and into in self.plan.table.wanted:
+            reason = f"the rows are read from the column {into!r}, so a second call would be given its own results"
+            raise InvalidInput(option("into"), f"{reason}; name another column", code="conflict")
+        elif into is not None and folded(into) == folded(self.call.request.expect or ""):
+            reason = f"it would replace the right answers in {into!r}; name another column"
+            raise InvalidInput(option("into"), reason, code="conflict")
+        elif into is not None:
+            self._check_columns_beside(into)
+
+    def _check_columns_beside(self, into: str) -> None:
+        """Protect the user's columns whose names start with `into`, and name those that an earlier schema left."""
+        names, replaced = self._frame.names, replaced_beside(into, self.plan.layout)
+        is_repeated = f"{into}_error" in names
+        if own := [name for name in names if name in replaced and not is_repeated]:
+            reason = f"it would also replace {listed(own)}; drop or rename that first, or name another column"
+            raise InvalidInput(option("into"), reason, code="conflict")
+        if into in names and (is_repeated or into == "result"):
+            results = (row.get(into) for row in self._frame.records([into]))
+            keys = {key for each in results if isinstance(each, dict) for key in each}
+            earlier = {f"{into}_{key}" for key in (*keys, "correct")}
+            if into == "result":
+                earlier |= {"error", *keys}  # a call without `into` gives its columns no prefix
+            if stale := [name for name in names if name in earlier and name not in replaced]:
+                self.plan.warn(f"this call does not write {listed(stale)}, so the values there are of an earlier call")
+
+    async def run(self, host: Host, alone: AbstractAsyncContextManager[Any] | None = None) -> None:
+        """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""
+        self._driver = driver = BatchDriver(self.plan, host, self.listener, handler_wait_s=HANDLER_WAIT_S)
+        async with alone or nullcontext():
+            found = await driver.find()
+            await driver.announce(found, await self._previous(host))
+            batch = await driver.start(found)
+        await driver.follow(batch)
+        await self._results.read(self.plan, host.ask, batch.id, self.listener, self._frame)
+        if driver.stopped is None:
+            self.projection = await project(self.plan, host.ask, batch)
+
+    async def _previous(self, host: Host) -> BatchView | None:
+        """Return the newest batch of `map` on the same file, or a related one on data in memory; None if quiet."""
+        if self.call.run.quiet:
+            return None
+        name, recent = self.plan.file.path.name, await host.ask(ListBatches(_RECENT_BATCHES, states=["sealed"]))
+        of_map = (each for each in recent if "key" in each.meta and "out" not in each.meta)
+        alike = (each for each in of_map if each.meta.get("name") == name)
+        return next((each for each in alike if self._is_path or is_related(self.plan, each)), None)
+
+    @property
+    def batch(self) -> int | None:
+        """The batch's id, once it has been found or accepted."""
+        return None if self._driver is None or self._driver.batch is None else self._driver.batch.id
+
+    def rows(self, *, can_resume: bool = True) -> Any:
+        """Return the input with the results. `can_resume` says whether the ledger outlives the call.
+
+        Raises:
+            BatchStopped: the batch has stopped by itself.
+        """
+        frame, driver, trial = self._frame, self._driver, self._results.trial
+        columns, types = self._results.columns(frame.names, self.plan.layout, self.call.run.into)
+        rows = frame.with_columns(columns, self.plan.checked.rows, types, self._warn)
+        if driver is None or driver.batch is None:
+            return rows
+        name, done = encode(driver.batch.id, "batch"), self._results.errors.count(None)
+        if (stop := driver.stopped) is not None:
+            without = self.plan.request.rerun_suffix(accepted=True)
+            how = f"{_BEFORE_RESUMING.get(stop.reason, '')}call map again{without} to resume"
+            so_far = f"{done:,} of {amount(self.plan.checked.rows, 'row')} have a result"
+            raise BatchStopped(name, stop.reason, f"{stop}; {so_far}; {how if can_resume else STARTS_OVER}", rows)
+        for line in self._summary(driver, name, done):
+            self.listener.note(line)
+        if trial is not None:
+            in_notebook = isinstance(self.listener, NotebookProgress)
+            for line in trial_lines(tuple(trial.examples), trial.accuracy, self.projection, whole=in_notebook):
+                self.listener.note(line)
+        for line in (*warning_lines(self._results.tally.warnings), *rare_label_warnings(driver.cascade.view)):
+            self._warn(line)
+        return rows
+
+    def _summary(self, driver: BatchDriver, name: str, succeeded: int) -> Iterator[str]:
+        rows, results = self.plan.checked.rows, self._results
+        yield f"{name}: {amount(rows, 'row')}, {succeeded:,} succeeded, {rows - succeeded:,} failed"
+        yield from label_lines(results.tally.labels)
+        if driver.spent.tokens or driver.spent.nanocost:
+            yield describe_usage(driver.spent.view(), rows, driver.before)
+        if driver.cascade.view is not None:
+            yield from describe_cascade(driver.cascade.view, rows)
+        if reused := driver.batch and driver.batch.meta.get(REUSED):
+            again = how_to_ask_again(self.plan.request)
+            yield f"reused: {amount(reused, 'row')} from earlier batches, at no cost ({again})"
+        if results.truncated:
+            count = amount(len(results.truncated), "result")
+            yield f"truncated: {count} may be incomplete (token limit or unknown finish reason)"
+        if succeeded < rows:
+            yield f"first error: {one_line(next(filter(None, results.errors)))}"
+            yield "to run the failed rows again, add retry_failed=True"
+        if driver.before >= rows:
+            yield describe_no_work(self.plan.request, at_provider=bool(driver.provider.batches))

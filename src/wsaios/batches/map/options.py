@@ -1,0 +1,142 @@
+"""Turn the keyword arguments of `map` into a `BatchRequest`."""
+
+import os
+from collections.abc import Callable, Mapping
+from difflib import get_close_matches
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Any, Final, NoReturn
+
+import msgspec
+
+from wsaios.batches.map.option_types import MapOptions
+from wsaios.batches.plan.request import BatchRequest, request_of
+from wsaios.batches.plan.text_forms import parse_params, parse_price
+from wsaios.bootstrap.settings import GRACE_S
+from wsaios.config.models import ModelConfig
+from wsaios.definitions.batch_options import Rule, check_options, refuse_max_tokens, text
+from wsaios.definitions.credentials import CONNECTION_ADVICE, KEY_ADVICE, is_credential_name
+from wsaios.engines.invoke.code_digest import code_digest
+from wsaios.inference.answer_schema import answer_schema
+from wsaios.inference.openai.api_key import GivenKey
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
+from wsaios.tables.formats.mapping import ColumnMapping
+
+NAMES: Final = frozenset({*MapOptions.__annotations__, "dry_run"})
+ALIASES: Final = {"id": "id_column", "map": "mapping", "param": "params"} | {
+    name.removesuffix("_s"): name for name in NAMES if name.endswith("_s")
+}
+"""The flags whose options have another name. `map` takes both."""
+REFUSED: Final = {
+    "out": "map returns the rows; write them yourself, or use `wsaios batch run`",
+    "keep_columns": "map always returns the input's columns",
+    "keep_failed": "map always returns failed rows, with the cause in the column error",
+    "overwrite": "map writes no file; to replace a column, name it with into",
+    "json": "map returns the rows, and prints no JSON",
+}
+"""The flags of ``batch run`` that are no options, with the reason."""
+
+
+class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options that do not describe the batch."""
+
+    ledger: str | None = None
+    grace_s: float = GRACE_S
+    quiet: bool = False
+    dry_run: bool = False
+    into: Annotated[str | None, Rule(text)] = None
+
+
+class MapCall(msgspec.Struct, frozen=True):
+    """The validated options of one call.
+
+    Attributes:
+        functions: The functions among the handlers, by the names that they got.
+        given: The name under which each option was given, by its standard name.
+    """
+
+    request: BatchRequest
+    run: RunOptions
+    functions: dict[str, Callable[..., Any]]
+    given: dict[str, str]
+
+
+def parse(source: str | tuple[str, ...], options: Mapping[str, Any]) -> MapCall:
+    """Return the call that these keyword arguments describe. None counts as not given.
+
+    Raises:
+        InvalidInput: names an option that is unknown, does not apply to `map`, or has an invalid value.
+    """
+    values: dict[str, Any] = {"source": source, "out": ""}
+    functions: dict[str, Callable[..., Any]] = {}
+    given: dict[str, str] = {}
+    for spelled, value in options.items():
+        name = ALIASES.get(spelled, spelled)
+        if name in {"keep_columns", "keep_failed"} and value is True:
+            continue
+        if name not in NAMES or name in REFUSED:
+            _refuse(spelled)
+        if value is None:
+            continue
+        if name in given:
+            raise InvalidInput(option(spelled), f"is another name for {given[name]}; give only one", code="conflict")
+        given[name], values[name] = spelled, _convert(name, value, functions)
+    if ("handler" in given) == ("model" in given):
+        raise InvalidInput(option("model"), "give either model=NAME or handler=FUNCTION", code="conflict")
+    return MapCall(request_of(values, Path.cwd()), RunOptions(**check_options(values, RunOptions)), functions, given)
+
+
+def _refuse(name: str) -> NoReturn:
+    if name == "max_tokens":
+        refuse_max_tokens()
+    close = get_close_matches(name, sorted(NAMES - REFUSED.keys()), 1, 0.75)
+    if is_credential_name(name) or name in {"key", "token", "auth"}:
+        hint = f"give the key as api_key=…, or {KEY_ADVICE}"
+    elif name in CONNECTION_ADVICE:
+        hint = CONNECTION_ADVICE[name]
+    elif name in ModelConfig.__struct_fields__ and name not in NAMES:
+        hint = "declare the model in wsaios.toml, and give it that setting"
+    else:
+        hint = f"did you mean {close[0]}?" if close else f'for a parameter of the model, give params={{"{name}": …}}'
+    raise InvalidInput(option(name), REFUSED.get(name, f"map has no such option; {hint}"), code="unknown_option")
+
+
+def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) -> Any:
+    """Return a value with the type that the option is declared with. Add any function to `functions`."""
+    value = os.fspath(value) if isinstance(value, os.PathLike) else value
+    value = value.tolist() if type(value).__module__ == "numpy" else value
+    value = list(value) if isinstance(value, set | frozenset) else value
+    items = list(value) if isinstance(value, list | tuple) else [value]
+    if name == "schema" and not isinstance(value, str):
+        value = answer_schema(value, option(name))
+    elif name == "api_key" and isinstance(value, str):
+        value = GivenKey(value)
+    elif name == "handler":
+        value = _handler_name(value, functions)
+    elif name == "then":
+        value = [_handler_name(each, functions) for each in items]
+    elif name == "params":
+        value = (dict(value) if isinstance(value, Mapping) else parse_params(items)) or None
+    elif name == "mapping" and isinstance(value, Mapping):
+        value = {argument: str(column) for argument, column in value.items()}
+    elif name == "mapping":
+        value = dict(ColumnMapping.parse(text(option(name), each) for each in items).pairs)
+    elif name in {"price", "cheap_price"}:
+        value = parse_price(option(name), value if isinstance(value, str) else items)
+    elif name in {"id_column", "expect"} and type(value) is int:
+        value = str(value)
+    return value
+
+
+def _handler_name(handler: Any, functions: dict[str, Callable[..., Any]]) -> Any:
+    """Name a function after its code, so that neither an edited one nor another lambda gets its results or rows."""
+    if not callable(handler):
+        return handler
+    inner = handler
+    while isinstance(inner, partial):
+        inner = inner.func
+    name = f"{getattr(inner, '__name__', type(inner).__name__).strip('<>'):.100}-{code_digest(handler)[:12]}"
+    while functions.setdefault(name, handler) is not handler:
+        name += "+"
+    return name

@@ -1,0 +1,97 @@
+"""Lay the rows of a batch out as the columns that `map` adds."""
+
+from collections.abc import Collection
+from typing import Any, Final
+
+from wsaios.batches.hosts.driver import BatchListener
+from wsaios.batches.map.frames import Columns, Frame
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.results.reader import Ask
+from wsaios.batches.results.tally import Tally
+from wsaios.batches.trial.report import TrialResults
+from wsaios.kernel.value_type import ValueType
+from wsaios.tables.output.column_types import declared_types
+from wsaios.tables.output.layout import ResultLayout, free_name, free_names
+from wsaios.tables.output.table import field_values
+
+_PREFIX: Final = "result_"
+_OPTIONAL: Final = ("truncated", "prompt_warning", "thinking", "model")
+
+
+class Results:
+    """The result and the error of each row that has been read, the positions of truncated results, and any thinking.
+
+    `warnings` says, by position, which prompts were blank or cut. `tally` and `trial` are those of the reader.
+    """
+
+    def __init__(self) -> None:
+        self.values: list[Any] = []
+        self.errors: list[str | None] = []
+        self.truncated: set[int] = set()
+        self.thinking: dict[int, str] = {}
+        self.warnings: dict[int, str] = {}
+        self.models: list[str | None] = []
+        self.correct: list[bool | None] = []
+        self.tally = Tally(None)
+        self.trial: TrialResults | None = None
+
+    async def read(self, plan: BatchPlan, ask: Ask, batch: int, listener: BatchListener, frame: Frame) -> None:
+        """Read all rows of the plan's batch, finished or not, for this frame."""
+        listener.phase("write", plan.checked.rows)
+        reader = plan.reader(ask, batch)
+        self.tally, self.trial = reader.tally, reader.trial
+        async for page in reader.pages():
+            placed = list(enumerate(page, len(self.values)))
+            self.values += [frame.compact(row.value) for row in page]
+            self.errors += [row.error for row in page]
+            self.truncated.update(at for at, row in placed if row.outcome.truncated)
+            self.thinking.update((at, row.outcome.thinking) for at, row in placed if row.outcome.thinking)
+            self.warnings.update((at, row.warning) for at, row in placed if row.warning)
+            self.models += [row.outcome.model or None for row in page]
+            self.correct += [row.correct for row in page]
+            listener.advance(len(self.values))
+
+    def columns(
+        self, taken: Collection[str], layout: ResultLayout, into: str | None = None
+    ) -> tuple[Columns, dict[str, ValueType]]:
+        """Return the columns to add, and the types that the schema declares for them.
+
+        They are ``result``, the layout's fields, ``correct`` and ``model`` if it has them, ``truncated``,
+        ``prompt_warning`` and ``thinking`` if any row has them, and ``error``.
+        A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
+        With `into`, that is the name of the results and the prefix of all other names, so they replace earlier ones.
+        """
+        if into is not None:
+            own, types = self.columns((), layout)
+            names = {name: into if name == "result" else f"{into}_{name}" for name in own}
+            # The marks of an earlier call must not stay beside the new results.
+            earlier = (f"{into}_{name}" for name in _OPTIONAL if name not in own)
+            cleared: Columns = {name: [None] * len(self.values) for name in earlier if name in taken}
+            return {names[name]: own[name] for name in own} | cleared, {names[name]: types[name] for name in types}
+        result, truncated, error = (free_name(name, taken, _PREFIX) for name in ("result", "truncated", "error"))
+        marker: Columns = (
+            {truncated: [at in self.truncated for at in range(len(self.values))]} if self.truncated else {}
+        )
+        if layout.model is not None:
+            marker = {free_name("model", taken, _PREFIX): self.models, **marker}
+        if layout.correct is not None:
+            marker = {free_name("correct", taken, _PREFIX): self.correct, **marker}
+        for name, texts in (("prompt_warning", self.warnings), ("thinking", self.thinking)):
+            if texts:
+                marker[free_name(name, taken, _PREFIX)] = [texts.get(at) for at in range(len(self.values))]
+        objects = list(map(field_values, self.values)) if layout.fields else []
+        names = free_names(layout.fields, {*taken, result, *marker, error}, _PREFIX)
+        values = {name: [each.get(field) for each in objects] for field, name in names.items()}
+        types = declared_types(layout.answer, result, {name: field for field, name in names.items()})
+        return {result: self.values, **values, **marker, error: self.errors}, types
+
+
+def result_column(taken: Collection[str]) -> str:
+    """Return the column that gets the results if the call names none."""
+    return free_name("result", taken, _PREFIX)
+
+
+def replaced_beside(into: str, layout: ResultLayout) -> set[str]:
+    """Return the other columns that a call with `into` writes or clears."""
+    correct = () if layout.correct is None else ("correct",)
+    return {f"{into}_{name}" for name in (*layout.fields, *_OPTIONAL, *correct, "error")}

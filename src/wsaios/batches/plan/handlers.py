@@ -1,0 +1,238 @@
+"""Register the handlers and models of a plan, and refuse the settings that cannot apply to them."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from wsaios.batches.plan.attachments import RUNNING_WITH_ATTACHMENTS
+from wsaios.batches.plan.given_key import give_key
+from wsaios.batches.plan.on_workers import (
+    function_or_stand_in,
+    is_stand_in,
+    refuse_model_settings,
+)
+from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.rows.prompts import Prompts
+from wsaios.bootstrap.lanes import lanes_of
+from wsaios.bootstrap.log import StderrLog
+from wsaios.bootstrap.settings import Settings
+from wsaios.config.file import Config, read_config
+from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes, routes_of
+from wsaios.definitions.batch_definitions import new_definition, no_effect
+from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS
+from wsaios.definitions.calls import stages_of
+from wsaios.definitions.cascade_options import WHOLE_REQUEST
+from wsaios.definitions.credentials import KEY_ADVICE
+from wsaios.definitions.limits import of_handler, rate_of
+from wsaios.definitions.provider_batch_options import check_url
+from wsaios.engines.invoke.annotations import arguments_taken
+from wsaios.engines.invoke.handler_import import import_function
+from wsaios.engines.invoke.handlers import Handler
+from wsaios.inference.models import resolve
+from wsaios.inference.serving.registry import Models
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.limit import REQUESTS
+from wsaios.kernel.message import option
+from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.registry.registry import Registry
+from wsaios.scheduler.service.learning.service import require_classifier
+
+
+def registry_with_models(request: BatchRequest, folder: Path, given: Supplied) -> Registry:
+    """Find the models that the request names, and the handlers of plugins."""
+    names = [each.removeprefix(MODEL) for each in request.then if each.startswith(MODEL)]
+    config = given.config or _config(request, folder, given)
+    plugins = given.plugins(config)
+    config = replace(config, models=config.models | plugins.models)
+    # Only the first handler may run in the lane that lists it; `prepare` looks that up.
+    registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes))), StderrLog(), routes={})
+    models = registry.models
+    registry.from_plugins, models.sources = plugins.functions, plugins.sources
+    base_url, timeout_s = request.base_url, request.request_timeout_s
+    settings = _without_none(cache=request.cache or None, timeout_s=timeout_s)
+    for name in names:
+        models.find(name, base_url, **settings)
+    if request.model is not None:
+        own = _without_none(price=request.price, requests_per_minute=request.rpm, tokens_per_minute=request.tpm)
+        models.find(request.model, base_url, request.running, **own, **settings)
+    if request.cheap_model is not None:
+        models.find(request.cheap_model, base_url, **_without_none(price=request.cheap_price), **settings)
+    if request.cache and not models.served:
+        raise no_effect("cache", "applies only to a model, and not to the built-in one")
+    if base_url is not None and models.served.keys() <= models.config.models.keys():
+        raise no_effect("base_url", "applies only to a model that is not declared or built in, such as openai:NAME")
+    if request.api_key is not None:
+        give_key(request.api_key, request.model, models)
+    if request.model in models.served:
+        models.served[request.model].warn_of_misplaced(request.params or {})
+    for model in models.served.values():
+        # The checks of the rows need its kind, and the reuse of answers needs the version of its weights.
+        model.backend.find()
+    return registry
+
+
+def _config(request: BatchRequest, folder: Path, given: Supplied) -> Config:
+    """Read the configuration. A run of imported functions in built-in lanes takes only the plugins from it."""
+    is_plain = all(name in given.functions or (":" in name and not name.startswith(MODEL)) for name in request.stages)
+    if not is_plain or request.config is not None or request.lane not in {None, *lanes_of(Settings())}:
+        return read_config(request.config, folder)
+    try:
+        return Config(folder, plugins=read_config(None, folder).plugins)
+    except InputError as error:
+        StderrLog().warning("the configuration cannot be read, so no plugin is loaded", reason=str(error))
+        return Config(folder)
+
+
+def _without_none(**settings: object) -> dict[str, Any]:
+    return {name: value for name, value in settings.items() if value is not None}
+
+
+def check_model_settings(request: BatchRequest, models: Models) -> None:
+    """Refuse the settings of a model where they would have no effect."""
+    for name in request.given(("price", "rpm", "tpm")):
+        if request.model not in models.served:
+            raise no_effect(name, "applies only to a model that is not built in; to limit calls, use " + option("rate"))
+    if request.model is not None and _remote_lane(request, models):
+        refuse_model_settings(models.config.models.get(request.model), base_url=request.base_url, cache=request.cache)
+    if request.api_key is not None and _remote_lane(request, models):
+        raise no_effect("api_key", f"does not reach workers; on them, {KEY_ADVICE}")
+    if request.request_timeout_s is None:
+        return
+    on_server = {name for name, model in models.served.items() if model.backend.remote}
+    if not on_server:
+        raise no_effect("request_timeout_s", "applies only to a model on a server")
+    if request.model in on_server and _remote_lane(request, models):
+        raise no_effect("request_timeout_s", "does not reach workers; set the model's timeout_s in their settings")
+
+
+def check_definition(request: BatchRequest, registry: Registry, prompts: Prompts | None) -> None:
+    """Refuse what the scheduler would refuse when the batch is submitted, before the input is read."""
+
+    def spec_of(name: str) -> HandlerSpec | None:
+        handler = registry.handlers.get(name)
+        return None if handler is None or is_stand_in(handler.function) else registry.specs[name]
+
+    options = {name: value for name, value in request.given(OPTIONS).items() if name not in CHANGEABLE}
+    try:
+        new_definition(
+            options | request.changeable(), request.callee, stages_of(request.callee, request.way or ()), spec_of
+        )
+    except InvalidInput as error:
+        if error.code == "no_price":
+            _explain_missing_price(request, registry.models)
+        raise
+    for name in request.cheap_handlers:
+        require_classifier(spec_of(name))
+    if prompts is not None and prompts.lines is not None:
+        if request.provider_batch:
+            check_url(prompts.lines.url)
+        if request.cheap_model is not None:
+            raise no_effect("cheap_model", WHOLE_REQUEST)
+
+
+def _explain_missing_price(request: BatchRequest, models: Models) -> None:
+    """Raise the error for a cost cap on a model without a price, with the ways in which this run can give it one."""
+    options = {request.model: "price", request.cheap_model: "cheap_price"}
+    for name, served in models.served.items():
+        if served.price is None:
+            how = (
+                "give " + option(options[name], "INPUT,OUTPUT") + " per million tokens, or " if name in options else ""
+            )
+            why = f" ({why})" if (why := models.why_unpriced(name)) else ""
+            reason = f"{name} has no price{why}; " + how + "set its price in wsaios.toml"
+            raise InvalidInput(option("max_cost"), reason, code="no_price") from None
+
+
+def _remote_lane(request: BatchRequest, models: Models) -> dict[str, RemoteLane]:
+    return {name: lane for name, lane in remote_lanes(models.config.lanes).items() if name == request.lane}
+
+
+def add_callee(
+    request: BatchRequest, registry: Registry, folder: Path, given: Supplied, *, whole_requests: bool
+) -> tuple[Handler, frozenset[str], frozenset[str] | None]:
+    """Register the first handler, and return it with the required and accepted argument names (None: any)."""
+    size, lane, models = request.batch_size, request.lane, registry.models
+    options = attempt_options(request) | limit_options(request, models)
+    if request.model is None:
+        find = function_or_stand_in if _remote_lane(request, models) else import_function
+        if request.callee in registry.from_plugins:
+            handler = registry.add_from_plugin(request.callee, options | {"lane": lane, "batch_size": size})
+        else:
+            name = request.callee
+            function = given.functions[name] if name in given.functions else find(name, folder)
+            handler = registry.add_handler(name, function, options, lane=lane, batch_size=size)
+        fields = arguments_taken(handler.function, None, batched=True) if handler.batched else ()
+        required = frozenset((*handler.required, *(each.name for each in fields if each.required)))
+        return handler, required, handler.accepts
+    if (served := models.served.get(request.model)) is not None:
+        if _remote_lane(request, models):
+            served.backend.allow_missing_class()
+        if whole_requests and served.backend.remote:
+            size = size or 1  # each line is a request of its own, even for embeddings
+        handler = registry.install_model(served, options, lane=lane, batch_size=size)
+        return handler, frozenset(), Prompts(served.embeds).accepted
+    model = resolve(request.model)
+    handler = registry.add_handler(
+        request.callee, model.function, options, lane=lane or model.lane, batch_size=size or model.batch_size
+    )
+    names = frozenset({model.argument})
+    return handler, names, names
+
+
+def add_cheap_model(request: BatchRequest, registry: Registry) -> None:
+    """Register the cheap model. It runs in the lane that the request names, or else in its own."""
+    if (name := request.cheap_model) is None:
+        return
+    models = registry.models
+    lane = request.lane or routes_of(models.config.lanes).get(MODEL + name)
+    if (served := models.served.get(name)) is None:
+        if request.cheap_price is not None:
+            raise no_effect("cheap_price", "applies only to a model that is not built in")
+        model, options = resolve(name), attempt_options(request)
+        # It is a plain function, which cannot run in a local lane that the request names for a served model.
+        lane = lane if lane in remote_lanes(models.config.lanes) else model.lane
+        registry.add_handler(MODEL + name, model.function, options, lane=lane, batch_size=model.batch_size)
+        return
+    if lane in remote_lanes(models.config.lanes):
+        refuse_model_settings(models.config.models.get(name), base_url=request.base_url, cache=request.cache)
+        served.backend.allow_missing_class()
+    registry.install_model(served, attempt_options(request), lane=lane)
+
+
+def add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder: Path, given: Supplied) -> None:
+    """Register the handler of a later stage."""
+    if stage in given.functions:
+        registry.add_handler(stage, given.functions[stage], options)
+    elif stage in registry.from_plugins:
+        registry.add_from_plugin(stage, options)
+    elif not stage.startswith(MODEL):
+        registry.add_handler(stage, import_function(stage, folder, option("then")), options)
+    elif (served := registry.models.served.get(stage.removeprefix(MODEL))) is not None:
+        registry.install_model(served, options)
+    else:
+        model = resolve(stage.removeprefix(MODEL))
+        registry.add_handler(stage, model.function, options, lane=model.lane, batch_size=model.batch_size)
+
+
+def attempt_options(request: BatchRequest) -> dict[str, Any]:
+    """Return the options that every handler of the request is registered with."""
+    return {} if request.max_attempts is None else {"max_attempts": request.max_attempts}
+
+
+def limit_options(request: BatchRequest, models: Models) -> dict[str, Any]:
+    """Validate and return the first handler's limit. It is not part of the batch key, so a later run can change it."""
+    served = models.served.get(request.callee.removeprefix(MODEL)) if request.callee.startswith(MODEL) else None
+    if served is None or request.running is not None or _remote_lane(request, models):
+        running = request.running
+    elif request.learn and served.backend.remote:
+        running = served.config.running
+    elif request.attach and served.config.running is None:
+        running = min(served.running or RUNNING_WITH_ATTACHMENTS, RUNNING_WITH_ATTACHMENTS)
+    else:
+        running = served.running
+    rates = None if request.rate is None else {REQUESTS: rate_of(option("rate"), request.rate)}
+    of_handler(request.callee, running, rates, request.learn)
+    return {"running": running, "rates": rates, "learn": request.learn}

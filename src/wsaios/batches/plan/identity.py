@@ -1,0 +1,95 @@
+"""What identifies a plan across runs: its key, and the revisions that are compared when it is found again."""
+
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+
+from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.rows.batch_key import batch_key
+from wsaios.batches.rows.prompts import Prompts
+from wsaios.batches.rows.reader import CheckedInput, RowSelection
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.inference.serving.fingerprints import serving_of
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.inference.serving.identity import (
+    field_order,
+    fingerprint,
+    model_identity,
+    model_revision,
+    serving_revisions,
+    source_revision,
+)
+from wsaios.inference.serving.registry import Models
+from wsaios.kernel.task import MODEL
+from wsaios.registry.handler_info import DESCRIBED, describe
+from wsaios.registry.registry import Registry
+from wsaios.tables.formats.mapping import ColumnMapping
+
+SCHEMA_FIELDS: Final = "the schema's fields"
+SHARED_KEY: Final = "shared_key"
+"""Where a batch's metadata has `BatchPlan.shared_key`."""
+
+
+def revisions_of(handlers: Handlers) -> dict[str, str]:
+    """Return the revision of each handler's source, or of its model's address or weights, by name."""
+    found: dict[str, str | None] = {}
+    for handler in handlers:
+        if isinstance(handler.function, ServedModel):
+            found[handler.name] = model_revision(handler.function)
+            found |= serving_revisions(handler.name, serving_of(handler.function))
+        elif not handler.name.startswith(MODEL):
+            found[handler.name] = source_revision(handler.name, handler.function)
+    return {name: revision for name, revision in found.items() if revision is not None}
+
+
+def described_revisions(registry: Registry, given: Mapping[str, str]) -> dict[str, str] | None:
+    """Return the revision that a running scheduler would tell of each handler, unless it is `given`.
+
+    Return None if no handler is a model, or if a revision is not known.
+    """
+    if not any(name.startswith(MODEL) for name in registry.specs):
+        return None
+    found = {name: given.get(name) or DESCRIBED + describe(registry, name).revision for name in registry.specs}
+    return None if DESCRIBED in found.values() else found
+
+
+def schema_order(prompts: Prompts | None, models: Models) -> dict[str, str]:
+    """Return revisions for the order in which models write their schemas' fields, which the batch's key ignores."""
+    orders = {f"the schema's fields of {MODEL}{name}": field_order(each.config) for name, each in models.served.items()}
+    if prompts is not None and prompts.labels is None and (schema := prompts.shared.get("schema")) is not None:
+        orders[SCHEMA_FIELDS] = fingerprint(msgspec.json.encode(schema).decode())
+    return {name: f"order:{order}" for name, order in orders.items() if order is not None}
+
+
+def model_fingerprints(selection: RowSelection, models: Models) -> dict[str, str]:
+    """Return the fingerprints of the prompt options and the model settings, for those that are set."""
+    prompts = selection.prompts
+    values: dict[str, object] = {} if prompts is None else dict(prompts.shared)
+    if prompts is not None and prompts.labels is not None:
+        values["labels"] = values.pop("schema")
+    if prompts is not None and prompts.template is not None:
+        values["template"] = prompts.template.text
+    if selection.attachments is not None:
+        values["attachments"] = selection.attachments.fingerprint()
+    if selection.then_prompts:
+        values["then_prompts"] = selection.then_prompts
+    if models.served:
+        values["models"] = {name: model_identity(model) for name, model in models.served.items()}
+    return {name: fingerprint(value) for name, value in values.items()}
+
+
+def key_of(
+    request: BatchRequest, columns: ColumnMapping, checked: CheckedInput, fingerprints: Mapping[str, object]
+) -> str:
+    """Return the key by which a repeated run finds its batch."""
+    # The batch of a run that allowed reuse holds earlier answers, so it must not be found by one that forbids it.
+    own_answers = {"reuse": False} if request.reuse is False and request.model is not None else {}
+    return batch_key(
+        content_digest=checked.digest,
+        mapping=columns,
+        id_column=request.id_column,
+        handler=request.callee,
+        options={"way": request.way, **request.identity(BatchRequest), **own_answers, **fingerprints},
+        limit=request.limit,
+    )

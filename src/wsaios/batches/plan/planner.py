@@ -1,0 +1,514 @@
+"""Plan a ``batch run``: validate its options and its whole input before anything is created."""
+
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from wsaios.batches.plan.attachments import Attachments
+from wsaios.batches.plan.handlers import (
+    add_callee,
+    add_cheap_model,
+    add_stage,
+    attempt_options,
+    check_definition,
+    check_model_settings,
+    limit_options,
+    registry_with_models,
+)
+from wsaios.batches.plan.identity import (
+    SHARED_KEY,
+    described_revisions,
+    key_of,
+    model_fingerprints,
+    revisions_of,
+    schema_order,
+)
+from wsaios.batches.plan.on_workers import (
+    with_own_actors,
+)
+from wsaios.batches.plan.openai_file import refuse_options, refuse_other_output, request_lines
+from wsaios.batches.plan.prompts import prompts_of
+from wsaios.batches.plan.request import BatchRequest, check_combination
+from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.plan.trial import plan_trial
+from wsaios.batches.results.files import Paths, errors_beside
+from wsaios.batches.results.kept_columns import KeptColumns, result_schema
+from wsaios.batches.results.reader import Ask, ResultReader, RowId
+from wsaios.batches.results.tally import Tally
+from wsaios.batches.rows.prompts import Prompts, RequestLines, sent_columns
+from wsaios.batches.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
+from wsaios.batches.rows.stored_rows import definition_options, stored_rows
+from wsaios.batches.rows.typed_cells import TypedCells
+from wsaios.batches.trial.report import EXAMPLES, TrialResults, input_text
+from wsaios.batches.trial.trial import INPUT_ROWS, SAMPLE, Trial
+from wsaios.config.lanes import RemoteLane, remote_lanes, routes_of
+from wsaios.definitions.batch_definitions import no_effect, stage_prompts
+from wsaios.definitions.batch_options import BatchOptions
+from wsaios.definitions.calls import stages_of
+from wsaios.definitions.chains import Chain
+from wsaios.definitions.credentials import without_credentials
+from wsaios.definitions.json_schema import schema_fields
+from wsaios.definitions.schema_types import type_of
+from wsaios.engines.invoke.annotations import arguments_taken, row_type
+from wsaios.engines.invoke.handlers import Handler
+from wsaios.inference.formats.batch_lines import ID_FIELD
+from wsaios.inference.serving.registry import Models
+from wsaios.kernel.batch_definition import METHOD, PROMPT_START, PROMPT_START_LENGTH
+from wsaios.kernel.blobs import Blob
+from wsaios.kernel.errors import InvalidInput, UnknownHandler
+from wsaios.kernel.message import option
+from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.registry.handler_info import DESCRIBED
+from wsaios.registry.registry import Registry
+from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
+from wsaios.tables.content import OnBytes
+from wsaios.tables.files.opening import open_source
+from wsaios.tables.formats.mapping import ColumnMapping, row_id
+from wsaios.tables.output.layout import ResultLayout
+from wsaios.tables.source import InputTable, Source
+
+PROMPT_OPTIONS: Final = ("prompt", "system", "params", "schema", "labels")
+
+
+class BatchPlan(msgspec.Struct, frozen=True):
+    """A validated batch that is ready to run.
+
+    Attributes:
+        files: the output files; None if the results go back to a Python program.
+        registry: the handlers and models. No model is loaded yet.
+        specs: the handlers that each row passes through, in order.
+        key: identifies the batch; equal for the same input, mapping, handlers, prompt, model and options.
+        folder: the working directory of the command.
+        revisions: fingerprints of each handler's source or server address, by its name, and of the schema's order.
+        kept: the input columns to copy into the results, or None without `keep_columns`.
+        layout: the columns of the results.
+        warn: shows a note on how the input is used, also in a quiet run.
+        trial: the sample, to which `table` is restricted, and the expected answers; None without either.
+        shared_key: like `key`, but equal with and without a running scheduler, which does not tell a model's
+            settings. None if the batch has no model.
+    """
+
+    request: BatchRequest
+    file: Source
+    table: InputTable
+    intake: RowSelection
+    checked: CheckedInput
+    files: Paths | None
+    registry: Registry
+    specs: tuple[HandlerSpec, ...]
+    key: str
+    folder: Path
+    revisions: dict[str, str]
+    kept: KeptColumns | None = None
+    layout: ResultLayout = ResultLayout.of()
+    warn: Callable[[str], None] = lambda _: None
+    trial: Trial | None = None
+    shared_key: str | None = None
+
+    @property
+    def numbers(self) -> Sequence[int]:
+        """The number that each row of the batch has in the input."""
+        return self.table.only or range(1, self.checked.rows + 1)
+
+    @property
+    def paths(self) -> Paths:
+        """The output files of a batch that has them."""
+        if self.files is None:
+            raise InvalidInput(option("out"), "this batch has no output file")
+        return self.files
+
+    @property
+    def models(self) -> Models:
+        """The models among the handlers, apart from built-in ones."""
+        return self.registry.models
+
+    @property
+    def reuses(self) -> bool:
+        """Whether rows take earlier answers. A model that only a scheduler's workers know has an empty revision."""
+        is_known = not self.revisions.get(self.request.callee, "").endswith(":")
+        request = self.request
+        by_default = request.model is not None and not request.fresh and is_known
+        return by_default if request.reuse is None else request.reuse
+
+    @property
+    def reuses_after_function(self) -> bool:
+        """Whether the first handler is a function, and a later model's rows take earlier answers."""
+        request = self.request
+        model = next((spec for spec in self.specs if spec.name.startswith(MODEL)), None)
+        is_wanted = request.model is None and request.reuse is None and not request.fresh
+        return is_wanted and model is not None and bool(model.fingerprints)
+
+    @property
+    def openai_format(self) -> bool:
+        """Whether the input, and therefore the output, is in the OpenAI Batch format."""
+        return self.intake.prompts is not None and self.intake.prompts.lines is not None
+
+    @property
+    def sent_columns(self) -> list[str]:
+        """The columns that rows send beside their prompt. Release 0.2.0 sent none, so they are not part of `key`."""
+        return sent_columns(self.table.findings)
+
+    @property
+    def remote(self) -> dict[str, RemoteLane]:
+        """The remote lanes in which the batch's first handler and its cheap model run, by name."""
+        lanes, on_workers = remote_lanes(self.models.config.lanes), self.on_workers
+        handlers = {lane: [name for name, own in on_workers.items() if own == lane] for lane in on_workers.values()}
+        return {name: with_own_actors(lanes[name], each, self.request.batch_size) for name, each in handlers.items()}
+
+    @property
+    def on_workers(self) -> dict[str, str]:
+        """The lane of each handler that runs on workers."""
+        request, remote = self.request, remote_lanes(self.models.config.lanes)
+        lanes = {request.callee: request.lane} | {
+            name: self.registry.specs[name].lane for name in request.cheap_handlers
+        }
+        return {name: lane for name, lane in lanes.items() if lane is not None and lane in remote}
+
+    @property
+    def _type_is_in_settings(self) -> bool:
+        is_own = not self.request.then and self.request.given(("schema", "labels"))
+        return self.layout.answer is not None and not is_own
+
+    def is_described(self, handler: str) -> bool:
+        """Return whether a handler is a running scheduler's, and the plan has only a stand-in for it."""
+        return self.revisions.get(handler, "").startswith(DESCRIBED)
+
+    def reader(self, ask: Ask, batch: int) -> ResultReader:
+        """Return a reader for the results of the plan's batch."""
+        prompts, warnings = self.intake.prompts, self.table.findings.prompt_warnings
+        # A later stage replaces the labels, so they are then not counted.
+        tally, trial = Tally(None if prompts is None or self.request.then else prompts.labels), self._trial_results()
+        return ResultReader(ask, batch, numbers=self.table.only, tally=tally, trial=trial, warnings=warnings)
+
+    def _trial_results(self) -> TrialResults | None:
+        """Return a new collector for the results of a trial. A sample shows its first rows as examples."""
+        if self.trial is None:
+            return None
+        shown = 0 if self.request.sample is None or self.openai_format else EXAMPLES
+        columns = [name for name in self.table.wanted if name != self.request.id_column]
+        inputs = {row.number: input_text(row.values, columns) for row in islice(self.table.rows(), shown)}
+        return TrialResults(self.trial, inputs, self.warn)
+
+    def meta(self) -> dict[str, Any]:
+        """Return the metadata stored with the batch, which distinguishes it from other batches."""
+        request, files = self.request, self.files
+        return {
+            "name": self.file.path.name,
+            "key": self.key,
+            **({} if self.shared_key is None else {SHARED_KEY: self.shared_key}),
+            **({} if files is None else {"input": str(self.file.path), "out": str(files.results)}),
+            "digest": self.checked.digest,
+            "reading": self.table.reading(),
+            "wanted": list(self.table.wanted),
+            "map": dict(self.intake.mapping.pairs),
+            "id": request.id_column,
+            "limit": request.limit,
+            **({} if self.table.only is None else {SAMPLE: self.table.only}),
+            **({} if self.trial is None else self.trial.meta(self.numbers)),
+            **({} if self.trial is None or request.sample is None else {INPUT_ROWS: self.trial.rows}),
+            "handler": request.callee,
+            "lane": request.lane,
+            "batch_size": request.batch_size,
+            "max_attempts": request.max_attempts,
+            "way": request.way,
+            "revisions": self.revisions,
+            **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
+            **({RESULT_TYPE: msgspec.to_builtins(self.layout.answer)} if self._type_is_in_settings else {}),
+            **({"attach": list(request.attach)} if request.attach else {}),
+            **({PROMPT_START: request.prompt[: 2 * PROMPT_START_LENGTH]} if request.attach and request.prompt else {}),
+            **({METHOD: method} if (method := self._method()) else {}),
+            **({"cheap": request.identity(BatchOptions)} if request.cheap_model else {}),
+            "sent_columns": self.sent_columns,
+            **model_fingerprints(self.intake, self.models),
+        }
+
+    def _method(self) -> dict[str, Any]:
+        """Return what the rows ask that `definition` does not say. A running scheduler's settings are left out."""
+        request = self.request
+        found: dict[str, Any] = {"prompt": request.prompt if request.attach else None}
+        if (model := self.models.served.get(request.model or "")) and not self.is_described(request.callee):
+            found |= {"system": model.config.system, "params": without_credentials(model.config.params)}
+        return {name: value for name, value in found.items() if value}
+
+    def arguments(self) -> Iterator[Mapping[str, object]]:
+        """Yield the arguments of every row that makes a call, in order.
+
+        Raises:
+            InputError: the file has changed since it was validated.
+        """
+        for entry in entries(self.table.rows(), self.intake):
+            if not entry.failure:
+                yield entry.arguments
+        self.table.verify(self.checked.digest)
+
+    def definition(self) -> dict[str, Any]:
+        """Return the options to submit with `rows`, which say what each row asks. None are needed for plain calls."""
+        request, others = self.request, self.request.identity(BatchOptions)
+        if self.table.findings.failed_rows or not (self.file.can_reopen or self.openai_format):
+            others["store_columns"] = True
+        plain = self.openai_format or (request.model is None and not self.intake.then_prompts)
+        return {} if plain and not others else definition_options(self.intake, request.then) | others
+
+    def rows(self) -> Iterator[Mapping[str, object]]:
+        """Yield every row as it is submitted, in order.
+
+        Raises:
+            InputError: the file has changed since it was validated.
+        """
+        if not self.definition():
+            yield from self.arguments()
+            return
+        yield from stored_rows(entries(self.table.rows(), self.intake), self.intake)
+        self.table.verify(self.checked.digest)
+
+    def blobs(self) -> Iterator[Blob]:
+        """Yield the content of the attachments, which must be stored before `rows`.
+
+        Raises:
+            InputError: a file has changed since it was validated.
+        """
+        if self.intake.attachments is not None:
+            rows, failed = self.table.verified_rows(self.checked.rows), self.table.findings.failed_rows
+            yield from self.intake.attachments.blobs(row for row in rows if row.number not in failed)
+
+    def row_ids(self) -> Iterator[RowId]:
+        """Yield the id of every row, in order.
+
+        Raises:
+            InputError: the file has changed since it was validated.
+        """
+        column = self.request.id_column
+        if column is None:
+            yield from self.numbers
+            return
+        for row in self.table.verified_rows(self.checked.rows):
+            yield row_id(row, column, source=self.file.name)
+
+
+def prepare(
+    request: BatchRequest,
+    folder: Path,
+    on_size: Callable[[int], None],
+    on_bytes: OnBytes,
+    on_note: Callable[[str], None] = lambda _: None,
+    supplied: Supplied | None = None,
+) -> BatchPlan:
+    """Validate the request and its whole input, and return the plan. Nothing is created.
+
+    Args:
+        request: the options, as `request_of` returns them.
+        folder: searched first for handler modules.
+        on_size: called once with the size of the input in bytes, before it is read.
+        on_bytes: called with the number of bytes read so far.
+        on_note: called with each note on what was detected or skipped in the input, also if it is refused.
+        supplied: what a Python program or a running scheduler gives.
+
+    Raises:
+        InvalidInput, InputError: names the option, or the position in the input.
+        UnknownHandler, UnknownModel, MissingExtra: a handler or model is not available.
+    """
+    given = supplied or Supplied(writes_file=True)
+    file = given.rows or source_of(request)
+    request, lines = with_request_lines(request, file, is_upload=given.registry is not None)
+    check_combination(request)
+    columns = ColumnMapping(tuple(request.mapping.items()))
+    paths = _paths(request, file) if given.writes_file else None
+    request, registry, handler, required, accepted, prompts = (
+        _with_handlers(request, folder, given, lines, on_note)
+        if given.registry is None
+        else _on_handlers(request, given.registry, lines)
+    )
+    handlers, models, specs = registry.handlers, registry.models, tuple(registry.specs.values())
+    then_prompts = stage_prompts(request.then_prompt or (), request.then)
+    wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
+    request, wanted = _with_own_ids(request, file, wanted)
+    attachments = given.attachments or _attachments(request, file, folder, models)
+    wanted = tuple(dict.fromkeys((*wanted, *request.attach)))
+    on_size(file.size_bytes)
+    only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
+    only_wanted = only_wanted and not request.store_columns
+    table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
+    schema = result_schema(request.stages, prompts, models.served)
+    try:
+        intake = RowSelection(
+            file.name,
+            table.kind,
+            columns,
+            request.id_column,
+            request.limit,
+            required,
+            accepted,
+            prompts,
+            table.decimal_comma,
+            _cells(handler, spreadsheet=table.kind == "xlsx") if request.model is None else None,
+            then_prompts,
+            attachments,
+            None if request.model is None else models.config.payloads.model_bytes,
+        )
+        trial = plan_trial(request, file, table, intake, schema, on_note, given.sample) if file.size_bytes else None
+        rows = check(lambda: table.rows(on_bytes), intake, table.findings) if file.size_bytes else 0
+        checked = CheckedInput(rows, table.digest)
+    finally:
+        for note in table.notes:
+            on_note(note)
+    kept = (
+        KeptColumns(table, intake, checked, "" if paths is None else paths.results.name, keep_all=request.keep_columns)
+        if request.keep_columns or table.always_kept
+        else None
+    )
+    inputs, names_model = () if kept is None else kept.names, bool(request.cheap_handlers)
+    layout = ResultLayout.of(
+        inputs=inputs,
+        fields=schema_fields(schema),
+        keep_failed=request.keep_failed,
+        names_model=names_model,
+        graded=request.expect is not None,
+        answer=None if schema is None else type_of(schema),
+        originals=None if kept is None else kept.originals,
+    )
+    if paths is not None:
+        paths.check_format(checked.rows, layout)
+    of_rows = {"reading": table.reading(), "returned": paths is None or None, SAMPLE: table.only}
+    fingerprints = {**of_rows, **model_fingerprints(intake, models)}
+    key = key_of(request, columns, checked, fingerprints)
+    described = described_revisions(registry, given.revisions) if given.registry is None else None
+    shared_key = None if described is None else key_of(request, columns, checked, fingerprints | {"models": described})
+    revisions = revisions_of(handlers) | schema_order(prompts, models) | dict(given.revisions)
+    return BatchPlan(
+        request,
+        file,
+        table,
+        intake,
+        checked,
+        paths,
+        registry,
+        specs,
+        key,
+        folder,
+        revisions,
+        kept,
+        layout,
+        on_note,
+        trial,
+        shared_key,
+    )
+
+
+class _Callee(NamedTuple):
+    """The completed request, its handlers, and the first of them with its required and its accepted arguments."""
+
+    request: BatchRequest
+    registry: Registry
+    handler: Handler
+    required: frozenset[str]
+    accepted: frozenset[str] | None
+    prompts: Prompts | None
+
+
+def _with_handlers(
+    request: BatchRequest, folder: Path, given: Supplied, lines: RequestLines | None, on_note: Callable[[str], None]
+) -> _Callee:
+    """Register the handlers that a request names, and refuse the options that cannot apply to them."""
+    registry = registry_with_models(request, folder, given)
+    models = registry.models
+    if models.config.limits:
+        instead = "for this run use " + option("running") + " or " + option("rate")
+        on_note("the file's [limits] apply only once a scheduler has stored them; " + instead)
+    add_cheap_model(request, registry)
+    request = msgspec.structs.replace(request, lane=request.lane or routes_of(models.config.lanes).get(request.callee))
+    check_model_settings(request, models)
+    handler, required, accepted = add_callee(request, registry, folder, given, whole_requests=lines is not None)
+    prompts = _prompts(request, models, lines)
+    stages_of(request.callee, request.way or ())
+    for stage in request.then:
+        add_stage(stage, attempt_options(request), registry, folder, given)
+    then_prompts = stage_prompts(request.then_prompt or (), request.then)
+    if request.then:
+        chain = Chain(option("then"), request.stages, registry.specs.get, then_prompts)
+        chain.check_answer({} if prompts is None else prompts.shared)
+    check_definition(request, registry, prompts)
+    return _Callee(request, registry, handler, required, accepted, prompts)
+
+
+def _on_handlers(request: BatchRequest, registry: Registry, lines: RequestLines | None) -> _Callee:
+    """Use the handlers of an upload's scheduler. Without options for the prompt, a row may be a task's arguments."""
+    if (handler := registry.handlers.get(request.callee)) is None:
+        raise UnknownHandler(request.callee)
+    required, prompts = (
+        frozenset(() if handler.batched else handler.required),
+        _prompts(request, registry.models, lines),
+    )
+    if prompts is None:
+        return _Callee(request, registry, handler, required, handler.accepts, None)
+    prompts = msgspec.structs.replace(prompts, task_rows=not (request.attach or request.given(PROMPT_OPTIONS)))
+    return _Callee(request, registry, handler, required, prompts.accepted, prompts)
+
+
+def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:
+    """Return the options with which one of the plan's handlers is registered."""
+    request = plan.request
+    return attempt_options(request) | (limit_options(request, plan.models) if name == request.callee else {})
+
+
+def source_of(request: BatchRequest) -> Source:
+    """Open the input that a request names, without its own output files. Raises as `open_source` does."""
+    results = Path(os.path.realpath(request.out))
+    return open_source(request.source, request.reading, (results, errors_beside(results)) if results.name else ())
+
+
+def _with_own_ids(request: BatchRequest, file: Source, wanted: tuple[str, ...]) -> tuple[BatchRequest, tuple[str, ...]]:
+    """Add the column by which the input identifies its rows, if it has one and the request names none."""
+    column = None if request.id_column is not None else file.id_column(request.reading, wanted)
+    if column is None:
+        return request, wanted
+    return msgspec.structs.replace(request, id_column=column), (*wanted, column)
+
+
+def _paths(request: BatchRequest, file: Source) -> Paths:
+    paths = Paths.of(request.out)
+    if file.path.resolve() in {paths.results, paths.errors}:
+        raise InvalidInput(option("out"), f"{request.out} would overwrite the input; name another file")
+    return paths
+
+
+def with_request_lines(
+    request: BatchRequest, file: Source, *, is_upload: bool = False
+) -> tuple[BatchRequest, RequestLines | None]:
+    """Fill in the model and the id column if the input is in the OpenAI Batch format and is not read as plain rows."""
+    plain = request.handler is not None or request.mapping or request.prompt is not None
+    lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)
+    if lines is None:
+        return request, None
+    unfit = request.given(("system", "schema", "labels", "keep_failed", "attach", "then", "keep_columns", "expect"))
+    unfit["id_column"] = request.id_column not in {None, ID_FIELD}
+    # The results of an upload are not written in that format, so they can have other ids and later stages.
+    refuse_options(unfit | ({"then": False, "id_column": False} if is_upload else {}))
+    refuse_other_output(request.out)
+    return msgspec.structs.replace(
+        request, model=lines.model or request.model, id_column=request.id_column or ID_FIELD
+    ), lines
+
+
+def _prompts(request: BatchRequest, models: Models, lines: RequestLines | None) -> Prompts | None:
+    if request.model is not None:
+        model, cheap = models.served.get(request.model), models.served.get(request.cheap_model or "")
+        attaches, mapped = bool(request.attach), bool(request.mapping)
+        return prompts_of(request, model, attaches=attaches, mapped=mapped, lines=lines, cheap=cheap)
+    if request.attach:
+        raise no_effect("attach", f"applies only to a model, and {request.callee} is not one")
+    return None
+
+
+def _attachments(request: BatchRequest, file: Source, folder: Path, models: Models) -> Attachments | None:
+    if not request.attach:
+        return None
+    return Attachments(request.attach, file.name, file.attachment_folders(folder), models.config.payloads.model_bytes)
+
+
+def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:
+    taken = arguments_taken(handler.function, handler.context, batched=handler.batched)
+    return TypedCells(taken, row_type(handler.function) if handler.batched else Any, spreadsheet=spreadsheet) or None

@@ -1,0 +1,68 @@
+"""How a batch's rows become prompts."""
+
+from typing import Any
+
+from wsaios.batches.rows.prompts import Prompts, RequestLines
+from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.batch_options import BatchOptions
+from wsaios.definitions.decision_models import refusal
+from wsaios.definitions.labels import check_labels
+from wsaios.definitions.template import Template
+from wsaios.inference.serving.handler import ServedModel
+from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
+
+
+def prompts_of(
+    options: BatchOptions,
+    model: ServedModel | None,
+    *,
+    attaches: bool = False,
+    mapped: bool = False,
+    lines: RequestLines | None = None,
+    cheap: ServedModel | None = None,
+) -> Prompts | None:
+    """Return how rows become arguments for `model`, which is None for a built-in one; None to pass them unchanged.
+
+    `options` have been validated. `attaches` says that rows have attachments, and `mapped` that columns are mapped.
+    `cheap` is the cheap model, if the batch has one that is not built in.
+
+    Raises:
+        InvalidInput: names the option that is invalid or does not apply to this model.
+    """
+    # Rows with attachments differ even if their text does not.
+    template = (
+        None if options.prompt is None else Template.parse(options.prompt, option("prompt"), allow_constant=attaches)
+    )
+    if template is not None and mapped:
+        reason = "cannot be combined with a template, whose placeholders name the columns"
+        raise InvalidInput(option("mapping"), reason, code="conflict")
+    labels = None if options.labels is None else check_labels(option("labels"), options.labels)
+    schema = options.schema if labels is None else label_schema(labels, several=bool(options.multi_label))
+    given = (("system", options.system), ("params", options.params or None), ("schema", schema))
+    shared: dict[str, Any] = {name: value for name, value in given if value is not None}
+    embeds = model is None or model.embeds
+    for name, what in (
+        ("system", "system text"),
+        ("labels", "labels"),
+        ("schema", "schema"),
+        ("attach", "attachments"),
+    ):
+        if embeds and (attaches if name == "attach" else getattr(options, name) is not None):
+            raise no_effect(name, f"an embedding model takes no {what}")
+    if model is None:
+        if lines is not None:
+            raise InvalidInput(option("model"), "the built-in model cannot answer a file in the OpenAI Batch format")
+        if options.params:
+            raise no_effect("params", "the built-in model takes no parameters")
+        return None if template is None else Prompts(embeds=True, template=template)
+    if attaches and model.backend.text_only:
+        raise no_effect("attach", "a local Hugging Face model reads only text; use a model on a server")
+    max_labels = {each.name: each.backend.max_labels for each in (model, cheap) if each and each.backend.max_labels}
+    if attaches and max_labels:
+        raise refusal(option("attach"), min(max_labels), "reads only text")
+    model.backend.check_params(option("params"), shared.get("params", {}))
+    # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
+    limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
+    return Prompts(embeds, template, shared, lines, limit, max_labels=max_labels)

@@ -1,0 +1,219 @@
+"""What the command ``batch run`` or a call of `map` asks for: a batch's options, and how to read and run its rows."""
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from wsaios.batches.plan.given_key import check_key
+from wsaios.batches.rows.reader import MAX_ROWS
+from wsaios.batches.trial.trial import MAX_SAMPLE, check_sample
+from wsaios.config.documents import read_document
+from wsaios.config.labels_file import read_labels
+from wsaios.config.models import check_base_url
+from wsaios.config.prices import Price
+from wsaios.config.schema_file import read_schema
+from wsaios.definitions.batch_definitions import check_multi_label
+from wsaios.definitions.batch_options import (
+    CHANGEABLE,
+    OPTIONS,
+    BatchOptions,
+    Rule,
+    check_options,
+    declared,
+    integer,
+    number,
+    one_of,
+    text,
+)
+from wsaios.definitions.calls import ATTEMPT_CHECKS, check_name, seconds
+from wsaios.definitions.cascade_options import cascade_fields
+from wsaios.definitions.limits import MAX_TASKS
+from wsaios.definitions.template import Template
+from wsaios.inference.openai.api_key import GivenKey
+from wsaios.kernel.batch_definition import OUTAGE_TIMEOUT_S
+from wsaios.kernel.cascade import AGREEMENT, CONFIDENCE
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import option
+from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
+from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL
+from wsaios.tables.options import TableOptions
+
+_MAX_RATE: Final = 1e10
+_SHAPE_ROWS: Final = frozenset(
+    {"prompt", "system", "schema", "labels", "multi_label", "params", "then_prompt", "id_column", "attach"}
+)
+"""The options that reach the batch's definition and key through its `RowSelection`."""
+_OWN_PLACE_IN_KEY: Final = frozenset({"handler", "model", "mapping", "limit", "then", "buffer", "overflow"})
+
+
+def _model(field: str, value: object) -> str:
+    return check_name(field, MODEL + text(field, value)).removeprefix(MODEL)
+
+
+def _url(field: str, value: object) -> str:
+    return check_base_url(field, text(field, value))
+
+
+def _names(field: str, value: object) -> tuple[str, ...]:
+    return tuple(text(field, each) for each in (value if isinstance(value, list | tuple) else [value]))
+
+
+def _timeout(field: str, value: object) -> float:
+    return seconds(field, value, 0.001, 86_400)
+
+
+class BatchRequest(BatchOptions, frozen=True, kw_only=True):
+    """The options of one run. It needs either `handler` or `model`, unless the input's lines name the model."""
+
+    source: str | tuple[str, ...]
+    out: str
+    reading: TableOptions = TableOptions()
+    config: str | None = None
+
+    handler: Annotated[str | None, Rule(identity=True)] = None
+    model: Annotated[str | None, Rule(_model, identity=True)] = None
+    attach: Annotated[tuple[str, ...], Rule(_names, identity=True)] = ()
+    mapping: Annotated[dict[str, str], Rule(identity=True)] = msgspec.field(default_factory=dict)
+    limit: Annotated[int | None, Rule(integer(1, MAX_ROWS), identity=True)] = None
+    lane: Annotated[str | None, Rule(check_name, identity=True)] = None
+    max_attempts: Annotated[int | None, Rule(ATTEMPT_CHECKS["max_attempts"], identity=True)] = None
+    then: Annotated[tuple[str, ...], Rule(_names, identity=True)] = ()
+    buffer: Annotated[int, Rule(integer(1, MAX_BUFFER), identity=True)] = BUFFER
+    overflow: Annotated[str, Rule(one_of(*OVERFLOWS), identity=True)] = "wait"
+
+    batch_size: Annotated[int | None, Rule(integer(1, MAX_BATCH_SIZE), identity=True, setting=True)] = None
+    base_url: Annotated[str | None, Rule(_url, setting=True)] = None
+    api_key: Annotated[GivenKey | None, Rule(check_key, setting=True)] = None
+    request_timeout_s: Annotated[float | None, Rule(_timeout, setting=True)] = None
+    cache: Annotated[bool, Rule(setting=True)] = False
+    running: Annotated[int | None, Rule(integer(1, MAX_TASKS), setting=True)] = None
+    rate: Annotated[str | None, Rule(setting=True)] = None
+    learn: Annotated[bool, Rule(setting=True)] = False
+    rpm: Annotated[float | None, Rule(number(0.01, _MAX_RATE), setting=True)] = None
+    tpm: Annotated[float | None, Rule(number(1, _MAX_RATE), setting=True)] = None
+    price: Annotated[Price | None, Rule(setting=True)] = None
+    cheap_price: Annotated[Price | None, Rule(setting=True)] = None
+
+    sample: Annotated[int | None, Rule(integer(1, MAX_SAMPLE))] = None
+    expect: Annotated[str | None, Rule(text)] = None
+
+    no_wait: bool = False
+    keep_going: bool = False
+    resume: bool = False
+    fresh: bool = False
+    overwrite: bool = False
+    retry_failed: bool = False
+    keep_columns: bool = False
+    keep_failed: bool = False
+
+    @property
+    def callee(self) -> str:
+        """The handler's name in the ledger."""
+        return self.handler if self.handler is not None else f"{MODEL}{self.model}"
+
+    @property
+    def overwrites(self) -> bool:
+        """Whether the output files are replaced whatever they hold."""
+        return self.overwrite or self.fresh
+
+    @property
+    def stages(self) -> tuple[str, ...]:
+        """The handlers that each row passes through, in order."""
+        return (self.callee, *self.then)
+
+    @property
+    def cheap_handlers(self) -> tuple[str, ...]:
+        """The cheap model's handler, if there is one."""
+        return () if self.cheap_model is None else (MODEL + self.cheap_model,)
+
+    @property
+    def way(self) -> list[dict[str, object]] | None:
+        """The later stages in the form that the ledger stores, or None if there are none."""
+        way = [{"handler": each, "buffer": self.buffer, "overflow": self.overflow} for each in self.then]
+        return way or None
+
+    def given(self, names: Iterable[str]) -> dict[str, Any]:
+        """Return those of the named options that have a value."""
+        return {name: value for name in names if (value := getattr(self, name)) is not None}
+
+    def identity(self, kind: type[BatchOptions]) -> dict[str, Any]:
+        """Return the options of `kind` that make the batch another one, and that its key takes as they are."""
+        names = {name for name, each in declared(kind).items() if each.rule.identity} - _SHAPE_ROWS - _OWN_PLACE_IN_KEY
+        defaults = {} if self.cheap_model is None else {"agreement": AGREEMENT, "confidence": CONFIDENCE}
+        return defaults | {name: value for name, value in self.given(sorted(names)).items() if value is not False}
+
+    def changeable(self) -> dict[str, Any]:
+        """Return the options that say how the batch runs. By default it holds, and a stop pauses it."""
+        given = self.given(CHANGEABLE)
+        if self.keep_going:
+            return {name: value for name, value in given.items() if name != "outage_timeout_s"} | {"hold": False}
+        holding = {"hold": True, "outage_timeout_s": OUTAGE_TIMEOUT_S, "on_stop": "pause"}
+        return given if self.hold is False else holding | given
+
+    def rerun_suffix(self, *, accepted: bool) -> str:
+        """Return the suffix for a "run the same command again" hint: once accepted, `fresh` must be dropped."""
+        return " without " + option("fresh", value=True) + " (which pays again)" if self.fresh and accepted else ""
+
+
+def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
+    """Return the request that a front end's options describe. None counts as not given.
+
+    They are the request's fields, those of `TableOptions`, ``prompt_file`` and ``labels_file``. ``schema`` may be the
+    name of a file, and ``labels`` a text with commas between them. Files are relative to `folder`.
+
+    Raises:
+        InvalidInput, InputError: a value is invalid, or a file cannot be read.
+    """
+    given = {**options, "reading": TableOptions(**check_options(options, TableOptions))}
+    if isinstance(schema := options.get("schema"), str):
+        given["schema"] = read_schema(text(option("schema"), schema), folder)
+    if (file := options.get("prompt_file")) is not None:
+        given["prompt"] = _read_prompt(file, folder, options)
+    if isinstance(labels := options.get("labels"), str):
+        given["labels"] = labels.split(",")
+    if (file := options.get("labels_file")) is not None:
+        field = option("labels_file")
+        if labels is not None:
+            raise InvalidInput(field, "give either " + option("labels") + " or " + field, code="conflict")
+        given["labels"] = read_labels(text(field, file), folder)
+    return BatchRequest(**check_options(given, BatchRequest))
+
+
+def check_combination(request: BatchRequest) -> None:
+    """Raise `InvalidInput` for options that exclude or need each other, whatever the handlers are."""
+    if (request.handler is None) == (request.model is None):
+        reason = "give either " + option("handler", "MODULE:FUNCTION") + " or " + option("model", "NAME")
+        raise InvalidInput(option("handler"), reason, code="conflict")
+    if request.resume and request.fresh:
+        reason = (
+            "it starts over and pays again, while " + option("resume", value=True) + " continues; give only one of them"
+        )
+        raise InvalidInput(option("fresh"), reason, code="conflict")
+    for name, opposite in (("fresh", "reuse"), ("keep_going", "hold")):
+        if getattr(request, name) and getattr(request, opposite):
+            reason = ("pays again, so it " if name == "fresh" else "") + "cannot be combined with "
+            raise InvalidInput(option(name), reason + option(opposite, value=True), code="conflict")
+    if request.no_wait and not request.provider_batch:
+        reason = "applies only with " + option("provider_batch", value=True)
+        raise InvalidInput(option("no_wait"), reason, code="no_effect")
+    if request.cheap_price is not None and request.cheap_model is None:
+        raise InvalidInput(option("cheap_price"), "applies only with " + option("cheap_model"), code="no_effect")
+    check_sample(request.sample, request.cheap_model)
+    check_multi_label(request.given(OPTIONS))
+    # What the models' settings rule out is checked once they are known.
+    cascade_fields(request.given(OPTIONS), request.stages, lambda _: None)
+
+
+def _read_prompt(file: object, folder: Path, options: Mapping[str, Any]) -> str:
+    field = option("prompt_file")
+    if options.get("prompt") is not None:
+        raise InvalidInput(field, "give either " + option("prompt") + " or " + field, code="conflict")
+    name = text(field, file)
+    try:
+        content = read_document(folder / name, name)
+    except OSError as error:
+        raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
+    # Editors end a file with a line break that is not meant as part of the prompt.
+    return Template.parse(content.removesuffix("\n"), field, allow_constant=bool(options.get("attach"))).text

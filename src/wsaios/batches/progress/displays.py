@@ -1,0 +1,256 @@
+"""Progress displays: a bar on a terminal, plain lines elsewhere, or nothing."""
+
+import os
+import sys
+import time
+from collections.abc import Callable, Iterable
+from typing import Final, Protocol, TextIO
+
+from wsaios.batches.progress.eta import RateEstimator, span, speed
+from wsaios.batches.progress.streams import try_write
+from wsaios.kernel.message import Spelling, python_spelling, spell
+from wsaios.kernel.usage import Usage, format_money, format_usage
+
+_EVERY_S: Final = 5.0
+_NEVER: Final = 11
+_FRAME_S: Final = 0.08
+_MIB: Final = 1 << 20
+_PHASE_LABELS: Final = {
+    "check": "checking",
+    "copy": "copying",
+    "accept": "accepting",
+    "run": "running",
+    "write": "writing",
+    "move": "copying",
+    "verify": "verifying",
+}
+_IN_BYTES: Final = ("check", "copy")
+_BRIEF_BYTES: Final = 4 << 20
+_BRIEF_ROWS: Final = 20_000
+_TOKEN_UNITS: Final = ((10**9, "B"), (10**6, "M"), (10**3, "k"))
+_WIDE: Final = 72
+_PLAIN_TERMINALS: Final = ("dumb", "unknown")
+Clock = Callable[[], float]
+
+
+class Progress(Protocol):
+    """A progress display: a batch listener that must be closed at the end."""
+
+    def phase(self, phase: str, total: int) -> None:
+        """Start a new phase with `total` rows or bytes."""
+
+    def advance(self, done: int, failed: int = 0) -> None:
+        """Report how much of the current phase is done, and how many rows have failed."""
+
+    def used(self, usage: Usage) -> None:
+        """Report the tokens and cost so far, which the next `advance` shows."""
+
+    def note(self, text: str) -> None:
+        """Show a message to the user."""
+
+    def close(self) -> None:
+        """Finish the display."""
+
+
+class SilentProgress:
+    """A progress display that shows nothing."""
+
+    def phase(self, phase: str, total: int) -> None:
+        """Do nothing."""
+
+    def advance(self, done: int, failed: int = 0) -> None:
+        """Do nothing."""
+
+    def used(self, usage: Usage) -> None:
+        """Do nothing."""
+
+    def note(self, text: str) -> None:
+        """Do nothing."""
+
+    def close(self) -> None:
+        """Do nothing."""
+
+
+class LineProgress:
+    """Prints a progress line every five seconds and, while rows run, at every 10 %."""
+
+    def __init__(self, stream: TextIO, now_s: Clock = time.monotonic) -> None:
+        self._stream = stream
+        self._now_s = now_s
+        self.phase("run", 0)
+
+    def phase(self, phase: str, total: int) -> None:
+        """Reset the counters. Announce the phase if it is long, unless it is the ``run`` phase."""
+        self._phase, self._total, self._usage = phase, total, ""
+        self._estimator = RateEstimator(total)
+        self._due_s = self._now_s() + _EVERY_S
+        self._tenth = 1 if phase == "run" else _NEVER
+        self._last_printed = (-1, -1)
+        if phase != "run" and not is_brief(phase, total):
+            self.note(f"{_PHASE_LABELS[phase]} {_amount(phase, total)}")
+
+    def advance(self, done: int, failed: int = 0) -> None:
+        """Print a line if one is due and the counts have changed."""
+        now_s = self._now_s()
+        self._estimator.record(done, now_s)
+        tenths = 10 * done // self._total if self._total else 10
+        if (done, failed) == self._last_printed or (tenths < self._tenth and now_s < self._due_s):
+            return
+        if self._phase == "run":
+            self._tenth = tenths + 1
+        self._due_s = now_s + _EVERY_S
+        self._last_printed = (done, failed)
+        self._stream.write(f"{progress_line(self._phase, done, self._total, failed, self._estimator)}{self._usage}\n")
+        self._stream.flush()
+
+    def used(self, usage: Usage) -> None:
+        """Add the tokens and cost to the following lines of this phase."""
+        self._usage = _usage_text(usage)
+
+    def note(self, text: str) -> None:
+        """Print the message on its own line."""
+        self._stream.write(f"{text}\n")
+        self._stream.flush()
+
+    def close(self) -> None:
+        """Do nothing: every line is already flushed."""
+
+
+class BarProgress:
+    """A progress bar with rows done, rate, failures and remaining time."""
+
+    def __init__(self, now_s: Clock = time.monotonic) -> None:
+        from rich.console import Console, RenderableType  # noqa: PLC0415  # slow to import
+        from rich.progress import BarColumn, Progress, TextColumn  # noqa: PLC0415  # slow to import
+        from rich.text import Text  # noqa: PLC0415  # slow to import
+
+        class WithFooter(Progress):
+            footer = ""
+
+            def get_renderables(self) -> Iterable[RenderableType]:
+                yield from super().get_renderables()
+                if self.footer:
+                    yield Text(self.footer)
+
+        self._now_s = now_s
+        console, counts = Console(stderr=True), TextColumn("{task.fields[counts]}")
+        # On a narrow terminal, show only the numbers.
+        before = [TextColumn("{task.description:<9}"), BarColumn(bar_width=None)] if console.width >= _WIDE else []
+        self._bar = WithFooter(*before, counts, console=console, auto_refresh=False, expand=True)
+        self._task = self._bar.add_task("", total=None, counts="", visible=False)
+        self._estimator = RateEstimator(0)
+        self._phase = ""
+        self._total = 0
+        self._frame_s = 0.0
+        self._shown = False
+        self._bar.start()
+
+    def phase(self, phase: str, total: int) -> None:
+        """Restart the bar on the same line, unless the phase is too brief to show."""
+        self._phase, self._total = phase, total
+        self._estimator = RateEstimator(total)
+        self._shown = phase == "run" or not is_brief(phase, total)
+        if self._shown:
+            self._bar.update(
+                self._task, description=_PHASE_LABELS[phase], total=total or 1, completed=0, counts="", visible=True
+            )
+
+    def advance(self, done: int, failed: int = 0) -> None:
+        """Redraw the bar about 12 times a second at most, and always when the phase is complete."""
+        now_s = self._now_s()
+        self._estimator.record(done, now_s)
+        if not self._shown or (now_s < self._frame_s and done < self._total):
+            return
+        self._frame_s = now_s + _FRAME_S
+        counts = progress_counts(self._phase, done, self._total, failed, self._estimator)
+        self._bar.update(self._task, completed=done, counts=counts, refresh=True)
+
+    def used(self, usage: Usage) -> None:
+        """Show the tokens and cost on a line below the bar."""
+        self._bar.footer = format_usage(usage)
+
+    def note(self, text: str) -> None:
+        """Print the message above the bar."""
+        self._bar.console.print(text, highlight=False, markup=False)
+
+    def close(self) -> None:
+        """Leave the bar on the screen and restore the cursor."""
+        self._bar.stop()
+
+
+class BestEffortProgress:
+    """Wraps a progress display and silences it after a write error, so that a closed or full stream stops no batch.
+
+    The options in its notes get the given `spelling`.
+    """
+
+    def __init__(self, make: Callable[[], Progress], stream: TextIO, spelling: Spelling = python_spelling) -> None:
+        self._stream = stream
+        self._spelling = spelling
+        self._inner: Progress = SilentProgress()
+        self._guarded(lambda: setattr(self, "_inner", make()))
+
+    def phase(self, phase: str, total: int) -> None:
+        """Start a new phase in the wrapped display."""
+        self._guarded(lambda: self._inner.phase(phase, total))
+
+    def advance(self, done: int, failed: int = 0) -> None:
+        """Report progress to the wrapped display."""
+        self._guarded(lambda: self._inner.advance(done, failed))
+
+    def used(self, usage: Usage) -> None:
+        """Report usage to the wrapped display."""
+        self._guarded(lambda: self._inner.used(usage))
+
+    def note(self, text: str) -> None:
+        """Show a message in the wrapped display."""
+        self._guarded(lambda: self._inner.note(spell(text, self._spelling)))
+
+    def close(self) -> None:
+        """Close the wrapped display."""
+        self._guarded(self._inner.close)
+
+    def _guarded(self, action: Callable[[], None]) -> None:
+        if not try_write(action, self._stream):
+            self._inner = SilentProgress()
+
+
+def progress_for(*, quiet: bool, stream: TextIO | None = None, spelling: Spelling = python_spelling) -> Progress:
+    """Choose a display: none if `quiet`, a bar on a capable terminal, otherwise plain lines."""
+    to = sys.stderr if stream is None else stream
+    if quiet:
+        return SilentProgress()
+    shows_a_bar = to.isatty() and os.environ.get("TERM") not in _PLAIN_TERMINALS
+    return BestEffortProgress(BarProgress if shows_a_bar else lambda: LineProgress(to), to, spelling)
+
+
+def progress_line(phase: str, done: int, total: int, failed: int, estimator: RateEstimator) -> str:
+    """Format a progress line for output that is not a terminal."""
+    share = 100 * done // total if total else 100
+    return f"{_PHASE_LABELS[phase]}: {share} %, {progress_counts(phase, done, total, failed, estimator)}"
+
+
+def progress_counts(phase: str, done: int, total: int, failed: int, estimator: RateEstimator) -> str:
+    """Format the amount done, the total, failures, rate and remaining time."""
+    left = "" if done >= total else f", {span(estimator.left_s)} left"
+    if phase in _IN_BYTES:
+        return f"{done / _MIB:,.0f}/{total / _MIB:,.0f} MiB, {estimator.rate / _MIB:,.0f} MiB/s{left}"
+    failures = f"{failed:,} failed, " if phase == "run" else ""
+    return f"{done:,}/{total:,} rows, {failures}{speed(estimator.rate)} rows/s{left}"
+
+
+def _usage_text(usage: Usage) -> str:
+    """Format tokens and cost briefly."""
+    size, suffix = next((each for each in _TOKEN_UNITS if usage.tokens >= each[0]), (1, ""))
+    tokens = f"{usage.tokens / size:.1f}{suffix}" if suffix else f"{usage.tokens:,}"
+    cost = format_money(usage.cost, usage.cost_usd)
+    return f", {tokens} tokens" + (f", cost {cost}" if usage.calls > usage.unpriced else "")
+
+
+def is_brief(phase: str, total: int) -> bool:
+    """Return whether a phase of this size ends too soon to be worth showing."""
+    return total < (_BRIEF_BYTES if phase in _IN_BYTES else _BRIEF_ROWS)
+
+
+def _amount(phase: str, total: int) -> str:
+    return f"{total / _MIB:,.0f} MiB" if phase in _IN_BYTES else f"{total:,} rows"

@@ -1,0 +1,192 @@
+"""Write the rows of any batch, finished or not, for ``batch export`` and for the service's download."""
+
+import asyncio
+import tempfile
+import threading
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, Any, Final, Self
+
+import msgspec
+
+from wsaios.batches.results.files import in_thread
+from wsaios.batches.results.reader import Ask, ResultReader, ResultRow
+from wsaios.batches.results.row_ids import OriginalInput
+from wsaios.definitions.json_schema import schema_fields
+from wsaios.definitions.schema_types import type_of
+from wsaios.kernel.errors import WrongVersion
+from wsaios.kernel.ids import decode
+from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.views import BatchView
+from wsaios.scheduler.api import requests
+from wsaios.scheduler.service.inspect import ID_COLUMN
+from wsaios.tables.output.formats import writer_for
+from wsaios.tables.output.layout import INPUT_PREFIX, ResultLayout, free_name, free_names
+
+_COLUMNS: Final = ("row", "id", "state", "result", "failure")
+_READABLE_COLUMNS: Final = ("row", "result")
+_INPUT_ID: Final = "input_id"
+_encode_lines: Final = msgspec.json.Encoder().encode_lines
+
+
+class BatchExport:
+    """The rows of one batch in input order, read a page at a time. Create it with `open`, and write it once.
+
+    `states` counts the rows that have been read so far, by state.
+    """
+
+    def __init__(
+        self,
+        reader: ResultReader,
+        rows: int,
+        layout: ResultLayout,
+        names: Mapping[str, str],
+        original: OriginalInput | None,
+    ) -> None:
+        """`names` maps the input's columns to theirs in `layout`."""
+        self._reader = reader
+        self._rows = rows
+        self._layout = layout
+        self._readable = layout.own[-2:] == _READABLE_COLUMNS
+        self._names = names
+        self._original = original
+        self._any_thinking = False
+        self.states = reader.tally.states
+
+    @classmethod
+    async def open(
+        cls,
+        ask: Ask,
+        batch: BatchView,
+        *,
+        keep_columns: bool = False,
+        keep_failed: bool = False,
+        readable: bool = False,
+        specs: Mapping[str, HandlerSpec] | None = None,
+        original: OriginalInput | None = None,
+    ) -> Self:
+        """Find the columns. ``correct`` is among them if the batch has expected answers that the caller may read.
+
+        Args:
+            ask: answers requests, and checks the caller's rights.
+            batch: the batch to write.
+            keep_columns: add the input's columns: those of `original`, or else those that the ledger has.
+            keep_failed: add a column with each row's error as text.
+            readable: write the layout for people: the input's columns first, and each row's error as text in place
+                of its task's id, state and failure.
+            specs: the scheduler's handlers. A model's schema applies to a batch that has none.
+            original: the input file of a batch from ``batch run``.
+
+        Raises:
+            Forbidden: the caller may not read arguments.
+            NotPossible: the arguments are needed, but later stages have replaced them.
+        """
+        fields = await ask(requests.BatchFields(decode(batch.id, "batch")))
+        answer = None
+        with suppress(WrongVersion):  # the owner is of an earlier release
+            answer = await ask(requests.BatchResultType(decode(batch.id, "batch")))
+        if fields is None and answer is None:
+            last = (specs or {}).get(batch.then[-1].handler if batch.then else batch.handler)
+            if last is not None and last.model is not None and last.model.schema is not None:
+                fields, answer = schema_fields(last.model.schema), type_of(last.model.schema)
+        id_column = batch.meta.get(ID_COLUMN, None if original is None else original.id_column)
+        inputs: Sequence[str] = ()
+        if keep_columns:
+            inputs = await (_input_names(ask, batch) if original is None else asyncio.to_thread(original.columns))
+        own = _READABLE_COLUMNS if readable else _COLUMNS
+        if id_column is not None and not readable:
+            own = (_INPUT_ID, *own)
+        elif id_column is not None and id_column not in inputs:
+            own = (free_name(id_column, (*own, *inputs, "error", "model"), INPUT_PREFIX), *own)
+        reader = await ResultReader.of_batch(ask, batch, has_inputs=original is not None)
+        names = free_names(inputs, own, INPUT_PREFIX)
+        layout = ResultLayout.of(
+            own,
+            tuple(names.values()),
+            fields or (),
+            keep_failed=keep_failed or readable,
+            names_model=batch.cascade is not None,
+            graded=reader.trial is not None,
+            answer=answer,
+            originals=None if original is None else original.originals(names, "row"),
+        )
+        if readable:
+            layout = msgspec.structs.replace(layout, leading=(*own[: own.index("row")], *layout.inputs))
+        return cls(reader, batch.rows, layout, names, original)
+
+    async def lines(self) -> AsyncIterator[bytes]:
+        """Yield the rows as JSON Lines, a page at a time.
+
+        Raises:
+            InputError: the input file has changed in the meantime.
+        """
+        inputs = bool(self._names) or self._reader.trial is not None
+        async for page in self._reader.pages(inputs=inputs if self._original is None else self._original.rows()):
+            self._any_thinking |= any(row.outcome.thinking for row in page)
+            yield _encode_lines(list(map(self._line, page)))
+
+    async def write(self, path: Path, name: Path | None = None) -> list[str]:
+        """Write the rows to `path`, in the format of the extension of `name` or else its own. Return warnings.
+
+        Raises:
+            MissingExtra: the format's library is not installed.
+            InvalidInput: the format cannot hold that many rows or columns.
+        """
+        write_table = writer_for(name or path, self._rows, self._layout.width)
+        if write_table is None:
+            with path.open("wb") as file:
+                await self._copy_lines(file)
+            return []
+        with tempfile.TemporaryFile(dir=path.parent) as file:
+            await self._copy_lines(file)
+            stop = threading.Event()
+            table = self._layout.table(
+                file,
+                stop,
+                any_truncated=self._reader.tally.truncated > 0,
+                any_thinking=self._any_thinking,
+                any_warning=bool(self._reader.tally.warnings),
+            )
+            return await in_thread(lambda: write_table(table, path), stop)
+
+    async def _copy_lines(self, file: IO[bytes]) -> None:
+        async for chunk in self.lines():
+            await asyncio.to_thread(file.write, chunk)
+
+    def _line(self, row: ResultRow) -> dict[str, Any]:
+        layout, outcome, failure = self._layout, row.outcome, row.outcome.failure
+        result = msgspec.Raw(outcome.result) if outcome.result else None
+        line: dict[str, Any] = dict.fromkeys(layout.leading)
+        if self._readable:
+            line |= {"row": row.number, "result": result}
+        else:
+            details = None if failure is None else msgspec.structs.asdict(failure)
+            line |= {"row": row.number, "id": outcome.id, "state": outcome.state, "result": result, "failure": details}
+        if layout.own[0] != "row":
+            line[layout.own[0]] = row.input_id
+        if layout.correct is not None:
+            line[layout.correct] = row.correct
+        if layout.model is not None:
+            line[layout.model] = outcome.model or None
+        if outcome.truncated:
+            line[layout.truncated] = True
+        if row.warning:
+            line[layout.prompt_warning] = row.warning
+        if outcome.thinking:
+            line[layout.thinking] = outcome.thinking
+        line.update((column, row.inputs[name]) for name, column in self._names.items() if name in row.inputs)
+        if layout.error is not None:
+            # The readable layout has no other column that says that a row is unfinished.
+            line[layout.error] = row.error if self._readable or failure is not None else None
+        return line
+
+
+async def _input_names(ask: Ask, batch: BatchView) -> list[str]:
+    """Return the names of all rows' inputs, in order of first appearance."""
+    found: dict[str, None] = {}
+    async for page in ResultReader(ask, decode(batch.id, "batch")).pages(inputs=True):
+        for row in page:
+            found.update(dict.fromkeys(row.inputs))
+    # Like a results file, the export has an id column named `id` only once.
+    return [name for name in found if not name == batch.meta.get(ID_COLUMN) == "id"]

@@ -1,0 +1,150 @@
+"""Read the rows of a batch by requests alone, and count and grade them. Files, frames and downloads lay them out."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import Any, Final, Self
+
+import msgspec
+
+from wsaios.batches.results.tally import Tally
+from wsaios.batches.trial.report import TrialResults
+from wsaios.batches.trial.trial import sample_in, trial_in
+from wsaios.definitions.labels import labels_in
+from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.errors import Forbidden, WrongVersion
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.states import State
+from wsaios.kernel.views import BatchView, RowResult
+from wsaios.scheduler.api.requests import BatchDefinitionOf, BatchResults, BatchRowsOf, Request
+from wsaios.tables.output.layout import error_text
+
+Ask = Callable[[Request[Any]], Awaitable[Any]]
+RowId = str | int
+Input = tuple[RowId | None, Mapping[str, Any]]
+"""A row's id and its columns."""
+SUCCEEDED: Final = State.SUCCEEDED.word
+WITHOUT_OUTCOME: Final = frozenset({"unfinished", "pruned"})
+_PAGE_ROWS: Final = 1000
+_NO_INPUT: Final[Input] = (None, {})
+_decode: Final = msgspec.json.Decoder().decode
+
+
+class ResultRow(msgspec.Struct, frozen=True, gc=False):
+    """One row of a batch.
+
+    Attributes:
+        number: Its number in the input, which in a sample differs from that in the batch.
+        outcome: What the ledger has about it.
+        warning: ``blank``, ``incomplete`` or ``cut`` if its prompt was, and otherwise empty.
+        correct: Whether its result is the expected one; None if none is expected, or if it has not finished.
+        input_id, inputs: Its id and its columns, if the reader was asked for them.
+    """
+
+    number: int
+    outcome: RowResult
+    warning: str = ""
+    correct: bool | None = None
+    input_id: RowId | None = None
+    inputs: Mapping[str, Any] = {}
+
+    @property
+    def value(self) -> Any:
+        """The decoded result, or None if there is none."""
+        return _decode(self.outcome.result) if self.outcome.result else None
+
+    @property
+    def error(self) -> str | None:
+        """Why the row has no result, or None if it has one."""
+        state, failure = self.outcome.state, self.outcome.failure
+        if failure is None:
+            return None if state == SUCCEEDED else state.capitalize()
+        return error_text(failure.kind or state.capitalize(), failure.message)
+
+
+class ResultReader:
+    """Reads one batch once, in input order. `tally` and `trial` cover the rows that have been read.
+
+    Args:
+        ask: Answers requests, and checks the caller's rights.
+        batch: The batch's id.
+        numbers: The number that each row has in the input, if the batch is a sample.
+        tally: Counts the states, labels and warnings.
+        trial: Grades the rows.
+        warnings: By row number, which prompts were blank or incomplete. If None, the ledger is asked for that
+            and for the rows' ids, which takes longer.
+    """
+
+    def __init__(
+        self,
+        ask: Ask,
+        batch: int,
+        *,
+        numbers: Sequence[int] | None = None,
+        tally: Tally | None = None,
+        trial: TrialResults | None = None,
+        warnings: Mapping[int, str] | None = None,
+    ) -> None:
+        self._ask = ask
+        self._batch = batch
+        self.name = encode(batch, "batch")
+        self._numbers = numbers
+        self._warnings = warnings
+        self.tally = tally or Tally(None)
+        self.trial = trial
+
+    @classmethod
+    async def of_batch(cls, ask: Ask, batch: BatchView, *, has_inputs: bool = False) -> Self:
+        """Return the reader for a batch whose plan is gone. With `has_inputs`, the caller has the file that it read.
+
+        It grades the rows if their expected answers are in that file or in the ledger, and the caller may read them.
+        """
+        number, trial, labels = decode(batch.id, "batch"), trial_in(batch.meta, batch.rows), None
+        if batch.stores_columns:
+            with suppress(Forbidden, WrongVersion):  # the caller is a viewer, or the owner is of an earlier release
+                definition: BatchDefinition = await ask(BatchDefinitionOf(number))
+                has_inputs, labels = True, None if batch.then else labels_in(definition.answer_schema)
+        results = TrialResults(trial, {}) if trial is not None and has_inputs else None
+        return cls(ask, number, numbers=sample_in(batch.meta, batch.rows), tally=Tally(labels), trial=results)
+
+    async def pages(self, *, inputs: Iterator[Input] | bool = False, after: int = 0) -> AsyncIterator[list[ResultRow]]:
+        """Yield the rows that follow the first `after`, finished or not.
+
+        Their ids and columns come from `inputs`, which may block, or from the ledger if it is True.
+
+        Raises:
+            Forbidden: the caller may not read the inputs in the ledger.
+        """
+        while page := await self._page(after, arguments=inputs is True):
+            if not isinstance(inputs, bool):
+                given = await asyncio.to_thread(list, islice(inputs, len(page)))
+            elif self._warnings is None:
+                given = [(row.input_id, (_decode(row.arguments) if row.arguments else None) or {}) for row in page]
+            else:
+                given = [_NO_INPUT] * len(page)
+            self.tally.states.update(row.state for row in page)
+            yield list(map(self._row, page, given))
+            after = page[-1].row
+        if not isinstance(inputs, bool):
+            await asyncio.to_thread(next, inputs, None)  # reading past the last row verifies a file
+
+    async def _page(self, after: int, *, arguments: bool) -> list[RowResult]:
+        request: Request[list[RowResult]] = BatchResults(self._batch, after, _PAGE_ROWS)
+        if self._warnings is None:
+            request = BatchRowsOf(self._batch, after, _PAGE_ROWS, arguments)
+        page: list[RowResult] = await self._ask(request)
+        return page
+
+    def _row(self, found: RowResult, given: Input) -> ResultRow:
+        tally, trial, correct = self.tally, self.trial, None
+        number = found.row if self._numbers is None else self._numbers[found.row - 1]
+        if warning := (self._warnings and self._warnings.get(number)) or found.prompt_warning:
+            tally.warnings[warning] += 1
+        tally.truncated += found.truncated
+        if (tally.labels is not None or trial is not None) and found.state not in WITHOUT_OUTCOME:
+            value = _decode(found.result) if found.result else None
+            tally.add_label(value)
+            if trial is not None:
+                correct = trial.add(number, value, given[1], failed=found.state != SUCCEEDED, model=found.model)
+        return ResultRow(number, found, warning, correct, *given)

@@ -1,0 +1,75 @@
+"""Read the input file of an earlier ``batch run`` again, for the ids and the columns that the ledger does not have."""
+
+from collections.abc import Collection, Iterator, Mapping
+from itertools import count
+from typing import Any
+
+import msgspec
+
+from wsaios.batches.results.reader import Ask, RowId
+from wsaios.batches.rows.reader import text_column
+from wsaios.batches.trial.trial import SAMPLE
+from wsaios.kernel.errors import InputError
+from wsaios.scheduler.api.requests import BatchRowsOf
+from wsaios.tables.formats.mapping import row_id
+from wsaios.tables.input_file import STANDARD_INPUT, InputFile
+from wsaios.tables.options import TableOptions
+from wsaios.tables.originals import Originals
+
+
+class OriginalInput:
+    """A batch's first `count` rows, from the file that its `meta` names. `id_column` has their ids, or is None."""
+
+    def __init__(self, meta: Mapping[str, Any], count: int) -> None:
+        """Check the file's content.
+
+        Raises:
+            InputError: the input is missing, or has changed since the batch ran.
+        """
+        self._source, column = str(meta.get("input")), meta.get("id")
+        if self._source == STANDARD_INPUT:
+            raise InputError("standard input", "", "it was not kept; the ids are in the errors file")
+        self.id_column = column if isinstance(column, str) else None
+        options = msgspec.convert(meta.get("reading") or {}, TableOptions)
+        wanted = meta.get("wanted", [] if self.id_column is None else [self.id_column])
+        self._table = InputFile(self._source).table(options, wanted, text_column(wanted, self.id_column))
+        self._table.verify(str(meta.get("digest")))
+        self._table.only = meta.get(SAMPLE)
+        self._count = count
+
+    def columns(self) -> list[str]:
+        """Return the columns in order of first appearance, without one named ``id`` that is the id column."""
+        found = {name: None for _, values in self.rows() for name in values}
+        return [name for name in found if not name == self.id_column == "id"]
+
+    def originals(self, names: Mapping[str, str], row_key: str) -> Originals | None:
+        """Return the columns with their own types, or None if the file's format has only those of JSON."""
+        return Originals(self._table, names, row_key) if self._table.has_types else None
+
+    def rows(self) -> Iterator[tuple[RowId, Mapping[str, Any]]]:
+        """Yield the id and the values of each row. Without an id column, the id is the row's number.
+
+        Raises:
+            InputError: after the last row, if the file has changed.
+        """
+        column = self.id_column
+        for row in self._table.verified_rows(self._count):
+            yield row.number if column is None else row_id(row, column, source=self._source), row.values
+
+
+async def stored_ids(ask: Ask, batch: int, rows: Collection[int]) -> dict[int, RowId]:
+    """Return the ids of these rows (counted from 1) of a batch that stores its columns."""
+    found = [each for row in rows for each in await ask(BatchRowsOf(batch, row - 1, 1))]
+    return {each.row: each.input_id for each in found if each.input_id is not None}
+
+
+def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:
+    """Return the ids of these data rows (counted from 1); with an id column, this reads the input again.
+
+    Raises:
+        InputError: the input is missing, or has changed since the batch ran.
+    """
+    if not isinstance(meta.get("id"), str) or not isinstance(meta.get("input"), str) or not rows:
+        return {number: number for number in rows}
+    found = zip(meta.get(SAMPLE) or count(1), OriginalInput(meta, max(rows)).rows(), strict=False)
+    return {number: each for number, (each, _) in found if number in rows}

@@ -1,0 +1,69 @@
+"""Turn checked rows into the options and the rows to submit, so that what all rows share is stored only once."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.batches.rows.reader import InputEntry, RowSelection
+from wsaios.definitions.labels import is_multi_label
+from wsaios.definitions.rendering import ARGUMENTS, row_with_arguments, unreadable_row
+from wsaios.definitions.template import template_of
+from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
+
+_encode: Final = msgspec.json.Encoder().encode
+
+
+def definition_options(selection: RowSelection, stages: Sequence[str] = ()) -> dict[str, Any]:
+    """Return the options of `submit_many` that say what the rows ask. `stages` are the handlers after the first."""
+    options: dict[str, Any] = {} if selection.id_column is None else {"id_column": selection.id_column}
+    if (prompts := selection.prompts) is not None and prompts.lines is None:
+        options |= prompts.shared
+        if prompts.labels is not None:
+            if is_multi_label(options.pop("schema")):
+                options["multi_label"] = True
+            options["labels"] = prompts.labels
+        if selection.attachments is not None:
+            options["store_columns"] = True  # each row has its own messages, which no template can give
+        elif prompts.template is not None:
+            options["prompt"] = prompts.template.text
+    if selection.then_prompts:
+        options["then_prompt"] = [selection.then_prompts.get(name, "") for name in stages if name.startswith(MODEL)]
+    return options
+
+
+def stored_rows(found: Iterable[InputEntry], selection: RowSelection) -> Iterator[Mapping[str, Any]]:
+    """Yield the rows to submit with `definition_options`: all columns, and how the arguments follow from them.
+
+    A row that is too large for a task keeps only its id and the columns that later stages need.
+    """
+    prompts = selection.prompts
+    shared = {} if prompts is None or prompts.lines is not None else prompts.shared
+    template = None if prompts is None or selection.attachments is not None else prompts.template
+    needed = {
+        selection.id_column,
+        *(name for text in selection.then_prompts.values() for name in template_of(text).wanted),
+    }
+    for entry in found:
+        columns, arguments = entry.columns, entry.arguments
+        if entry.failure:
+            least = {name: value for name, value in columns.items() if name == selection.id_column}
+            yield _storable(unreadable_row(columns, entry.failure)) or unreadable_row(least, entry.failure)
+            continue
+        # A spreadsheet's numbers enter a prompt as Python writes them, which can differ from JSON.
+        renders = template is not None and (selection.kind != "xlsx" or template.render(columns) in arguments.values())
+        if renders and ARGUMENTS not in columns:
+            row: Mapping[str, Any] = columns
+        else:
+            row = row_with_arguments(columns, arguments, shared)
+        yield _storable(row) or row_with_arguments(
+            {name: value for name, value in columns.items() if name in needed}, arguments, shared
+        )
+
+
+def _storable(row: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    with suppress(TypeError, ValueError, RecursionError):
+        if len(_encode(row)) <= MAX_PAYLOAD_BYTES:
+            return row
+    return None

@@ -1,0 +1,220 @@
+"""Decide whether a batch run may replace its output files, so that it destroys nothing that a user has made."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Final, NoReturn
+
+from wsaios.batches.costs.changes import ROW_CONTENT, differences, functions_of
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.results.files import free_name, temp_path
+from wsaios.batches.run.backups import back_up, backup_note
+from wsaios.batches.run.written_files import LastRun, Written, WrittenFiles
+from wsaios.batches.trial.trial import SAMPLE
+from wsaios.inference.serving.identity import changes
+from wsaios.kernel.errors import InvalidInput, WrongVersion
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.message import option
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch
+from wsaios.kernel.views import BatchView, amount
+from wsaios.ledger.location import files_of
+from wsaios.tables.input_file import STANDARD_INPUT
+
+_OUT: Final = option("out")
+_UNKNOWN: Final = "exists, and no batch of this ledger is known to have written it"
+_NO_ANSWERS: Final = "; this ledger has no answers to these requests, so either way pays for every row"
+_MAX_COMPARED: Final = 5
+"""How many batches are written again to find the one that wrote a file of which there is no record."""
+
+
+class OutputGuard:
+    """Guards the output files of one run. Call `load`, `check_start`, `started` and `before_install`, in this order.
+
+    `batches` are the ledger's accepted batches, newest first. `wrote_files` returns whether the existing files are
+    exactly what a finished batch writes. `answered` returns the rows for which the ledger has answers.
+
+    Attributes:
+        earlier: The batch that was last run for these files, if the ledger has it.
+    """
+
+    def __init__(
+        self,
+        plan: BatchPlan,
+        records: WrittenFiles,
+        batches: Sequence[BatchView],
+        wrote_files: Callable[[BatchView], Awaitable[bool]],
+        answered: Callable[[], Awaitable[Collection[int]]],
+    ) -> None:
+        self._plan = plan
+        self._records = records
+        self._batches = batches
+        self._wrote_files = wrote_files
+        self._answered = answered
+        self._out = str(plan.paths.results)
+        self._for_out = [each for each in batches if each.meta.get("out") == self._out]
+        self._last = LastRun("", may_replace=False)
+        self.earlier: BatchView | None = None
+
+    async def load(self) -> None:
+        """Find the batch that was last run for these files."""
+        if (last := await self._records.last_run()) is not None:
+            self._last = last
+        elif self._for_out:
+            newest, *older = self._for_out
+            is_update = older and newest.definition.reuse
+            may_replace = not is_update or await self._records.has_written(decode(newest.id, "batch"))
+            self._last = LastRun(newest.id, may_replace)
+        self.earlier = next((each for each in self._batches if each.id == self._last.batch), None)
+
+    def is_repeated(self, batch: Batch) -> bool:
+        """Return whether the batch was submitted for these files, and no other has been run for them since."""
+        return batch.meta.get("out") == self._out and encode(batch.id, "batch") == self._last.batch
+
+    async def check_start(self, found: Batch | None) -> None:
+        """Raise `InvalidInput` if the run needs `overwrite`. `found` is the batch that it would continue."""
+        if self._plan.request.overwrites:
+            return
+        async with self._telling_cost(found):
+            await self._check_files(found, compare=True)
+            if found is None:
+                self._check_functions()
+
+    async def started(self, batch: Batch) -> None:
+        """Record the run. A run that was allowed to overwrite still is when it is resumed."""
+        name, overwrites = encode(batch.id, "batch"), self._plan.request.overwrites
+        if name != self._last.batch or overwrites:
+            is_first = not self._last.batch and not self._plan.paths.existing() and batch.meta.get("out") == self._out
+            self._last = LastRun(name, overwrites or is_first)
+            await self._records.remember((), Written(), self._last)
+
+    async def before_install(self, batch: Batch) -> None:
+        """Keep a copy of each old file that was edited or is another's, and record the temporary files as written.
+
+        Raises:
+            InvalidInput: the old files were edited during a run that may not replace them.
+        """
+        plan, name = self._plan, encode(batch.id, "batch")
+        if not plan.request.overwrites:
+            # Comparing would replace the temporary files, and `check_start` has recorded what it recognised.
+            async with self._telling_cost(batch):
+                await self._check_files(batch, compare=False)
+        for path in plan.paths.existing():
+            is_ours = await self._records.writer(path) or await self._records.writer_elsewhere(path)
+            if not is_ours and (copy := await asyncio.to_thread(back_up, path, temp_path(path))):
+                plan.warn(backup_note(path, copy))
+        files = [(path, temp_path(path)) for path in (plan.paths.results, plan.paths.errors)]
+        written, last = Written(name, str(plan.file.path), batch.rows), LastRun(name, self.is_repeated(batch))
+        await self._records.remember([each for each in files if each[1].exists()], written, last)
+
+    @asynccontextmanager
+    async def _telling_cost(self, found: Batch | None) -> AsyncIterator[None]:
+        """Add to a refusal whether the ledger has answers for the run. `found` is the batch that it would continue."""
+        try:
+            yield
+        except InvalidInput as error:
+            cost = ""
+            with suppress(WrongVersion):  # a scheduler of an earlier release cannot count them
+                if self._plan.reuses:
+                    has_answers = (found is not None and found.ended.get(State.SUCCEEDED)) or await self._answered()
+                    cost = "; answers are reused either way" if has_answers else _NO_ANSWERS
+            raise error.followed_by(cost) from None
+
+    async def _check_files(self, batch: Batch | None, *, compare: bool) -> None:
+        plan, name = self._plan, "" if batch is None else encode(batch.id, "batch")
+        errors = plan.paths.errors
+        for other in self._batches:
+            if other.meta.get("out") == str(errors) and errors.exists():
+                refuse(plan, f"{errors} belongs to {other.id}")
+        if name == self._last.batch and self._last.may_replace:
+            return
+        for path in plan.paths.existing():
+            written = await self._writer(path, name, compare=compare)
+            if written is None and self.earlier is not None:
+                refuse(plan, f"{path} exists, and may have been edited since it was written")
+            if written is None:
+                refuse(plan, f"{path} {_UNKNOWN}")
+            if path == errors and not written.input:
+                continue
+            if path == errors or (written.batch != name and not self._is_my_input(written.input)):
+                source = f", whose input is {written.input}" if written.input else ""
+                refuse(plan, f"{path} belongs to {written.batch}{source}")
+            self._check_size(path, written)
+
+    def _check_size(self, path: Path, written: Written) -> None:
+        """Refuse to replace results with those of fewer rows, unless they are only those of a sample."""
+        plan, cut = self._plan, "limit" if self._plan.table.only is None else "sample"
+        of_sample = any(each.id == written.batch and SAMPLE in each.meta for each in self._batches)
+        if getattr(plan.request, cut) == plan.checked.rows < written.rows and not of_sample:
+            shrinks = option(cut, plan.checked.rows) + " shrinks it"
+            refuse(plan, f"{path} has the results of {amount(written.rows, 'row')}, and " + shrinks)
+
+    async def _writer(self, path: Path, own: str, *, compare: bool) -> Written | None:
+        """Return who wrote an unedited file. Earlier releases recorded few files, and never their writers."""
+        written = await self._records.writer(path)
+        if written is None and not functions_of(self._plan.meta()):
+            # With a function, only the batches of this very path show which rows it would be called for again.
+            written = await self._records.writer_elsewhere(path)
+        if written is not None and (written.batch or path == self._plan.paths.errors):
+            return written
+        writers = [each for each in self._for_out if each.finished]
+        if written is not None and writers:
+            return _written_by(writers[0])
+        if not compare:
+            return None
+        writers += [each for each in self._batches if each.id == own or self._is_my_input(each.meta.get("input"))]
+        for batch in list({each.id: each for each in writers if each.finished}.values())[:_MAX_COMPARED]:
+            if await self._wrote_files(batch):
+                await self._records.remember([(each, each) for each in self._plan.paths.existing()], _written_by(batch))
+                return _written_by(batch)
+        return None
+
+    def _check_functions(self) -> None:
+        """Refuse to call a function again for rows that it has finished, because that may have effects or a price."""
+        plan, earlier = self._plan, self.earlier
+        if plan.reuses and earlier is not None and ROW_CONTENT.issuperset(differences(plan.meta(), earlier.meta)):
+            models = {name: each for name, each in plan.revisions.items() if name not in functions_of(earlier.meta)}
+            if earlier.meta.get("key") != plan.key and not changes(earlier.meta.get("revisions", {}), models):
+                return  # the same command of a model's batch, on changed rows
+        for batch in self._for_out if earlier is None else [earlier, *self._for_out]:
+            again, done = functions_of(batch.meta) & set(plan.request.stages), batch.ended.get(State.SUCCEEDED.word)
+            if again and done and self._is_my_input(batch.meta.get("input")):
+                what = f"{min(again)} has finished {amount(done, 'row')} for {plan.request.out} in {batch.id}"
+                refuse(plan, f"{what}, and a changed command starts at the first row", "run them again")
+
+    def _is_my_input(self, source: object) -> bool:
+        if not isinstance(source, str) or not source or STANDARD_INPUT in {source, self._plan.file.name}:
+            return False
+        return self._plan.file.covers(source)
+
+
+def _written_by(batch: BatchView) -> Written:
+    return Written(batch.id, str(batch.meta.get("input", "")), batch.rows)
+
+
+def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:
+    """Check that no output file is one of the ledger's files, which even `overwrite` must not replace.
+
+    Raises:
+        InvalidInput: names the file.
+    """
+    if ledger is None:
+        return
+    for path in (plan.paths.results, plan.paths.errors):
+        if path in files_of(ledger):
+            hint = "name another " + _OUT + ", or another " + option("ledger")
+            raise InvalidInput(_OUT, f"{path} is a file of the ledger; " + hint)
+
+
+def refuse_unknown(plan: BatchPlan, path: Path) -> NoReturn:
+    """Raise `InvalidInput` for an output file that exists although the ledger does not."""
+    elsewhere = "; to use the answers of a run in another folder, name its " + option("ledger")
+    refuse(plan, f"{path} {_UNKNOWN}", "replace it" + (_NO_ANSWERS + elsewhere if plan.reuses else ""))
+
+
+def refuse(plan: BatchPlan, reason: str, action: str = "replace it") -> NoReturn:
+    """Raise `InvalidInput` with the reason, and with the two ways to continue."""
+    free = free_name(Path(plan.request.out))
+    hint = "name another " + _OUT + f", such as {free}, or add " + option("overwrite", value=True) + " to " + action
+    raise InvalidInput(_OUT, reason + "; " + hint)

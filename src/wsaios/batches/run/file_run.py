@@ -1,0 +1,228 @@
+"""Run one batch to completion, and write its files. An interrupted run resumes when repeated."""
+
+import asyncio
+import hashlib
+import os
+import time
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from wsaios.batches.costs.changes import earlier_revisions
+from wsaios.batches.costs.projection import project
+from wsaios.batches.costs.reusable_rows import answered_rows_on
+from wsaios.batches.hosts.driver import BatchDriver, BatchListener, CommandHost, is_finished
+from wsaios.batches.hosts.owner_or_joined import OwnerOrJoinedHost
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.results.error_counts import ErrorCount, top_errors
+from wsaios.batches.results.files import Paths, free_name, refuse_held, why_held
+from wsaios.batches.results.tally import Tally
+from wsaios.batches.run.conflicts import OutputGuard, refuse_ledger, refuse_unknown
+from wsaios.batches.run.summary import Summary, summary_of
+from wsaios.batches.run.writing import temporary_files, wrote_files
+from wsaios.batches.run.written_files import WrittenFiles
+from wsaios.batches.trial.report import TrialResults
+from wsaios.bootstrap.settings import GRACE_S
+from wsaios.inference.serving.identity import changes
+from wsaios.kernel.batch_progress import FoundBatch
+from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, UnknownBatch
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.message import option
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch
+from wsaios.kernel.trial_views import Projection
+from wsaios.kernel.views import BatchView
+from wsaios.ledger.failpoint_exit import from_environment
+from wsaios.ledger.location import is_service, locate
+from wsaios.registry.working_dir import ledger_flag, ledger_from
+from wsaios.scheduler.api.requests import BatchProgressOf, BatchStatusOf, ListBatches, Responder
+from wsaios.scheduler.service.batch_runs import MAX_BATCHES
+
+_PAGE: Final = 1000
+
+
+class BatchRun:
+    """One execution of a batch plan; call `go` only once. The default `host` is the one that runs share."""
+
+    def __init__(
+        self,
+        plan: BatchPlan,
+        listener: BatchListener,
+        *,
+        ledger: str | None = None,
+        grace_s: float = GRACE_S,
+        host: CommandHost | None = None,
+    ) -> None:
+        self._plan = plan
+        self._listener = listener
+        self._url = ledger_from(plan.folder, ledger)
+        self._began_s = time.monotonic()
+        self._work: asyncio.Task[None] | None = None
+        self._stopping = self._completed = False
+        self._errors: tuple[ErrorCount, ...] = ()
+        self._truncated: int | None = None
+        self._tally = Tally(None)
+        self._paths = plan.paths
+        self._trial: TrialResults | None = None
+        self._projection: Projection | None = None
+        self._scheduler = host or OwnerOrJoinedHost(self._url, grace_s)
+        self._driver = BatchDriver(plan, self._scheduler, listener)
+        self._records = WrittenFiles(self._scheduler, plan.paths.results, plan.file.path)
+
+    async def go(self) -> Summary:
+        """Acquire the ledger, run the remaining rows and write the files. After `stop`, return a partial summary.
+
+        The run also stops by itself if the provider rejects the account or stays down, or at its cap on tokens or
+        cost; the summary then says so.
+
+        Raises:
+            InvalidInput, InputError: the output file must not be replaced, or the input has changed.
+            LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be used.
+        """
+        plan = self._plan
+        location = None if is_service(self._url) else locate(self._url)
+        refuse_ledger(plan, location and location.path)
+        await refuse_held("out", *plan.paths.existing())
+        is_new = location is not None and not location.remote and not (location.path and location.path.exists())
+        if is_new and not plan.request.overwrites and (existing := plan.paths.existing()):
+            refuse_unknown(plan, existing[0])
+        await self._scheduler.start(plan, f"batch run of {plan.file.path.name}", self._listener)
+        try:
+            self._work = asyncio.get_running_loop().create_task(self._run_and_write())
+            if self._stopping:
+                self._work.cancel()
+            await asyncio.gather(self._work, return_exceptions=True)
+            # Read while the ledger is still owned, if the counts are final: a later reader leaves SQLite's log files.
+            final = self._driver.batch is not None and is_finished(self._driver.batch) and not self._work.cancelled()
+            if final:
+                await self._read_counts(self._scheduler)
+            elif self._work.cancelled() and self._driver.batch is not None:
+                await self._scheduler.pause(self._driver.batch.id, self._listener.note)
+        finally:
+            await self._scheduler.stop()
+        if not self._work.cancelled():
+            self._work.result()
+        if not final and self._driver.batch is not None:
+            async with self._scheduler.afterwards() as ledger:
+                await self._read_counts(ledger)
+        return self._summary()
+
+    @property
+    def rerun_suffix(self) -> str:
+        """The suffix for a "run the same command again" hint, given whether the batch has been accepted yet."""
+        return self._plan.request.rerun_suffix(accepted=self._driver.batch is not None)
+
+    def stop(self) -> None:
+        """Make `go` return soon. Running rows get the grace period; the others stay in the ledger for the next run."""
+        self._stopping = True
+        if self._work is not None:
+            self._work.cancel()
+
+    async def _run_and_write(self) -> None:
+        plan, host, driver = self._plan, self._scheduler, self._driver
+        lock = f"batch run/{hashlib.sha256(os.fsencode(plan.paths.results)).hexdigest()}"
+        async with host.exclusive(lock):
+            batches = await self._batches()
+            guard = OutputGuard(
+                plan, self._records, batches, self._wrote_files, partial(answered_rows_on, plan, host.ask)
+            )
+            await guard.load()
+            found = await self._find(guard)
+            await guard.check_start(None if found is None else found.batch)
+            of_my_input = (each for each in batches if each.meta.get("input") == str(plan.file.path))
+            await self._announce(found, guard.earlier or (None if found else next(of_my_input, None)))
+            batch = await driver.start(found)
+            await guard.started(batch)
+            if guard.earlier is not None and guard.earlier.id != encode(batch.id, "batch"):
+                await self._say_how_to_export(guard.earlier)
+        await driver.follow(batch)
+        if driver.stopped is None:
+            async with host.exclusive(lock):
+                await self._write(batch, guard)
+            self._projection = await project(plan, host.ask, batch)
+            self._completed = True
+        await host.finish()
+
+    async def _batches(self) -> list[BatchView]:
+        """Return the newest batches that ``batch run`` has submitted, newest first."""
+        found: list[BatchView] = []
+        for _ in range(MAX_BATCHES // _PAGE):
+            before = decode(found[-1].id, "batch") if found else 0
+            page = await self._scheduler.ask(ListBatches(_PAGE, before, states=["sealed"]))
+            found += page
+            if len(page) < _PAGE:
+                break
+        return [each for each in found if "out" in each.meta]
+
+    async def _find(self, guard: OutputGuard) -> FoundBatch | None:
+        """Return the batch to continue. One that mixes two servers or versions of code serves only its own file."""
+        found = await self._driver.find(guard.is_repeated)
+        if found is None:
+            return None
+        batch = found.batch
+        if not guard.is_repeated(batch) and await self._records.is_mixed(batch.id):
+            name = encode(batch.id, "batch")
+            self._listener.note(f"{name} was resumed with another address or other code, so it is not continued")
+            return None
+        runs_rows = found.has_work or self._plan.request.retry_failed
+        if runs_rows and changes(earlier_revisions(self._plan, batch.meta), self._plan.revisions):
+            await self._records.mark_mixed(batch.id)
+        return found
+
+    async def _announce(self, found: FoundBatch | None, earlier: BatchView | None) -> None:
+        """Say what has changed. A batch records only the address and code that it started with, not later ones."""
+        if earlier is not None and await self._records.is_mixed(decode(earlier.id, "batch")):
+            earlier = replace(earlier, meta={**earlier.meta, "revisions": {}})
+        await self._driver.announce(found, earlier)
+
+    async def _say_how_to_export(self, earlier: BatchView) -> None:
+        state = ", paused" if (await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))).paused else ""
+        command = f"wsaios batch export {earlier.id} " + option("out", "FILE") + ledger_flag(self._url)
+        self._listener.note(f"{earlier.id} stays in the ledger{state}; to write its results: " + command)
+
+    async def _wrote_files(self, view: BatchView) -> bool:
+        return await wrote_files(self._plan, self._scheduler.ask, view)
+
+    async def _write(self, batch: Batch, guard: OutputGuard) -> None:
+        plan, reader = self._plan, self._plan.reader(self._scheduler.ask, batch.id)
+        async with temporary_files(plan, reader, plan.row_ids(), self._listener) as files:
+            self._truncated, self._tally, self._trial = reader.tally.truncated, reader.tally, reader.trial
+            if held := await why_held(*plan.paths.existing()):
+                self._paths = Paths.of(str(free_name(plan.paths.results)))
+                plan.warn(f"{held}, so the results go to {self._paths.results}")
+            else:
+                await guard.before_install(batch)
+            if held or files.differ():
+                files.install(from_environment(os.environ.get("WSAIOS_FAILPOINT")), self._paths)
+
+    async def _read_counts(self, ledger: Responder) -> None:
+        if (batch := self._driver.batch) is None:
+            return
+        # If the ledger cannot be read now, or was in memory, the last counts that were read from it stand.
+        with suppress(LedgerUnavailable, LedgerBroken, UnknownBatch):
+            progress = await ledger.ask(BatchProgressOf(batch.id))
+            self._driver.take_counts(batch, progress)
+            if progress.view.done > progress.view.ended.get(State.SUCCEEDED.word, 0):
+                self._errors = await top_errors(ledger, batch.id)
+
+    def _summary(self) -> Summary:
+        driver, seconds = self._driver, time.monotonic() - self._began_s
+        summary = summary_of(
+            self._plan, driver.batch, driver.before, completed=self._completed, seconds=seconds, ledger=self._url
+        )
+        summary = replace(
+            summary, provider_batches=tuple(each.id for each in driver.provider.batches), cascade=driver.cascade.view
+        )
+        summary = replace(summary, out=str(self._paths.results), errors=summary.errors and str(self._paths.errors))
+        if not self._scheduler.runs_here:
+            summary = replace(summary, prices={}, cache_hits=None)  # only that scheduler knows them
+        if summary.finished:
+            summary = replace(summary, labels=self._tally.labels, prompt_warnings=dict(self._tally.warnings))
+        if summary.finished and (trial := self._trial) is not None:
+            examples, projection = tuple(trial.examples), self._projection
+            summary = replace(summary, examples=examples, accuracy=trial.accuracy, projection=projection)
+        usage = driver.spent.view() if driver.spent.calls else None
+        truncated = driver.spent.truncated if self._truncated is None else self._truncated
+        return replace(summary, top_errors=self._errors, stopped=driver.stopped, usage=usage, truncated=truncated)

@@ -1,0 +1,112 @@
+"""The summary of a batch run."""
+
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.results.error_counts import ErrorCount
+from wsaios.batches.trial.report import Example
+from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.cascade import CascadeView
+from wsaios.kernel.ids import encode
+from wsaios.kernel.reuse import REUSED
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Batch
+from wsaios.kernel.trial_views import Accuracy, Projection
+from wsaios.kernel.usage import Usage
+
+_TERMINAL_STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
+
+
+class Summary(msgspec.Struct, frozen=True):
+    """The row counts, duration and output files of a batch run.
+
+    Attributes:
+        ran: the rows that finished in this run rather than in an earlier one.
+        first_out: the results file for which the batch was submitted.
+        errors: the errors file, or None if no row failed.
+        top_errors: the most frequent errors of the rows that finished without a result.
+        stopped: why the run stopped by itself, or None.
+        usage: the tokens and cost of the batch, including its earlier runs; None if it has used none.
+        truncated: the results that may be incomplete.
+        cache_hits: the answers that came from the cache in this run; None if no model has a cache.
+        reused: the rows that took the answer of another batch.
+        prices: by model, the price in this run and where it came from.
+        provider_batches: the ids of its latest batches at the provider's batch API.
+        cascade: what the cheap model has done and saved; None if there is none.
+        labels: the rows of each label; None unless the batch has finished and its results are labels.
+        prompt_warnings: the rows of a finished batch whose prompt was ``blank``, and those whose prompt was ``cut``.
+        examples: the first answers of a sample.
+        accuracy: how many of a finished batch's answers are the expected ones; None if none are expected.
+        projection: what the whole input would cost; None unless the batch is a finished sample with paid calls.
+    """
+
+    id: str | None
+    finished: bool
+    rows: int
+    succeeded: int
+    failed: int
+    cancelled: int
+    expired: int
+    lost: int
+    ran: int
+    seconds: float
+    out: str
+    first_out: str
+    errors: str | None
+    ledger: str
+    top_errors: tuple[ErrorCount, ...] = ()
+    stopped: Stop | None = None
+    usage: Usage | None = None
+    truncated: int = 0
+    cache_hits: int | None = None
+    reused: int = 0
+    prices: dict[str, str] = {}
+    provider_batches: tuple[str, ...] = ()
+    cascade: CascadeView | None = None
+    labels: dict[str, int] | None = None
+    prompt_warnings: dict[str, int] = {}
+    examples: tuple[Example, ...] = ()
+    accuracy: Accuracy | None = None
+    projection: Projection | None = None
+
+    @property
+    def ended(self) -> int:
+        """The number of rows that have finished, in this run or an earlier one."""
+        return self.succeeded + self.unsuccessful
+
+    @property
+    def rate(self) -> float:
+        """The rows finished per second in this run."""
+        return self.ran / self.seconds if self.seconds > 0 else 0.0
+
+    @property
+    def unsuccessful(self) -> int:
+        """The number of rows that finished without a result."""
+        return self.failed + self.cancelled + self.expired + self.lost
+
+
+def summary_of(
+    plan: BatchPlan, batch: Batch | None, before: int, *, completed: bool, seconds: float, ledger: str
+) -> Summary:
+    """Summarize a run; `before` rows had finished when it started, and `completed` means it was not stopped."""
+    ended = {} if batch is None else batch.ended
+    done, succeeded = sum(ended.values()), ended.get(State.SUCCEEDED, 0)
+    finished = completed and batch is not None and done >= batch.rows
+    counts: dict[str, Any] = {state.word: ended.get(state, 0) for state in _TERMINAL_STATES}
+    return Summary(
+        id=None if batch is None else encode(batch.id, "batch"),
+        finished=finished,
+        rows=plan.checked.rows,
+        ran=done - before,
+        seconds=seconds,
+        out=str(plan.paths.results),
+        first_out=str(plan.paths.results if batch is None else batch.meta["out"]),
+        errors=str(plan.paths.errors) if finished and done > succeeded else None,
+        ledger=ledger,
+        cache_hits=plan.models.cache_hits,
+        prices=plan.models.describe_prices(),
+        reused=0 if batch is None else batch.meta.get(REUSED, 0),
+        **counts,
+    )

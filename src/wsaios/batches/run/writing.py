@@ -1,0 +1,69 @@
+"""Write the rows of a finished batch to temporary output files, to install them or to compare them."""
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, suppress
+from itertools import count, islice
+
+from msgspec.structs import replace
+
+from wsaios.batches.hosts.driver import BatchListener
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.progress.displays import SilentProgress
+from wsaios.batches.results.files import ResultFiles, result_files
+from wsaios.batches.results.kept_columns import KeptColumns
+from wsaios.batches.results.reader import WITHOUT_OUTCOME, Ask, ResultReader, RowId
+from wsaios.batches.trial.trial import SAMPLE
+from wsaios.kernel.errors import InputError, LedgerBroken
+from wsaios.kernel.ids import decode
+from wsaios.kernel.views import BatchView
+from wsaios.scheduler.service.batch_results import FIELDS
+from wsaios.tables.output.layout import ResultLayout
+
+
+@asynccontextmanager
+async def temporary_files(
+    plan: BatchPlan, reader: ResultReader, row_ids: Iterator[RowId], listener: BatchListener
+) -> AsyncIterator[ResultFiles]:
+    """Yield the complete temporary files of a finished batch. Those that are not installed are deleted on exit."""
+    listener.phase("write", plan.checked.rows)
+    stages, suffix = plan.request.stages, plan.request.rerun_suffix(accepted=True)
+    with result_files(plan.paths, stages, suffix, plan.kept, plan.layout, openai_format=plan.openai_format) as files:
+        async for page in reader.pages():
+            for row, row_id in zip(page, row_ids, strict=False):
+                if row.outcome.state in WITHOUT_OUTCOME:
+                    raise LedgerBroken("the ledger", f"row {row.outcome.row} of {reader.name} has no outcome")
+                files.add(row, row_id)
+            if (written := page[-1].outcome.row) < plan.checked.rows:
+                listener.advance(written)
+        next(row_ids, None)  # reading past the last row verifies the input
+        for warning in await files.finish():
+            listener.note(warning)
+        yield files
+
+
+async def wrote_files(plan: BatchPlan, ask: Ask, batch: BatchView) -> bool:
+    """Return whether the plan's existing files are exactly what another finished batch writes.
+
+    The ids and the kept columns come from the plan's input, so the rows that the batch read must still lead it.
+    """
+    meta, kept = batch.meta, None
+    if meta.get(SAMPLE) != plan.table.only or (meta.get("id") is not None and batch.rows > plan.checked.rows):
+        return False
+    request = replace(
+        plan.request,
+        handler=batch.handler,
+        then=tuple(stage["handler"] for stage in meta.get("way") or ()),
+        id_column=meta.get("id"),
+        cheap_model=meta.get("cheap", {}).get("cheap_model"),
+    )
+    with suppress(InputError):  # the input has a column that cannot be kept
+        kept = KeptColumns(plan.table, replace(plan.intake, id_column=request.id_column), plan.checked)
+    inputs, names_model = () if kept is None else kept.names, request.cheap_model is not None
+    widest = ResultLayout.of(inputs=inputs, fields=meta.get(FIELDS, ()), keep_failed=True, names_model=names_model)
+    theirs = replace(plan, request=request, kept=kept, layout=widest, trial=None)
+    row_ids = islice((plan.table.only or count(1)) if request.id_column is None else theirs.row_ids(), batch.rows)
+    reader = ResultReader(ask, decode(batch.id, "batch"), numbers=plan.table.only, warnings={})
+    with suppress(InputError, LedgerBroken):  # the input lacks the id column, or rows have been pruned
+        async with temporary_files(theirs, reader, row_ids, SilentProgress()) as files:
+            return not files.differ() or (not plan.openai_format and await files.only_add_columns())
+    return False

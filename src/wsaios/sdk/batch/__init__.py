@@ -1,1 +1,0 @@
-"""Batch runs from an input file to result files."""

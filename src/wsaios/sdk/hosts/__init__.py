@@ -1,0 +1,1 @@
+"""The hosts that run a batch on a `Scheduler`, in this process or through a client."""

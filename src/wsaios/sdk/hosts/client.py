@@ -1,0 +1,81 @@
+"""`map` through a client, on the handlers and models of a running scheduler."""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from typing import Any, Final, cast
+
+from msgspec.structs import replace
+
+from wsaios.batches.hosts.driver import TICK_S
+from wsaios.batches.map.options import MapCall
+from wsaios.kernel.batch_progress import FoundBatch
+from wsaios.kernel.errors import InvalidInput, Unacknowledged
+from wsaios.kernel.message import option
+from wsaios.kernel.task import Batch
+from wsaios.scheduler.api.requests import A, BatchLookUp, BatchOpen, BatchResume, Request
+from wsaios.sdk.hosts.shared import SharedHost
+from wsaios.sdk.operations import Operations
+from wsaios.transport.encoding import plain
+
+Upload = Callable[[BatchOpen, Iterator[Mapping[str, object]]], Coroutine[Any, Any, object]]
+_ADMIT_TICKS: Final = 600
+
+
+class ClientHost(SharedHost):
+    """A scheduler in another process. `upload` sends it a batch.
+
+    A transport sends an upload again after a lost answer, so no two uploads may share a key. Each further batch of a
+    plan therefore gets the plan's key with the first number that is free. A deleted batch frees its number.
+    """
+
+    def __init__(self, client: Operations, upload: Upload) -> None:
+        super().__init__(client)
+        self._send_batch = upload
+        self._free_number = self._newest_number = 0
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request. A key stands for the newest batch of its plan."""
+        if isinstance(request, BatchLookUp):
+            return cast("A", await self._newest(request.key))
+        if isinstance(request, BatchResume):
+            key = _numbered(request.key, self._newest_number)
+            return cast("A", await super().ask(replace(request, key=key)))
+        return await super().ask(request)
+
+    async def _newest(self, key: str) -> FoundBatch | None:
+        newest: FoundBatch | None = None
+        self._free_number = 0
+        while (found := await super().ask(BatchLookUp(_numbered(key, self._free_number)))) is not None:
+            if newest is None or found.batch.id > newest.batch.id:
+                newest, self._newest_number = found, self._free_number
+            self._free_number += 1
+        return newest
+
+    async def _upload(
+        self,
+        handler: str,
+        rows: Iterator[Mapping[str, object]],
+        options: dict[str, Any],
+        key: str,
+        meta: dict[str, Any],
+    ) -> Batch:
+        key = _numbered(key, self._free_number)
+        await self._send_batch(BatchOpen(handler, plain(options), True, meta, key), rows)  # noqa: FBT003
+        self._newest_number = self._free_number
+        self._free_number += 1
+        # On PostgreSQL, the scheduler knows the batch only once it has read it from the intake.
+        for _ in range(_ADMIT_TICKS):
+            if (found := await super().ask(BatchLookUp(key))) is not None:
+                return found.batch
+            await asyncio.sleep(TICK_S)
+        raise Unacknowledged("the scheduler has not admitted the batch yet")
+
+    def _adds(self, name: str, call: MapCall) -> bool:
+        if name in call.functions:
+            field = option("handler" if name == call.request.callee else "then")
+            raise InvalidInput(field, "a client cannot send a function; give the name under which the scheduler has it")
+        return False
+
+
+def _numbered(key: str, number: int) -> str:
+    return f"{key}/{number}" if number else key

@@ -1,0 +1,95 @@
+"""``batch run``, `wsaios.map` and `wsaios.compare` on a service, or on the scheduler that owns the ledger."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import Any, NamedTuple, cast
+
+from msgspec.structs import replace
+
+from wsaios.batches.hosts.driver import BatchListener, CommandHost
+from wsaios.batches.map.options import MapCall, RunOptions
+from wsaios.batches.plan.planner import BatchPlan, source_of, with_request_lines
+from wsaios.batches.plan.request import BatchRequest, check_combination
+from wsaios.batches.plan.supplied import Supplied
+from wsaios.definitions.batch_options import declared
+from wsaios.kernel.errors import Forbidden
+from wsaios.kernel.record import Record
+from wsaios.ledger.location import is_service
+from wsaios.ledger.ownership import Holder
+from wsaios.scheduler.api.requests import A, BatchResume, Request, Responder, WrittenFilesOf
+from wsaios.sdk.hosts.client import ClientHost, Upload
+from wsaios.sdk.operations import Operations
+
+
+class OpenClient(NamedTuple):
+    """What a host uses of an `AsyncClient`. That class imports the hosts for its `map`, so they cannot import it."""
+
+    operations: Operations
+    upload: Upload
+    close: Callable[[], Awaitable[None]]
+
+
+class CommandClientHost(ClientHost, CommandHost):
+    """The service at `url`, or the scheduler in another process that is the `holder` of that ledger.
+
+    `has_grace` says that the command was given a grace period, which `planning` then refuses.
+    """
+
+    def __init__(
+        self, url: str, holder: Holder, connect: Callable[[str], OpenClient], *, has_grace: bool = False
+    ) -> None:
+        self._connect = connect
+        self._client = connect(url)
+        super().__init__(self._client.operations, self._client.upload)
+        self.url, self.holder, self._has_grace = url, holder, has_grace
+
+    async def planning(self, request: BatchRequest) -> tuple[BatchRequest, Supplied]:
+        """Return what `stand_ins` does, for the options of the command."""
+        given = [name for name in ("config", *declared(BatchRequest)) if getattr(request, name)]
+        given += ["grace_s"] if self._has_grace else []
+        # In the OpenAI Batch format, the input names the model.
+        file = source_of(request) if request.model is None and request.handler is None else None
+        named = request if file is None else with_request_lines(request, file)[0]
+        check_combination(named)
+        _, supplied = await self.stand_ins(MapCall(named, RunOptions(), {}, {name: name for name in given}))
+        return replace(request, lane=None), replace(supplied, rows=file, writes_file=True)
+
+    async def start(self, plan: BatchPlan, who: str, listener: BatchListener) -> None:  # noqa: ARG002
+        """Say which scheduler runs the plan, unless the user has named it."""
+        if not is_service(self.url):
+            listener.note(f"using the scheduler {self.holder.described()}")
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+        try:
+            return await super().ask(request)
+        except Forbidden:
+            if not (isinstance(request, BatchResume) and request.pauses_others):
+                raise
+            # A submitter may not pause. Repeating the command of a cancelled batch still runs its remaining rows.
+            return cast("A", await super().ask(replace(request, pauses_others=False)))
+
+    async def stop(self) -> None:
+        """Close the connections."""
+        await self._client.close()
+
+    @asynccontextmanager
+    async def afterwards(self) -> AsyncIterator[Responder]:
+        """Yield a new connection."""
+        again = CommandClientHost(self.url, self.holder, self._connect)
+        try:
+            yield again
+        finally:
+            await again.stop()
+
+    def exclusive(self, name: str) -> AbstractAsyncContextManager[Any]:
+        """Return a lock that all clients of the scheduler share."""
+        return self._client.operations.lock(name)
+
+    async def written_files(self, keys: list[str]) -> list[Record]:
+        """Return the records of output files that have these keys. A service keeps them apart for each tenant."""
+        return await (self.ask(WrittenFilesOf(keys)) if is_service(self.url) else super().written_files(keys))
+
+    async def record_written(self, values: dict[str, bytes]) -> None:
+        """Store records of output files, by key."""
+        await (self.ask(WrittenFilesOf([], values)) if is_service(self.url) else super().record_written(values))

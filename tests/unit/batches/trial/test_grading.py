@@ -1,0 +1,115 @@
+import pytest
+
+from wsaios.batches.trial.figures import wilson_interval
+from wsaios.batches.trial.grading import Grader, Score
+from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.trial_views import Confusion
+
+SCHEMA = {"type": "object", "properties": {"Due Date": {}, "total": {}}}
+
+
+def labels(*names):
+    return Grader.of("right", label_schema(dict.fromkeys(names, "")))
+
+
+@pytest.mark.parametrize(
+    "cell, result, correct",
+    [
+        ("Paris", " paris.\n", True),
+        ("Paris", "It is Paris", False),
+        ("007", "7", False),
+        ("1,300.50", 1300.5, True),
+        (42.0, "42", True),
+        ("9007199254740993", 9007199254740992, False),
+        ("many", 3, False),
+        (0, "none", False),
+        ("TRUE", True, True),
+        ("no", False, True),
+        ("maybe", False, False),
+        (True, "Yes.", True),
+        ('["a", 2]', ["A", 2.0], True),
+        ('["a", "b"]', ["b", "a"], False),
+        ([], [], True),
+        ({"a": None}, {"a": None}, True),
+        ("x", {"right": "X", "why": "because"}, True),
+        ("x", {"role": "assistant", "content": "x", "logprobs": {}}, True),
+        ("null", None, False),
+        (" ", "x", None),
+        (None, "x", None),
+        (float("nan"), "x", None),
+    ],
+)
+def test_an_answer_is_compared_by_its_meaning(cell, result, correct):
+    assert Score(Grader.of("right")).add(cell, result) is correct
+
+
+def test_a_cell_may_spell_a_label_differently():
+    assert labels("Spam", "ham").expected(" spam") == "Spam"
+    assert labels("1", "2").expected(2.0) == labels("1", "2").expected("2.0") == "2"
+    assert labels("True", "False").expected(False) == "False"
+    assert Score(labels("1.1", "1.10")).add("1.10", "1.1") is False
+
+
+def test_with_a_schema_the_field_of_that_name_is_compared():
+    assert Score(Grader.of("due_date", SCHEMA)).add("2026-01-02", {"Due Date": "2026-01-02", "total": 1})
+    assert Score(Grader.of("total", SCHEMA, decimal_comma=True)).add("1,300", {"total": 1.3})
+    with pytest.raises(InvalidInput, match="no field 'sum'"):
+        Grader.of("sum", SCHEMA)
+
+
+def test_failed_rows_are_wrong_and_confusions_are_ranked():
+    score = Score(labels("a", "b"))
+    assert score.accuracy() is None
+    assert score.add("a", None, failed=True) is False
+    for cell, result in [("a", "a"), ("B", "a"), ("b", "a"), ("", "a")]:
+        score.add(cell, result)
+    found = score.accuracy()
+    assert (found.rows, found.correct, found.share) == (4, 1, 0.25)
+    assert found.confusions == (Confusion("b", "a", 2), Confusion("a", None, 1))
+
+
+# The examples of Newcombe (1998), "Two-sided confidence intervals for the single proportion".
+@pytest.mark.parametrize(
+    "correct, rows, interval", [(81, 263, (0.2553, 0.3662)), (0, 20, (0, 0.1611)), (29, 29, (0.8830, 1))]
+)
+def test_the_interval_is_wilsons(correct, rows, interval):
+    assert wilson_interval(correct, rows) == pytest.approx(interval, abs=1e-4)
+
+
+TAGS = ["price", "taste", "food, drink", "1", "2"]
+AS_LABELS = label_schema(dict.fromkeys(TAGS, ""), several=True)
+AS_FIELD = {
+    "properties": {"tags": {"anyOf": [{"type": "array", "items": {"$ref": "#/$defs/Tag"}}, {"type": "null"}]}},
+    "$defs": {"Tag": {"enum": TAGS}},
+}
+
+
+@pytest.mark.parametrize("schema", [AS_LABELS, AS_FIELD], ids=["labels", "schema"])
+@pytest.mark.parametrize(
+    "cell, answer, correct",
+    [
+        *(
+            (cell, ["taste", "price"], True)
+            for cell in ("price; taste", "Taste,price.", "price|taste", "price\ntaste;")
+        ),
+        *((cell, ["price", "taste"], True) for cell in ("['taste', 'price']", '["taste","price"]', "price and taste")),
+        (["taste", "price", "price"], ["price", "taste"], True),
+        ("food, drink; price", ["price", "food, drink"], True),
+        ("1,2", ["1", "2"], True),
+        (2.0, ["2"], True),
+        ("none", [], True),
+        ("[]", [], True),
+        ("price", ["price", "taste"], False),
+        ("price; colour", ["price"], False),
+        ("", [], None),
+    ],
+)
+def test_several_labels_are_graded_as_a_set_however_the_cell_lists_them(schema, cell, answer, correct):
+    assert Score(Grader.of("tags", schema)).add(cell, answer if schema is AS_LABELS else {"tags": answer}) is correct
+
+
+def test_a_field_with_an_enum_of_numbers_gets_figures_by_label():
+    score = Score(Grader.of("stars", {"properties": {"stars": {"enum": [1, 2]}}}))
+    assert (score.add("2.0", {"stars": 2}), score.add(1, {"stars": 2})) == (True, False)
+    assert [(each.label, each.recall) for each in score.accuracy().labels] == [("1", 0), ("2", 1)]
