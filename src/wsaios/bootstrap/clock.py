@@ -26,7 +26,8 @@ class SystemClock:
 
     def now_us(self) -> int:
         """Return the current time in microseconds since the Unix epoch."""
-        monotonic, wall = time.monotonic_ns(), time.time_ns()
+        monotonic = time.monotonic_ns()
+        wall = time.time_ns()
         last_monotonic, last_wall = self._last
         slow = last_wall + (monotonic - last_monotonic) // 2
         if wall < slow:

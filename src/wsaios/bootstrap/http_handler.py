@@ -50,6 +50,7 @@ class HttpHandler:
 
     async def close(self) -> None:
         """Close the HTTP connections."""
-        client, self._client = self._client, None
+        client = self._client
+        self._client = None
         if client is not None:
             await client.aclose()

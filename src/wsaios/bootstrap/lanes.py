@@ -65,7 +65,8 @@ def usable_cpus() -> set[int]:
 
 
 def _check_processes(field: str, lane: LaneSpec) -> None:
-    field, options = f"{field}.processes", lane.processes
+    field = f"{field}.processes"
+    options = lane.processes
     if not isinstance(options, Processes):
         raise InvalidInput(field, f"must be Processes(…), not {options!r:.80}")
     if lane.kind != "process" and options != Processes():

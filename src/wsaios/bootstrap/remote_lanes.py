@@ -144,10 +144,12 @@ class RemoteLanes:
 
     def _remember(self, offers: Mapping[str, Offer]) -> None:
         for name, offer in offers.items():
-            lane, known = offer.spec.lane, self._specs.get(name)
+            lane = offer.spec.lane
+            known = self._specs.get(name)
             moved = name in self._listed and known is not None and known.lane != lane
             if lane in self._engines and name not in self._registered and not moved and offer != self.offers.get(name):
-                self._specs[name], self.offers[name] = self.take_offer(offer.spec), offer
+                self._specs[name] = self.take_offer(offer.spec)
+                self.offers[name] = offer
                 self._remembered.add(name)
 
     def _supplied(self, lane: str, supply: Supply) -> None:
@@ -158,7 +160,8 @@ class RemoteLanes:
             self._remembered.discard(name)
             offered = replace(offer.spec, name=name, lane=lane, kind=None, implicit=False)
             # The limit depends on the number of workers, and says nothing about the handler.
-            before, self.offers[name] = self.offers.get(name), replace(offer, spec=replace(offered, limit=None))
+            before = self.offers.get(name)
+            self.offers[name] = replace(offer, spec=replace(offered, limit=None))
             spec = self.take_offer(offered)
             if name in self._registered:
                 continue
@@ -174,7 +177,8 @@ class RemoteLanes:
 
     def _describe(self, work: Work) -> None:
         """Copy what placement needs from the call's reservation, so that local calls need not carry it."""
-        core, first = self.loop.core, work.attempts[0]
+        core = self.loop.core
+        first = work.attempts[0]
         reservation = None if core is None else core.executor.slots.reservation((first.task, first.fence))
         if reservation is not None:
             work.key = reservation.key

@@ -111,7 +111,8 @@ class StepHandlers:
         known = await self._published(owner + colon, name)
         if owner and not known.reserved and await self._is_reserved(parent.name):
             # The owner's workflow has a name like a tenant's. It must not run what that tenant has published.
-            owner, known = "", await self._workflows.versions.published(name)
+            owner = ""
+            known = await self._workflows.versions.published(name)
         if version is None:
             return await self._workflows.versions.chosen(known.name, {})
         found = known.numbered(version)

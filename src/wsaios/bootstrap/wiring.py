@@ -251,7 +251,8 @@ class Wiring:
             self.changes.again()
             # Triggers may have started runs in a commit that seemed to fail, and those runs were never announced.
             self.loop.waiters.begun([run.version for run in opening.runs])
-        stored, self.core_settings = _ordering_of(opening), self.settings
+        stored = _ordering_of(opening)
+        self.core_settings = self.settings
         pursues_goals = self.settings.serves and not self.settings.only_client
         core = assemble(
             opening,
@@ -264,7 +265,8 @@ class Wiring:
             died=died,
             recover=self.settings.carries or not self.settings.only_client,
         )
-        core.changes, core.table.quotas = self.changes, self.tenant_quotas
+        core.changes = self.changes
+        core.table.quotas = self.tenant_quotas
         core.runs.set_language(self._language)
         fair_share = self.settings.fair_share
         if fair_share is None and self.fair_by_default and not any(fact[:2] == ORDER for fact in opening.facts):

@@ -29,7 +29,8 @@ def create(
     from wsaios.server.admin import local_user, on_ledger
 
     with reporting_errors():
-        chosen, lifetime_s = role_of(role), None
+        chosen = role_of(role)
+        lifetime_s = None
         if expires_in_days is not None:
             lifetime_s = 86_400 * seconds("--expires-in-days", expires_in_days, 1e-6, 36_500, what="number of days")
         text = on_ledger(

@@ -179,7 +179,8 @@ def _copy_progress(*, quiet: bool) -> Iterator[Callable[[int, int], None]]:
     """Yield a function that shows how many bytes of a total have been copied."""
     from wsaios.batches.progress.displays import progress_for
 
-    progress, begun = progress_for(quiet=quiet), False
+    progress = progress_for(quiet=quiet)
+    begun = False
 
     def advance(done: int, total: int) -> None:
         nonlocal begun

@@ -54,7 +54,8 @@ def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
 
 def batch_fields(view: BatchView) -> Iterator[str]:
     """Format one batch, one field per line."""
-    meta, method = view.meta, replace(method_of(view.definition, view.meta), model_versions=view.model_versions)
+    meta = view.meta
+    method = replace(method_of(view.definition, view.meta), model_versions=view.model_versions)
     later = ((f"prompt of {handler}", text) for handler, text in view.definition.then_prompts.items())
     asked = [*method_fields(method), *later]
     yield from fields(
@@ -108,7 +109,8 @@ def unsuccessful_count(view: BatchView) -> int:
 
 def not_replayed_lines(view: BatchView, replayed: int, ledger_flag: str = "") -> Iterator[str]:
     """Yield lines that explain which rows a replay skipped, and why. A suggested command ends in `ledger_flag`."""
-    dropped, expired = view.ended.get("cancelled", 0), view.ended.get("expired", 0)
+    dropped = view.ended.get("cancelled", 0)
+    expired = view.ended.get("expired", 0)
     if dropped:
         command = f"wsaios task replay ID{ledger_flag}"
         yield f"{amount(dropped, 'row')} dropped by drop_oldest, not replayed; use `{command}` for each"
@@ -143,7 +145,8 @@ def error_lines(view: BatchView, found: Sequence[Status], ids: "Mapping[int, Row
     if not found:
         yield f"every finished row of {view.id} has a result" if view.done else f"no row of {view.id} has finished"
         return
-    header, extra = ("id", "row", "type", "message", "task", "state"), ("handler",) if view.then else ()
+    header = ("id", "row", "type", "message", "task", "state")
+    extra = ("handler",) if view.then else ()
     rows = [
         (
             str(ids.get(each.row or 0, "")),

@@ -125,7 +125,9 @@ def access_config(path: str, table: object) -> AccessConfig:
     Raises:
         InvalidInput: its `field` is the path of the offending key, starting with `path`.
     """
-    given, quotas, spiffe = check_table(path, table), key_path(path, "quotas"), key_path(path, "spiffe")
+    given = check_table(path, table)
+    quotas = key_path(path, "quotas")
+    spiffe = key_path(path, "spiffe")
     for tenant in check_table(quotas, given.get("quotas", {})):
         if tenant != EACH and not re.fullmatch(TENANT_NAME, tenant):
             raise InvalidInput(key_path(quotas, tenant), 'must be the name of a tenant, or "*" for each tenant')

@@ -58,7 +58,8 @@ def celery_config(path: str, section: object) -> dict[str, CeleryApp]:
 
 def with_app_lanes(lanes: Mapping[str, LaneConfig], apps: Mapping[str, CeleryApp]) -> dict[str, LaneConfig]:
     """Return `lanes` and a lane for each application. Raises `InvalidInput` if a lane or task name is in use."""
-    found, routed = dict(lanes), routes_of(lanes)
+    found = dict(lanes)
+    routed = routes_of(lanes)
     for name, app in apps.items():
         place = key_path("celery", name)
         if name in found or name in _BUILT_IN_LANES:

@@ -42,13 +42,15 @@ def flattened(document: Document) -> dict[str, str]:
 
 def changed_keys(before: Document, after: Document) -> list[str]:
     """Return the paths of the keys that were added, removed or changed."""
-    old, new = flattened(before), flattened(after)
+    old = flattened(before)
+    new = flattened(after)
     return sorted(path for path in old.keys() | new.keys() if old.get(path) != new.get(path))
 
 
 def diff_lines(before: Document, after: Document) -> list[str]:
     """Return a line ``- PATH = VALUE`` for each old value, and ``+ PATH = VALUE`` for each new one, without secrets."""
-    before, after = redacted(before), redacted(after)
+    before = redacted(before)
+    after = redacted(after)
     sides = {"-": flattened(before), "+": flattened(after)}
     return [
         f"{sign} {path} = {values[path]}"

@@ -74,7 +74,8 @@ def convert(path: str, table: object, kind: type[T], **parsers: Parser) -> T:
 
 def _nested(path: str, value: object, annotation: Any, parse: Parser | None) -> object:
     """Convert the tables in a field's value. Any other value is left for msgspec to check."""
-    origin, members = get_origin(annotation), get_args(annotation)
+    origin = get_origin(annotation)
+    members = get_args(annotation)
     kinds = [each for each in (annotation, *members) if isinstance(each, type) and issubclass(each, msgspec.Struct)]
     if not kinds or (value is None and type(None) in members):
         return value

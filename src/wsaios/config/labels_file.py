@@ -62,7 +62,8 @@ def _text_rows(lines: list[str]) -> list[list[str]]:
     lines_with = cache(lambda separator: sum(separator in each for each in lines))
     for line in lines:
         if quoted := _QUOTED.fullmatch(line):
-            label, description = quoted[1].replace('""', '"'), quoted[2] or ""
+            label = quoted[1].replace('""', '"')
+            description = quoted[2] or ""
         else:
             label, description, *_ = *_SEPARATOR.split(line, 1), ""
             # A comma or a dash that most lines have may start a description.

@@ -59,7 +59,8 @@ class RayLane(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def bounds(self) -> tuple[int, int]:
         """The least and the most actors."""
-        least, most = self.min_actors, self.max_actors
+        least = self.min_actors
+        most = self.max_actors
         return self.actors if least is None else least, self.actors if most is None else most
 
     @property

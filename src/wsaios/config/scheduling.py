@@ -58,7 +58,8 @@ def limits_config(path: str, section: object) -> dict[str, Limit]:
 
 def policy_config(path: str, section: object) -> PolicyConfig:
     """Validate the ``policy`` section. Raises `InvalidInput` with the path of the offending key."""
-    table, policy = convert(path, section, PolicyTable), None
+    table = convert(path, section, PolicyTable)
+    policy = None
     if table.name is not None:
         with _located(f"{path}.name"):
             named = ordering_of(Ordering(), table.name).policy

@@ -50,7 +50,8 @@ def _may_correct(text: str, start: int) -> bool:
 
     It does not if it only goes on to repeat an answer, as small models do until they reach the token limit.
     """
-    before, rest = text[:start].rstrip(), text[start:].rstrip()
+    before = text[:start].rstrip()
+    rest = text[start:].rstrip()
     may_hold_json = _START_OF_JSON.match(rest) or _OPENING.search(rest, 1)
     is_repetition = rest in before and before.endswith(("}", "]", "```json"))
     return bool(may_hold_json) and not is_repetition

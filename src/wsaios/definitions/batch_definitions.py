@@ -73,7 +73,9 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
     Raises:
         InvalidInput: an option could have no effect.
     """
-    fields, first, handlers = dict(options), specs(handler), [handler, *(stage.handler for stage in stages)]
+    fields = dict(options)
+    first = specs(handler)
+    handlers = [handler, *(stage.handler for stage in stages)]
     for name in ("provider_batch", "cheap_model"):
         if fields.get(name) and any(stage.overflow != "wait" for stage in stages):
             reason = "its answers arrive all at once, so each stage needs " + option("overflow", "wait")

@@ -181,7 +181,8 @@ def split_options(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str,
     """
     if "max_tokens" in options:
         refuse_max_tokens()
-    own, of_rows = check_options(options), {name: value for name, value in options.items() if name not in OPTIONS}
+    own = check_options(options)
+    of_rows = {name: value for name, value in options.items() if name not in OPTIONS}
     if "prompt" in own:
         Template.parse(own["prompt"], option("prompt"))
     for name, check in ATTEMPT_CHECKS.items():

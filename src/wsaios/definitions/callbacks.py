@@ -50,18 +50,22 @@ def move_callback_to_batch(template: NewTask, meta: dict[str, Any]) -> dict[str,
     This clears `template.callback`, so that the batch calls back once instead of once per row.
     """
     kept = {name: value for name, value in meta.items() if name != "callback"}
-    url, template.callback = template.callback, ""
+    url = template.callback
+    template.callback = ""
     return {**kept, "callback": url} if url else kept
 
 
 def ended_message(ended: Ended, tenant: str, now_us: int) -> dict[str, Any]:
     """Describe a finished task, batch or run, for a callback or a plugin's hook."""
     if isinstance(ended, Closed):
-        kind, about = "task", _task(ended)
+        kind = "task"
+        about = _task(ended)
     elif isinstance(ended, Run):
-        kind, about = "run", _run(ended)
+        kind = "run"
+        about = _run(ended)
     else:
-        kind, about = "batch", _batch(ended)
+        kind = "batch"
+        about = _batch(ended)
     at = moment(now_us).isoformat()
     return {"type": f"{kind}.ended", "timestamp": at, "data": {**about, "tenant": tenant, "ended_at": at}}
 

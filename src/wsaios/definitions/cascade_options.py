@@ -78,7 +78,8 @@ def cascade_fields(
 
 def _recall_of_labels(shares: Mapping[str, float], labels: Sequence[str]) -> dict[str, float]:
     """Return the shares with each label spelled as in `labels`. Raises `InvalidInput`."""
-    field, found = option("recall"), dict[str, float]()
+    field = option("recall")
+    found = dict[str, float]()
     if not labels:
         raise InvalidInput(field, "applies only with " + option("labels"), code="no_effect")
     for given, each in shares.items():

@@ -162,7 +162,8 @@ def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool, explain: b
             raise Mismatch("it is not one of the labels")
         return label
     encoded = msgspec.json.encode(schema)
-    validator, expected = _validator(encoded), _type(encoded)
+    validator = _validator(encoded)
+    expected = _type(encoded)
     wrong: list[Any] = []
     doubtful: list[Any] = []
     for value, may_be_prose in _candidates(text, schema, cut_off=cut_off):

@@ -60,7 +60,8 @@ def check_labels(field: str, value: object) -> dict[str, str]:
         if (key := _folded(label)) in seen:
             reason = "is given twice" if seen[key] == label else f"cannot be told from {seen[key]!r:.80} in an answer"
             raise InvalidInput(field, f"the label {label!r:.80} {reason}")
-        labels[label], seen[key] = description, label
+        labels[label] = description
+        seen[key] = label
     if len(labels) < _MIN_LABELS:
         raise InvalidInput(field, f"needs at least two labels to choose from, but has {list(labels)!r:.80}")
     if len(msgspec.json.encode(labels)) > _MAX_BYTES:
@@ -70,7 +71,8 @@ def check_labels(field: str, value: object) -> dict[str, str]:
 
 def within_size(field: str, pairs: Iterable[tuple[object, object]]) -> list[tuple[object, object]]:
     """Return labels with their descriptions. Raise `InvalidInput` as soon as they are too many or too long."""
-    found, size = [], 0
+    found = []
+    size = 0
     for pair in pairs:
         size += _JSON_BYTES + sum(len(each.strip()) for each in pair if isinstance(each, str))
         if size > _MAX_BYTES:

@@ -49,7 +49,8 @@ def model_input(
         messages = [{"role": "user", "content": check_text("prompt", row["prompt"])}]
     else:
         messages = check_messages("messages", row["messages"])
-    messages, schema = with_system(messages, row.get("system", system)), row.get("schema", schema)
+    messages = with_system(messages, row.get("system", system))
+    schema = row.get("schema", schema)
     if schema is None:
         return ModelInput(messages, merged)
     checked = check_schema("schema", schema)

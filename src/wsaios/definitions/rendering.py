@@ -53,7 +53,8 @@ def render_row(
     if definition.prompt is not None and ARGUMENTS not in row:
         name = "text" if _embeds(definition, spec) else "prompt"
         return {name: template_of(definition.prompt).render(row), **definition.shared}
-    own, shared = _own_arguments(definition, row, handler, spec), definition.shared
+    own = _own_arguments(definition, row, handler, spec)
+    shared = definition.shared
     if definition.cheap_model is not None and own.keys() == {"url", "body"}:
         raise InvalidInput("cheap_model", WHOLE_REQUEST)
     if not shared:

@@ -29,7 +29,8 @@ class RowCheck:
 
     def __init__(self, definition: BatchDefinition, handlers: Sequence[str], specs: Specs, max_bytes: int) -> None:
         self._definition = definition
-        self._handler, self._spec = handlers[0], specs(handlers[0])
+        self._handler = handlers[0]
+        self._spec = specs(handlers[0])
         self._max_bytes = max_bytes
         asked = filter(None, (handlers[0], definition.cheap_handler))
         self._max_labels = {name: most for name in asked if (most := max_labels_of(specs(name)))}
@@ -85,7 +86,8 @@ def first_calls(
         InvalidInput: an option is invalid, or a row cannot be rendered.
     """
     stages = stages_of(handler, options.get("then") or ())
-    definition, spec = new_definition(split_options(options)[0], handler, stages, specs), specs(handler)
+    definition = new_definition(split_options(options)[0], handler, stages, specs)
+    spec = specs(handler)
     if not definition.renders:
         yield from rows
         return

@@ -68,7 +68,9 @@ def _expand(root: dict[str, Any], *, follow: bool) -> tuple[int, bool]:
     Also return whether the count is exact. It is not if the schema is recursive, is too large, or has a reference that
     was not followed.
     """
-    parts, finite, unknown = 0, True, 0
+    parts = 0
+    finite = True
+    unknown = 0
     inside: set[int] = set()
     pending: list[tuple[Any, bool]] = [(root, False)]
     while pending and parts <= MAX_PARTS:

@@ -36,7 +36,9 @@ class Template(msgspec.Struct, frozen=True):
         Raises:
             InvalidInput: a brace is unmatched, or there is no placeholder without `allow_constant`. It names `option`.
         """
-        literals, columns, offset = [""], [], 0
+        literals = [""]
+        columns = []
+        offset = 0
         for token in _TOKEN.split(text):
             if token in {"{", "}"}:
                 near = text[offset : offset + 20]
@@ -69,7 +71,8 @@ class Template(msgspec.Struct, frozen=True):
         Raises:
             InvalidInput: the row lacks a path, or a column (`MissingColumn`), or the result is too long.
         """
-        parts, length = [self.literals[0]], 0
+        parts = [self.literals[0]]
+        length = 0
         for column, literal in zip(self.columns, self.literals[1:], strict=True):
             value = value_of(column, values)
             if not isinstance(value, str):

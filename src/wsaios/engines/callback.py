@@ -80,7 +80,8 @@ class Callback:
 
         if self._client is None:
             self._client = HttpAction(private=self._private)
-        data, now_s = body.encode(), self._now_s()
+        data = body.encode()
+        now_s = self._now_s()
         headers = signed(self._keys, context.task_id, int(now_s), data)
         try:
             status = await self._client.post(url, data, headers, timeout_s=TIMEOUT_S, allow_private=True)
@@ -103,6 +104,7 @@ class Callback:
 
     async def close(self) -> None:
         """Close the HTTP connections."""
-        client, self._client = self._client, None
+        client = self._client
+        self._client = None
         if client is not None:
             await client.aclose()

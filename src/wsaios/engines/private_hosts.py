@@ -22,7 +22,8 @@ class PrivateHosts(msgspec.Struct, frozen=True):
     @classmethod
     def of(cls, entries: Iterable[object]) -> Self:
         """Parse host names, addresses and networks, or raise `InvalidInput`."""
-        names, networks = set(), []
+        names = set()
+        networks = []
         for entry in entries:
             text = _normal(str(entry))
             try:

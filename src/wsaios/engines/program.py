@@ -26,7 +26,8 @@ class Finished(NamedTuple):
 
     def describe(self) -> str:
         """Say how the program ended, followed by the end of its standard error."""
-        code, said = self.exit_code, self.stderr.strip()[-_SHOWN_CHARS:]
+        code = self.exit_code
+        said = self.stderr.strip()[-_SHOWN_CHARS:]
         ended = f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"
         return f"{ended}: {said}" if said else ended
 
@@ -35,10 +36,12 @@ class _Process(asyncio.SubprocessProtocol):
     """Feeds a process, keeps the end of its output, and kills its process group when it exits."""
 
     def __init__(self, stdin: bytes, max_output_bytes: int | None) -> None:
-        self.exited, self.closed = asyncio.Event(), asyncio.Event()
+        self.exited = asyncio.Event()
+        self.closed = asyncio.Event()
         self.output = {1: bytearray(), 2: bytearray()}
         self.written_bytes = 0
-        self._stdin, self._max_output_bytes = stdin, max_output_bytes
+        self._stdin = stdin
+        self._max_output_bytes = max_output_bytes
         self._transport: asyncio.SubprocessTransport | None = None
         self._group: processes.Group | None = None
         self._abandoned = False
@@ -82,7 +85,8 @@ class _Process(asyncio.SubprocessProtocol):
 
     def _kill(self) -> None:
         # Only once: the id of an empty group can be reused.
-        group, self._group = self._group, None
+        group = self._group
+        self._group = None
         if group is not None:
             group.kill()
 
@@ -163,7 +167,8 @@ async def _run(
             with suppress(TimeoutError):
                 async with asyncio.timeout(_PIPES_WAIT_S):
                     await process.closed.wait()
-    out, err = process.output[1], process.output[2]
+    out = process.output[1]
+    err = process.output[2]
     truncated = process.written_bytes > len(out) + len(err)
     return Finished(
         transport.get_returncode() or 0, out.decode(errors="replace"), err.decode(errors="replace"), truncated

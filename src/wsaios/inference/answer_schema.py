@@ -84,7 +84,8 @@ def _with_object_at_root(schema: dict[str, Any]) -> dict[str, Any]:
     for section in _DEFINITIONS:
         reference, prefix = schema.get("$ref", ""), f"#/{section}/"
         if reference.startswith(prefix):
-            definitions, name = dict(schema[section]), reference.removeprefix(prefix)
+            definitions = dict(schema[section])
+            name = reference.removeprefix(prefix)
             is_recursive = msgspec.json.encode(reference) in msgspec.json.encode(definitions)
             root: dict[str, Any] = definitions[name] if is_recursive else definitions.pop(name)
             return root | {section: definitions} if definitions else root

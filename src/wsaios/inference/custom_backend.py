@@ -96,7 +96,8 @@ class _OnWorkers:
 
 
 def _file_of(module: str, folder: Path) -> str | None:
-    path, spec = [str(folder), *sys.path], None
+    path = [str(folder), *sys.path]
+    spec = None
     for part in module.split("."):
         if (spec := PathFinder.find_spec(part, path)) is None:
             return None

@@ -80,7 +80,8 @@ class Pool:
 
     def check_fit(self) -> None:
         """Raise `ModelUnavailable` if the instances do not fit into the budget together."""
-        need_mib, limit_mib = self.size_mib * len(self._instances), self.budget.limit_mib
+        need_mib = self.size_mib * len(self._instances)
+        limit_mib = self.budget.limit_mib
         if limit_mib is not None and need_mib > limit_mib:
             reason = f"it needs {need_mib} MiB with pool_size {len(self._instances)}"
             raise ModelUnavailable(self.name, f"{reason}, but model_pool.memory_mib is {limit_mib}")
@@ -172,7 +173,8 @@ class _Member:
         # The finished task refers to the model too, and would keep its weights in memory.
         if self._loading is not None and self._loading.done():
             self._loading = None
-        model, self._model = self._model, None
+        model = self._model
+        self._model = None
         try:
             if model is not None:
                 await model.unload()

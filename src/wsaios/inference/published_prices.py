@@ -99,7 +99,8 @@ def _rates(prices: "ModelPrice") -> tuple[Rates, ...]:
     found = []
     for start in starts:
         rate = {key: _rate_above(value, start) for key, value in given.items()}
-        read, written = rate.get("input_mtok", 0.0), rate.get("output_mtok", 0.0)
+        read = rate.get("input_mtok", 0.0)
+        written = rate.get("output_mtok", 0.0)
         found.append(
             Rates(
                 input=read,

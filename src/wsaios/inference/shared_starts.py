@@ -56,11 +56,12 @@ class Marker(NamedTuple):
     def put(self, field: str, value: object) -> None:
         """Give the last shared block a field, dividing it if necessary. Put a request's markers from last to first."""
         _, blocks, at = self.place
-        marked = blocks[at] | {field: value}
+        marked: dict[str, Any] = blocks[at] | {field: value}
         if self.chars is None:
             blocks[at] = marked
         else:
-            shared, rest = marked["text"][: self.chars], marked["text"][self.chars :]
+            shared = marked["text"][: self.chars]
+            rest = marked["text"][self.chars :]
             blocks[at : at + 1] = [marked | {"text": shared}, {"type": "text", "text": rest}]
 
 
@@ -109,11 +110,14 @@ class SharedStarts:
         requests, so `may_divide` must be false if the text has to be the same in a later request.
         """
         encoded = msgspec.json.encode(preamble)
-        prefix, chars, matching = hash(encoded), len(encoded), True
+        prefix = hash(encoded)
+        chars = len(encoded)
+        matching = True
         markers = []
         for number, place in enumerate(places):
             role, blocks, at = place
-            block, in_system = blocks[at], self._expects_system and role == "system"
+            block = blocks[at]
+            in_system = self._expects_system and role == "system"
             text = block["text"] if block["type"] == "text" else str(hash(msgspec.json.encode(block)))
             shared = self._compare(hash((prefix, role, text[:_START_CHARS])), text)
             if in_system and not at:
@@ -126,7 +130,9 @@ class SharedStarts:
                 markers.append(Marker(place, None, hash((prefix, role, text)), chars + size))
             elif may_divide and matching and shared is not None and not whole and (cut := _cut(shared.text, text)):
                 markers.append(Marker(place, cut, hash((prefix, role, text[:cut])), chars + cut))
-            prefix, chars, matching = hash((prefix, role, text)), chars + len(text), matching and whole
+            prefix = hash((prefix, role, text))
+            chars = chars + len(text)
+            matching = matching and whole
         return markers
 
     def _compare(self, key: int, text: str) -> _Shared | None:

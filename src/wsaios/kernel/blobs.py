@@ -70,7 +70,8 @@ def resolved_size(payload: bytes) -> int:
     """Return the size in bytes that encoded arguments have once their references are resolved."""
     size_bytes = len(payload)
     for found in _REFERENCE.finditer(payload) if MARK in payload else ():
-        content, kind = size_of(found[1].decode()), found[2].decode()
+        content = size_of(found[1].decode())
+        kind = found[2].decode()
         size_bytes += (content if kind == JSON else len(f'"data:{kind};base64,"') + -(-content // 3) * 4) - len(
             found[0]
         )

@@ -63,7 +63,8 @@ class WsaiosError(Exception):
 
     def __init__(self, *args: object) -> None:
         if len(args) == 1 and isinstance(args[0], Message):
-            self._parts, args = args[0].parts, (spell(args[0]),)
+            self._parts = args[0].parts
+            args = (spell(args[0]),)
         super().__init__(*args)
 
     def __init_subclass__(cls, **options: Any) -> None:

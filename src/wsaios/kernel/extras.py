@@ -14,7 +14,8 @@ def install_command(extra: str) -> str:
         declared = metadata.requires("wsaios") or []
         installer = metadata.distribution("wsaios").read_text("INSTALLER") or ""
     except metadata.PackageNotFoundError:
-        declared, installer = [], ""
+        declared = []
+        installer = ""
     # uv's environments have no pip, so `pip` would install into another Python.
     command = f'uv pip install --python "{sys.executable}" ' if installer.strip() == "uv" else "pip install "
     marker = f"extra == '{extra}'"

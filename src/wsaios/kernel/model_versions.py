@@ -30,7 +30,8 @@ class ModelVersion(msgspec.Struct, frozen=True):
 
 def note_version(meta: Meta, origin: Origin, now_us: int) -> bool:
     """Record the version that gave an answer, and return whether that changed the metadata."""
-    day, known = origin.day or now_us // DAY_US, meta.get(MODEL_VERSIONS, {})
+    day = origin.day or now_us // DAY_US
+    known = meta.get(MODEL_VERSIONS, {})
     days = known.get(origin.version, [])
     if (days and days[0] <= day <= days[1]) or (not days and len(known) >= _MAX_VERSIONS):
         return False

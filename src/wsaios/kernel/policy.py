@@ -186,7 +186,8 @@ class Deadline(msgspec.Struct, frozen=True, tag="deadline", tag_field="policy"):
 
     def key(self, facts: Facts) -> int:
         """Return the latest start time in ms, with the priority in the lowest bits."""
-        came, due = facts.enqueued_us, facts.enqueued_us + int(self.horizon_s * S)
+        came = facts.enqueued_us
+        due = facts.enqueued_us + int(self.horizon_s * S)
         if facts.deadline_us is not None:
             due = min(due, facts.deadline_us)
         latest_ms = max(came, due - facts.run_us) // _MS
@@ -216,7 +217,8 @@ class CriticalPath(msgspec.Struct, frozen=True, tag="critical_path", tag_field="
 
     def key(self, facts: Facts) -> int:
         """Return the priority-based sort key of the run, minus the duration of the remaining path."""
-        came_us, path_us = facts.enqueued_us - facts.elapsed_us, min(facts.path_us, int(self.horizon_s * S))
+        came_us = facts.enqueued_us - facts.elapsed_us
+        path_us = min(facts.path_us, int(self.horizon_s * S))
         return came_us - clamp_priority(facts.priority) * int(self.point_s * S) - path_us
 
     def longest_wait_us(self) -> int:
@@ -241,7 +243,8 @@ class Mlfq(msgspec.Struct, frozen=True, tag="mlfq", tag_field="policy"):
 
     def key(self, facts: Facts) -> int:
         """Return the boost period, level and time, packed into one integer."""
-        span, levels = int(self.boost_s * S), len(self.quanta_ms)
+        span = int(self.boost_s * S)
+        levels = len(self.quanta_ms)
         period, within = divmod(facts.enqueued_us, span)
         return (period * levels + min(facts.level, levels - 1)) * span + within
 
@@ -259,7 +262,8 @@ class Mlfq(msgspec.Struct, frozen=True, tag="mlfq", tag_field="policy"):
         The key is unchanged unless the task used up its quantum. In that case the task drops one level for each quantum
         used and goes to the back of that level.
         """
-        span, levels = int(self.boost_s * S), len(self.quanta_ms)
+        span = int(self.boost_s * S)
+        levels = len(self.quanta_ms)
         period, was = divmod(key // span, levels)
         level = was = was if period == now_us // span else 0
         while level < levels and used_us >= self.quantum_us(level):

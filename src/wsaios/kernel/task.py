@@ -447,7 +447,8 @@ def effective(own: Options | None, handler: Options | None) -> Effective:
     The defaults are 3 attempts, no timeout, a backoff that doubles from 1 s up to 300 s, at-least-once delivery, one
     task at a time per concurrency key, no resources and no costs.
     """
-    own, handler = own or NO_OPTIONS, handler or NO_OPTIONS
+    own = own or NO_OPTIONS
+    handler = handler or NO_OPTIONS
     found: dict[str, Any] = {}
     for name, default in _DEFAULTS:
         value = getattr(own, name)

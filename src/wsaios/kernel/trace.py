@@ -34,7 +34,8 @@ def parse_traceparent(text: str | None) -> TraceContext | None:
     found = _TRACEPARENT.fullmatch(text) if text else None
     if found is None or (found[1] == "00" and found[5]):
         return None
-    trace_id, span_id = int(found[2], 16), int(found[3], 16)
+    trace_id = int(found[2], 16)
+    span_id = int(found[3], 16)
     return TraceContext(trace_id, span_id, bool(int(found[4], 16) & 1)) if trace_id and span_id else None
 
 

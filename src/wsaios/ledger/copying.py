@@ -176,9 +176,11 @@ def _compare(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener,
     Raises:
         LedgerBroken: a table differs.
     """
-    done, target_counts = 0, target.counts()
+    done = 0
+    target_counts = target.counts()
     for table in TABLES:
-        (rows, digest), (copied, other) = _digest(source, table), _digest(target, table)
+        (rows, digest) = _digest(source, table)
+        (copied, other) = _digest(target, table)
         if not (rows == copied == counts[table.name] == target_counts[table.name] and digest == other):
             what = f"its {copied:,} rows of {table.name} do not match the {counts[table.name]:,} in {source.name}"
             raise LedgerBroken(target.name, f"{what}; {_remedy(target)}, and copy again from the start")
@@ -188,7 +190,10 @@ def _compare(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener,
 
 def _digest(side: CopyEndpoint, table: Table) -> tuple[int, int]:
     """Return a table's row count and the sum of its row digests, which does not depend on the order of the rows."""
-    encoder, last, count, seen = msgspec.msgpack.Encoder(), table.start, 0, 0
+    encoder = msgspec.msgpack.Encoder()
+    last = table.start
+    count = 0
+    seen = 0
     while rows := side.page(table, last):
         last = table.key_of(rows[-1])
         count += len(rows)

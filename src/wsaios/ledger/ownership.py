@@ -135,7 +135,8 @@ class OwnerLock:
 
     def drop(self) -> None:
         """Close this process's file descriptor. After a fork, the parent keeps its lock."""
-        file, self._file = self._file, None
+        file = self._file
+        self._file = None
         if file is not None:
             os.close(file)
 

@@ -113,7 +113,8 @@ def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
     if sum(sizes) <= STATEMENT_BYTES:
         yield from makers[family](batch)
         return
-    rows, step = getattr(batch, family), max(1, STATEMENT_BYTES // max(sizes))
+    rows = getattr(batch, family)
+    step = max(1, STATEMENT_BYTES // max(sizes))
     for first in range(0, len(rows), step):
         yield from makers[family](msgspec.structs.replace(batch, **{family: rows[first : first + step]}))
 

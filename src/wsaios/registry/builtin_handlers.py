@@ -19,7 +19,8 @@ class BuiltinHandlers:
     """
 
     def __init__(self, registry: Registry, settings: Settings, log: Log, leaving: Callable[[], bool]) -> None:
-        keys, private = callback_keys(settings), private_hosts(settings)
+        keys = callback_keys(settings)
+        private = private_hosts(settings)
         self._api = HttpHandler(private)
         self._callback = Callback(keys, private=private)
         registry.add_handler(API_HANDLER, self._api)

@@ -32,7 +32,8 @@ _LIMIT: Final = "max_completion_tokens"
 
 def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> HandlerInfo:
     """Describe a registered handler, or one that only workers have, from their `offer`. Raises `UnknownHandler`."""
-    spec, handler = registry.specs.get(name), registry.handlers.get(name)
+    spec = registry.specs.get(name)
+    handler = registry.handlers.get(name)
     if spec is None:
         raise UnknownHandler(name[:200])
     info = HandlerInfo(spec.required, spec.accepts, spec.reports_usage)
@@ -88,7 +89,8 @@ def function_stand_in(info: HandlerInfo, *, batched: bool = False) -> Callable[.
     def stand_in(**_: object) -> None:
         raise RuntimeError("this handler exists only in another process")
 
-    kind, required = inspect.Parameter, {*info.required, *(info.fields or ())}
+    kind = inspect.Parameter
+    required = {*info.required, *(info.fields or ())}
     annotations = {
         name: annotation_of(info.types.get(name, ()), info.choices.get(name, {}))
         for name in sorted({*required, *(info.accepts or ()), *info.types})

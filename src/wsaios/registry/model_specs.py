@@ -32,7 +32,8 @@ class ModelSpecs:
         """Return a model's spec as it applies now, and any other spec as it is."""
         if not spec.name.startswith(MODEL):
             return spec
-        name, offer = spec.name.removeprefix(MODEL), self.offers.get(spec.name)
+        name = spec.name.removeprefix(MODEL)
+        offer = self.offers.get(spec.name)
         if (model := self._models.served.get(name)) is not None:
             price = model.price if model.config.price is not None or self._in_dollars() else None
             spec = replace(spec, free=not (model.backend.remote or model.backend.user_code))

@@ -103,7 +103,8 @@ class Registry:
 
     def connect(self, on_change: Callable[[HandlerSpec], None], answers: Records | None) -> None:
         """Report every later spec to `on_change`, and keep the models' cached answers in `answers`, if given."""
-        self._on_change, self._answers = on_change, answers
+        self._on_change = on_change
+        self._answers = answers
 
     def start(self) -> None:
         """Start to load the models that have `preload` set, including those that are added before `stop`."""
@@ -248,7 +249,8 @@ class Registry:
         implicit: bool = False,
     ) -> Handler:
         """Register the handler of one of `models`. The other arguments override the model's own settings."""
-        name, options = f"{MODEL}{model.name}", {"running": model.running, **(options or {})}
+        name = f"{MODEL}{model.name}"
+        options = {"running": model.running, **(options or {})}
         size = batch_size or model.batch_size
         handler = self.add_handler(name, model, options, lane=lane, batch_size=size, implicit=implicit)
         if self.traces is not None:
@@ -325,7 +327,9 @@ def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
         batch_api = model.backend.batch_api and not on_workers
         limits = {name: limit for name in ANSWER_LIMITS if (limit := model.config.params.get(name))}
         limited = model.backend.limits_answers or bool(limits) or model.embeds
-        system, chat_model, max_labels = model.config.system, model.backend.chat_model, model.backend.max_labels
+        system = model.config.system
+        chat_model = model.backend.chat_model
+        max_labels = model.backend.max_labels
         return ModelSpec(model.embeds, schema, unsupported, batch_api, limited, system, limits, chat_model, max_labels)
     return ModelSpec(embeds=True) if handler.name == MODEL + MINILM else None
 

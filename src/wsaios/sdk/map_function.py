@@ -83,9 +83,10 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
             return _in_this_process(MapJob(data, given), host, can_resume=not is_in_memory(url))
         if (advice := None if is_service(url) else _why_unusable(host.holder, given)) is None:
             with Client(url) as client:
+                given["ledger"] = None
                 if not is_service(url) and _is_in_task_of(client):
-                    return _as_subtask(data, given | {"ledger": None})
-                return client.map(data, **given | {"ledger": None})
+                    return _as_subtask(data, given)
+                return client.map(data, **given)
     raise owned(url, host.holder, advice)
 
 
@@ -155,7 +156,8 @@ def in_background(work: Coroutine[Any, Any, None], on_interrupt: Callable[[], No
     An interrupt cancels the work, and is raised once that has ended. A second one is raised at once.
     """
     loop = (loop_factory() or asyncio.new_event_loop)()
-    task, ended = loop.create_task(work), threading.Event()
+    task = loop.create_task(work)
+    ended = threading.Event()
 
     def run() -> None:
         with asyncio.Runner(loop_factory=lambda: loop):

@@ -87,7 +87,8 @@ class ObservedEngine(LocalEngine):
                 error = "WorkerLost"
             for key in ended_by(report) if self._open else ():
                 if (span := self._open.pop(key, None)) is not None and self._emit is not None:
-                    span.end_us, span.error = _now_us(), error
+                    span.end_us = _now_us()
+                    span.error = error
                     self._emit(span)
 
 

@@ -161,7 +161,8 @@ class Operations(ABC):
             numbers = [int(state_by_name(state)) for state in states]
         except ValueError as error:
             raise InvalidInput("states", str(error)) from error
-        cursor, batch_number = number_of(after) if after else 0, number_of(batch, "batch") if batch else 0
+        cursor = number_of(after) if after else 0
+        batch_number = number_of(batch, "batch") if batch else 0
         return await self._send(
             requests.ListTasks(numbers, cursor, limit, tenant or "", batch_number, handler or "", newest_first)
         )

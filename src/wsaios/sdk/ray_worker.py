@@ -16,7 +16,8 @@ from wsaios.sdk.worker import WorkerOptions, WorkerProgram, app_registry, lane_o
 
 def program_of(setup: Setup, name: str, transport: WorkerTransport) -> WorkerProgram:
     """Load the lane's handlers and models. On an existing cluster, the working directory is the uploaded folder."""
-    lane, file = setup.ray, Path(setup.ray.file)
+    lane = setup.ray
+    file = Path(setup.ray.file)
     folder = file.parent if lane.address == LOCAL else Path.cwd()
     app = app_registry(lane.app, folder, "app")
     # Ray shows an actor only its own GPUs, so they are numbered from 0. A share of a GPU is one device.

@@ -19,7 +19,11 @@ _LOG: Final = logging.getLogger("wsaios")
 
 def signal_request(task: int, event: str, data: Any, idempotency_key: str | None) -> SignalTask:
     """Return the request. The service replaces its sender with the caller's credential."""
-    event, data, key, token, sender = check_name("event", event), checked(data, "data"), "", "", ""
+    event = check_name("event", event)
+    data = checked(data, "data")
+    key = ""
+    token = ""
+    sender = ""
     if idempotency_key is not None:
         key = check_name("idempotency_key", idempotency_key)
         # A scheduler of release 0.3.0 ignores the key, but recognises this token for an hour.

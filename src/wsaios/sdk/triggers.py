@@ -204,7 +204,8 @@ def next_of(when: OnCron, count: int) -> list[datetime]:
         InvalidInput: the expression or its time zone is invalid.
     """
     check_integer("count", count, 1, MAX_TIMES)
-    cron, found = Cron(when.expression, zone_of(when.tz, TRIGGER_PARSERS.zones)), list[datetime]()
+    cron = Cron(when.expression, zone_of(when.tz, TRIGGER_PARSERS.zones))
+    found = list[datetime]()
     at: int | None = int(time.time() * 1e6)
     while at is not None and len(found) < count:
         at = cron.after(at)

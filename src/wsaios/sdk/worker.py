@@ -94,7 +94,9 @@ class WorkerProgram:
         self.lane, lane = lane_of(config, options.lane)
         warn = StderrLog().warning
         worker, transport = hosted or (_new_id(), transports_of(lane)[1](self.lane, lane, warn))
-        self._lane_config, self._watchdog, self.failed = lane, watchdog, False
+        self._lane_config = lane
+        self._watchdog = watchdog
+        self.failed = False
         if isinstance(transport, Consuming):
             transport.on_failure = self._consumer_died
         # Handlers may occupy all threads of the default executor, which must not delay a heartbeat.
@@ -195,7 +197,8 @@ class WorkerProgram:
         return endpoint.serving(scrape, host, port, lambda: self.worker.connected() and not self.worker.draining)
 
     def _add(self, name: str, config: Config, folder: Path) -> None:
-        registry, model = self._registry, name.removeprefix(MODEL)
+        registry = self._registry
+        model = name.removeprefix(MODEL)
         if name in registry.handlers:
             return
         # A scheduler has a spec for each handler that a remote lane lists, even without the function.
@@ -215,7 +218,8 @@ class WorkerProgram:
             )
 
     def _registration(self) -> Registration:
-        options, specs = self._options, self._registry.specs
+        options = self._options
+        specs = self._registry.specs
         for name, schema in self._schemas.items():
             if name not in specs:
                 self._offers.pop(name, None)
@@ -284,7 +288,8 @@ def _registry_of(config: Config) -> Registry:
         from wsaios.sdk.embedded.scheduler import Scheduler, view_of  # noqa: PLC0415  # most workers need none
 
         return view_of(Scheduler("sqlite:///:memory:", config=config.file)).registry
-    log, settings = StderrLog(), Settings(local_lanes(config.lanes))
+    log = StderrLog()
+    settings = Settings(local_lanes(config.lanes))
     registry = Registry(config, lanes_of(settings), log, traces=trace_exporter(config.traces, log))
     # A worker leaves whatever it does not finish to the scheduler.
     BuiltinHandlers(registry, settings, log, leaving=lambda: True)

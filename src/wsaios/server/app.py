@@ -121,7 +121,8 @@ class Server:
     def _handler_view(self, name: str) -> HandlerView | None:
         """Describe a handler, once for each time that it is registered. One that `access` hides has no view."""
         registry = self._view.registry
-        spec, handler = registry.specs.get(name), registry.handlers.get(name)
+        spec = registry.specs.get(name)
+        handler = registry.handlers.get(name)
         if spec is None or not is_offered(spec):
             return None
         known = self._views.get(name)

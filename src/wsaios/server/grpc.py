@@ -72,7 +72,8 @@ def _credentials(tls: Tls) -> Any:
 
     def renewed() -> Any:
         nonlocal in_use
-        previous, in_use = in_use, certificates.current()
+        previous = in_use
+        in_use = certificates.current()
         return None if in_use is previous else in_use
 
     return grpc.dynamic_ssl_server_credentials(in_use, renewed, require_client_authentication=tls.client_ca is not None)
@@ -80,7 +81,8 @@ def _credentials(tls: Tls) -> Any:
 
 def _configuration(tls: Tls) -> Any:
     tls.load(_refuse_encrypted_key)  # checks the files, which grpcio takes as they are
-    key, chain = Path(tls.key or tls.cert).read_bytes(), Path(tls.cert).read_bytes()
+    key = Path(tls.key or tls.cert).read_bytes()
+    chain = Path(tls.cert).read_bytes()
     authority = None if tls.client_ca is None else Path(tls.client_ca).read_bytes()
     return grpc.ssl_server_certificate_configuration([(key, chain)], authority)
 

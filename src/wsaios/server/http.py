@@ -50,7 +50,8 @@ class Tls(NamedTuple):
 
 def _context_of(tls: Tls) -> ssl.SSLContext:
     """Return a context that follows the files. It asks for a password only now: a later prompt would block requests."""
-    password, has_started = "", False
+    password = ""
+    has_started = False
 
     def key_password() -> str:
         nonlocal password
@@ -79,7 +80,8 @@ class _WithClientCertificate(TimedProtocol):
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
         certificate = ssl.DER_cert_to_PEM_cert(transport.get_extra_info("ssl_object").getpeercert(binary_form=True))
-        app, extensions = self.app, {"tls": {"client_cert_chain": [certificate]}}
+        app = self.app
+        extensions = {"tls": {"client_cert_chain": [certificate]}}
 
         async def with_certificate(scope: Any, receive: Any, send: Any) -> None:
             await app({**scope, "extensions": extensions}, receive, send)

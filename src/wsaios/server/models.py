@@ -25,7 +25,8 @@ def prepare_models(registry: Registry) -> None:
 
 def model_api(registry: Registry, name: str) -> str:
     """Return which of OpenAI's APIs a model has."""
-    model, spec = registry.models.served.get(name), registry.specs.get(MODEL + name)
+    model = registry.models.served.get(name)
+    spec = registry.specs.get(MODEL + name)
     if model is not None:
         return model.backend.api
     return "embeddings" if spec is not None and spec.model is not None and spec.model.embeds else "chat"

@@ -30,7 +30,8 @@ async def serve(server: Server, listeners: Sequence[Listener], started: Callable
         WsaiosError: the scheduler cannot start, or had to stop by itself.
     """
     processes.allow_many_connections()
-    view, stop = view_of(server.scheduler), asyncio.Event()
+    view = view_of(server.scheduler)
+    stop = asyncio.Event()
     view.share_traces()
     signals = Signals(stop.set)
     signals.listen()
@@ -45,7 +46,8 @@ async def serve(server: Server, listeners: Sequence[Listener], started: Callable
             await stack.enter_async_context(listener.listening())
         stack.callback(server.gateway.waits.close)
         await started()
-        failed, stopping = asyncio.ensure_future(view.wait_stopped()), asyncio.ensure_future(stop.wait())
+        failed = asyncio.ensure_future(view.wait_stopped())
+        stopping = asyncio.ensure_future(stop.wait())
         stack.callback(failed.cancel)
         stack.callback(stopping.cancel)
         await asyncio.wait((failed, stopping), return_when=asyncio.FIRST_COMPLETED)

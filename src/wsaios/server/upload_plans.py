@@ -48,7 +48,9 @@ class UploadPlan:
     """
 
     def __init__(self, view: SchedulerView, form: UploadForm) -> None:
-        file, registry, notes = _file(form), _registry(view, form), list[str]()
+        file = _file(form)
+        registry = _registry(view, form)
+        notes = list[str]()
         attachments = None
         if form.attach:
             attachments = UploadedAttachments(form.attach, file.name, form.attachments, view.max_payload_bytes)
@@ -59,7 +61,8 @@ class UploadPlan:
             if info.model is None and not info.known:
                 refuse_untyped(form.handler, plan.table.kind)
         file.is_checked = True
-        self.id_column, self.count = plan.request.id_column, plan.checked.rows
+        self.id_column = plan.request.id_column
+        self.count = plan.checked.rows
         self.notes = _spelled(notes)
         self.definition = definition_options(plan.intake, plan.request.then)
         # A row that fails without a call can only be stored with its columns.
@@ -72,7 +75,8 @@ class UploadPlan:
     @property
     def meta(self) -> dict[str, Any]:
         """What the batch records. Of the notes, it has those on how the file was read."""
-        plan, meta = self._plan, dict[str, Any]()
+        plan = self._plan
+        meta = dict[str, Any]()
         if plan.trial is not None:
             # A submitter may not read the settings of the operator's models.
             meta = plan.meta() | {"file": plan.file.path.name, "name": None, "key": None, METHOD: None}
@@ -109,7 +113,8 @@ class UploadPlan:
 
 def preview_file(form: UploadForm) -> FilePreview:
     """Return the start of the table that a run would read for the columns that the form names so far. Blocks."""
-    template, id_column = form.options.get("prompt"), form.options.get("id_column")
+    template = form.options.get("prompt")
+    id_column = form.options.get("id_column")
     prompts = template and Prompts(embeds=False, template=Template.parse(template, "prompt", allow_constant=True))
     wanted = (*wanted_columns(form.mapping, id_column, frozenset(), None, prompts), *form.attach)
     table = _file(form).table(form.reading, wanted, text_column(wanted, id_column))
@@ -133,7 +138,8 @@ def _preview(table: InputTable, count: int) -> FilePreview:
 
 def _request(form: UploadForm, registry: Registry) -> BatchRequest:
     """Return the request for a form. Unlike `request_of`, this takes no option that names a file or a module."""
-    name, spec = form.handler.removeprefix(MODEL), registry.specs[form.handler]
+    name = form.handler.removeprefix(MODEL)
+    spec = registry.specs[form.handler]
     is_model = form.handler.startswith(MODEL) and (name in registry.models.served or spec.model is not None)
     options = {each: form.options.get(each) for each in OPTIONS}
     if not is_model and (unused := [each for each in PROMPT_OPTIONS if options[each] is not None]):
@@ -149,7 +155,8 @@ def _request(form: UploadForm, registry: Registry) -> BatchRequest:
 
 def _registry(view: SchedulerView, form: UploadForm) -> Registry:
     """Return the scheduler's handlers that a form names, with stand-ins for those that only workers have."""
-    own, registry = view.registry, Registry(Config(Path(), payloads=view.config.payloads), {}, view.log)
+    own = view.registry
+    registry = Registry(Config(Path(), payloads=view.config.payloads), {}, view.log)
     later = (name for name in form.then if name in own.specs and is_offered(own.specs[name]))
     for name in dict.fromkeys((form.handler, *later)):
         short = name.removeprefix(MODEL)

@@ -86,7 +86,8 @@ def result(
     policy: str, trace: Trace, run: ReplayResult, setting: ReplaySettings, slo_ms: float | None = None
 ) -> Result:
     """Compute the statistics of one replay."""
-    slots, sizes = setting.all_slots, setting.batch_sizes
+    slots = setting.all_slots
+    sizes = setting.batch_sizes
     seen = waits(trace, run)
     grades = sorted({job.grade for job in trace.jobs})
     everything = range(len(trace.jobs))

@@ -111,7 +111,8 @@ class LeanLedger:
         return rows
 
     def _ready_after(self, query: ReadyAfter) -> Answer:
-        sort_key, found = (query.key, query.id), []
+        sort_key = (query.key, query.id)
+        found = []
         for row in self._sweep(query.shard):
             if row[:2] > sort_key:
                 found.append(row[2])
@@ -193,7 +194,8 @@ class LeanEngine:
         Only the last yield before `until_us`, the next arrival or wake-up, is kept, because it determines the sort key
         with which the call continues.
         """
-        agenda, ends_us = self._agenda, 0
+        agenda = self._agenda
+        ends_us = 0
         while agenda:
             at_us, _, call, turn, what = agenda[0]
             quantum_us = call.quantum_us
@@ -222,7 +224,8 @@ class LeanEngine:
         for ref, quantum_us in resumed:
             call = self._calls[ref]
             self.yields += now_us > call.since_us
-            call.suspended, call.since_us = False, now_us
+            call.suspended = False
+            call.since_us = now_us
             self._start_turn(call, quantum_us)
 
     def preempt(self, refs: Sequence[AttemptRef], now_us: int) -> None:
@@ -244,7 +247,8 @@ class LeanEngine:
             self.turns.append(at_us)
             if what != _Next.END:
                 call.left_us -= at_us - call.since_us
-                call.since_us, call.suspended = at_us, True
+                call.since_us = at_us
+                call.suspended = True
                 call.quanta_used += what == _Next.USED_UP
                 reports.append(Yielded(*call.ref, used_up=what == _Next.USED_UP))
             else:

@@ -68,7 +68,8 @@ def _table(results: Sequence[Result]) -> str:
     lines = ["<table><tr>", *(f"<th>{name.replace('|', ' ')}</th>" for name in header.split()), "</tr>"]
     for each in results:
         for index, row in enumerate(each.classes):
-            wait, done = row.wait_s, row.completion_s
+            wait = row.wait_s
+            done = row.completion_s
             numbers = (wait.mean, wait.p50, wait.p95, wait.p99, wait.longest, done.mean, done.p50, done.p95, done.p99)
             cells = [each.policy, row.grade, f"{row.count:,}", *(f"{number:,.3f}" for number in numbers)]
             cells += [f"{row.slowdown.mean:,.2f}", f"{row.deadlines_met:,} of {row.deadlines:,}"]
@@ -86,8 +87,10 @@ def _shares(name: str, trace: Trace, run: ReplayResult) -> Curve:
 
 def _over_time(name: str, trace: Trace, run: ReplayResult) -> Curve:
     seen = waits(trace, run)
-    first, span = min(seen.ready), max(seen.ready) - min(seen.ready)
-    sums, counts = [0] * _BINS, [0] * _BINS
+    first = min(seen.ready)
+    span = max(seen.ready) - min(seen.ready)
+    sums = [0] * _BINS
+    counts = [0] * _BINS
     for ready, wait in zip(seen.ready, seen.wait, strict=True):
         index = min(_BINS - 1, (ready - first) * _BINS // (span or 1))
         sums[index] += wait
@@ -105,7 +108,8 @@ def _utilisation(name: str, trace: Trace, run: ReplayResult, slots: int) -> Curv
     width = max(1, (max(run.end_us) - first) // _BINS + 1)
     busy = [0] * _BINS
     for index in range(0, len(run.turns), 2):
-        at, end = run.turns[index] - first, run.turns[index + 1] - first
+        at = run.turns[index] - first
+        end = run.turns[index + 1] - first
         while at < end:
             until = min(end, (at // width + 1) * width)
             busy[at // width] += until - at
@@ -118,7 +122,8 @@ def _chart(title: str, across: str, curves: Sequence[Curve]) -> str:
     most_x, most_y = (max((point[axis] for point in points), default=0.0) or 1.0 for axis in (0, 1))
     body = []
     for part in range(5):
-        x, y = _x(part / 4), _y(part / 4)
+        x = _x(part / 4)
+        y = _y(part / 4)
         body.append(f'<path d="M{_LEFT} {y:.1f}H{_WIDTH - 10}" stroke="#e5e7eb"/>')
         body.append(f'<text x="{_LEFT - 6}" y="{y + 4:.1f}" text-anchor="end">{most_y * part / 4:.3g}</text>')
         body.append(f'<text x="{x:.1f}" y="{_HEIGHT - 16}" text-anchor="middle">{most_x * part / 4:.4g}</text>')

@@ -117,8 +117,12 @@ class Replay:
         Raises:
             InvalidInput: a limit prevents some jobs from ever starting.
         """
-        core, ledger, next_progress = self._core, self._ledger, _PROGRESS_EVERY
-        group, answer, now_us = next(self._groups, None), None, 0
+        core = self._core
+        ledger = self._ledger
+        next_progress = _PROGRESS_EVERY
+        group = next(self._groups, None)
+        answer = None
+        now_us = 0
         effects: Effects | None = None
         while True:
             events: list[Event] = []
@@ -129,7 +133,8 @@ class Replay:
                 next_us = min(arrival_us, self._engine.next_us(), due_us)
                 if next_us == NEVER_US:
                     break
-                now_us, answer = max(now_us, next_us), None
+                now_us = max(now_us, next_us)
+                answer = None
                 # Completions go first, so that a workflow step gets its sort key after its predecessor is measured.
                 reports = self._engine.reports(now_us)
                 if reports:
@@ -186,7 +191,9 @@ class Replay:
         return msgspec.structs.replace(own, concurrency_limit=MANY)
 
     def _apply(self, effects: Effects, now_us: int) -> None:
-        engine, run, indexes = self._engine, self._run, self._indexes
+        engine = self._engine
+        run = self._run
+        indexes = self._indexes
         for reply in effects.replies:
             if reply.error is not None:
                 raise reply.error
@@ -206,7 +213,8 @@ class Replay:
         self._ended += len(effects.closed)
 
     def _begin(self, work: Work, now_us: int) -> None:
-        run, called = self._run, [self._indexes[attempt.task] for attempt in work.attempts]
+        run = self._run
+        called = [self._indexes[attempt.task] for attempt in work.attempts]
         times = [self._attempt(index) for index in called]
         longest_us = max(ran_us for ran_us, _ in times)
         for index, (ran_us, _) in zip(called, times, strict=True):
@@ -228,7 +236,8 @@ class Replay:
 
 
 def _spec(handler: str, setting: ReplaySettings) -> HandlerSpec:
-    lane, rows = setting.homes.get(handler, LANE), setting.batch_sizes.get(handler, 1)
+    lane = setting.homes.get(handler, LANE)
+    rows = setting.batch_sizes.get(handler, 1)
     return HandlerSpec(handler, lane, rows, setting.max_wait_us, preemptible=setting.preempt)
 
 

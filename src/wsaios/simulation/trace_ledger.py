@@ -44,14 +44,17 @@ def ledger_trace(reads: Reads, name: str, lanes: Iterable[str] = ()) -> Trace:
     The limits and the ordering are the ledger's current ones. `lanes` names the lanes whose limits apply in addition to
     the lanes that tasks name.
     """
-    jobs, callbacks, linked = [], 0, False
+    jobs = []
+    callbacks = 0
+    linked = False
     for view in _views(reads):
         if view.shard.handler == CALLBACK_HANDLER:
             callbacks += 1
         elif (job := _job(view, _history(reads, view))) is not None:
             jobs.append(job)
             linked = linked or view.row.body.depth > 0
-    left_out, limits = [IN_CODE], list(_limits(reads, jobs, lanes))
+    left_out = [IN_CODE]
+    limits = list(_limits(reads, jobs, lanes))
     if any(job.key and (job.options is None or job.options.concurrency_limit is None) for job in jobs):
         left_out.append(KEYS_IN_CODE)
     if linked:
@@ -97,7 +100,8 @@ def _history(reads: Reads, view: TaskView) -> list[Entry]:
 
 
 def _job(view: TaskView, history: list[Entry]) -> TraceJob | None:
-    outcome, shard = view.outcome, view.shard
+    outcome = view.outcome
+    shard = view.shard
     if outcome is None:
         return None
     body = outcome.body
@@ -134,7 +138,8 @@ def _tries(history: list[Entry], ended_us: int) -> tuple[list[tuple[int, int]], 
     first_us = passed_us = ready_us = failed_us = 0
     for state, at_us, _, reason in history:
         if state == State.RUNNING:
-            began, first_us = at_us, first_us or at_us
+            began = at_us
+            first_us = first_us or at_us
         elif state == State.READY and not first_us:
             ready_us = at_us
         elif state == State.READY and failed_us:
@@ -145,7 +150,9 @@ def _tries(history: list[Entry], ended_us: int) -> tuple[list[tuple[int, int]], 
             began = None
         elif began is not None and state == State.RETRYING:
             tries.append((passed_us + at_us - began, 0))
-            began, passed_us, failed_us = None, 0, at_us
+            began = None
+            passed_us = 0
+            failed_us = at_us
         elif began is not None and state in {State.READY, State.PAUSED}:
             # The call was returned, so the time that follows is not run time.
             began = None

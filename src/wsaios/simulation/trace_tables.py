@@ -36,7 +36,8 @@ def table_trace(table: Table, reading: TraceOptions, dates: str | None) -> Trace
     first = next(rest, None)
     if first is None:
         return Trace(table.name, "table", [])
-    rows, columns = chain((first,), rest), first.values.keys()
+    rows = chain((first,), rest)
+    columns = first.values.keys()
     time = next((name for name in ("TIMESTAMP", "timestamp") if name in columns), None)
     for (_, *tokens), unit_s in ((_AZURE, 1.0), (_MOONCAKE, 0.001)):
         if time is not None and columns >= set(tokens):
@@ -59,7 +60,8 @@ class _Cells:
 
     def __init__(self, table: Table, time_columns: tuple[str, ...], dates: str | None) -> None:
         self.source = table.name
-        self._table, self._time_columns = table, time_columns
+        self._table = table
+        self._time_columns = time_columns
         self._times = TraceTimes(self._all_times, dates, table.findings)
 
     def text(self, row: Row, column: str) -> str:

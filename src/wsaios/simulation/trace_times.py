@@ -27,7 +27,9 @@ class TraceTimes:
     """
 
     def __init__(self, cells: Callable[[], Iterable[str]], style: str | None, findings: Findings) -> None:
-        self._cells, self._style, self._findings = cells, style, findings
+        self._cells = cells
+        self._style = style
+        self._findings = findings
 
     def moment_us(self, text: str, unit_s: float = 1.0) -> int:
         """Parse a date and time, or a number of `unit_s` from `START_US`.

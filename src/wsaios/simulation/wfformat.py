@@ -115,7 +115,8 @@ def _chained(
     level: dict[str, int] = {}
     for each in order:
         level[each] = 1 + max((level[parent] for parent in steps[each].parents), default=-1)
-    longest, ahead = _path_lengths(order, steps, ran), _path_lengths(order, steps, expected)
+    longest = _path_lengths(order, steps, ran)
+    ahead = _path_lengths(order, steps, expected)
     names = sorted(steps, key=level.__getitem__)
     indexes = {name: index for index, name in enumerate(names)}
     jobs = []

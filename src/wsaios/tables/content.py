@@ -116,7 +116,9 @@ class _Cursor(io.RawIOBase):
     """A position of its own in a shared stream."""
 
     def __init__(self, stream: IO[bytes], start: int, lock: threading.Lock) -> None:
-        self._stream, self._start, self._lock = stream, start, lock
+        self._stream = stream
+        self._start = start
+        self._lock = lock
         self._position = 0
 
     def readable(self) -> bool:

@@ -67,7 +67,8 @@ def sheet_rows(
         raise InputError(source, "", reason) from error
     if not lines:
         return []
-    records, index = _records(lines), 0
+    records = _records(lines)
+    index = 0
     if options.header_line is None:
         index = find_header(records, wanted)
         note_header(records, index, wanted, findings)
@@ -78,7 +79,8 @@ def sheet_rows(
         raise _too_many_cells(source)
     if max_bytes is not None and width * len(lines) * _CELL_BYTES > max_bytes:
         raise _too_large(source, max_bytes)
-    names, data = names + [""] * (width - len(names)), lines[index + 1 :]
+    names = names + [""] * (width - len(names))
+    data = lines[index + 1 :]
     header = Header(Record(line, names), source, wanted, findings, filled_unnamed(names, (each for _, each in data)))
     used = {at + 1 for name, at in zip(header.names, header.indexes, strict=True) if not wanted or name in wanted}
     for _, cells in data:
@@ -108,7 +110,8 @@ def _fill_merged(data: list[_Line], marks: SheetMarks, source: str, max_bytes: i
     changed: set[int] = set()
     room = max_bytes or _MAX_CELLS * _CELL_BYTES
     for column, first, _, last in marks.merged:
-        start, end = bisect_left(numbers, first), bisect_left(numbers, last + 1)
+        start = bisect_left(numbers, first)
+        end = bisect_left(numbers, last + 1)
         if end - start > 1 and numbers[start] == first and column <= len(data[start][1]):
             value = data[start][1][column - 1]
             if (room := room - (end - start) * (_CELL_BYTES + len(str(value)))) < 0:

@@ -29,7 +29,8 @@ class SheetMarks:
         self._line = self._cells_after = 0
         self._cell = self._type = self._value = ""
         parser = expat.ParserCreate(namespace_separator=" ")
-        parser.StartElementHandler, parser.EndElementHandler = self._start, self._end
+        parser.StartElementHandler = self._start
+        parser.EndElementHandler = self._end
         parser.CharacterDataHandler = self._text
         with zipfile.ZipFile(stream) as archive:
             path = next(target for kind, target in _targets(archive, "").values() if kind.endswith("/officeDocument"))
@@ -50,14 +51,17 @@ class SheetMarks:
             self._cell, self._cells_after = (
                 (attributes["r"], 0) if "r" in attributes else (self._cell, self._cells_after + 1)
             )
-            self._type, self._value, self._is_formula = attributes.get("t", ""), "", False
+            self._type = attributes.get("t", "")
+            self._value = ""
+            self._is_formula = False
         elif name in {"v", "is"}:
             self._in_value = True
         elif name == "f":
             self._is_formula = True
         elif name == "row":
             self._line = int(float(attributes.get("r", self._line + 1)))
-            self._cell, self._cells_after = "", 0
+            self._cell = ""
+            self._cells_after = 0
             if attributes.get("hidden") in _TRUE:
                 self.hidden.add(self._line)
         elif name == "mergeCell" and None not in (bounds := range_boundaries(attributes["ref"])):

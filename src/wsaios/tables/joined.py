@@ -69,7 +69,8 @@ class JoinedTable(InputTable):
     @property
     def notes(self) -> list[str]:
         """What was detected or skipped so far. A topic is shown only for the first part that has it."""
-        counts, first = Counter[str](), dict[str, str]()
+        counts = Counter[str]()
+        first = dict[str, str]()
         for part in self._parts:
             for topic, note in part.findings.notes.items():
                 counts[topic] += 1

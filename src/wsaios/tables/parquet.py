@@ -68,7 +68,8 @@ class ArrowRows:
 
     def __init__(self, stream: IO[bytes]) -> None:
         file = pq.ParquetFile(stream, buffer_size=_BUFFER_BYTES, pre_buffer=False)
-        self._schema, self.names = file.schema_arrow, file.schema_arrow.names
+        self._schema = file.schema_arrow
+        self.names = file.schema_arrow.names
         self._batches = file.iter_batches(_BATCH_ROWS, use_threads=False)
         self._batch: Any = ()
         self._first = 1
@@ -78,7 +79,8 @@ class ArrowRows:
         parts = []
         for _, consecutive in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
             run = [number for _, number in consecutive]
-            start, end = run[0], run[-1] + 1
+            start = run[0]
+            end = run[-1] + 1
             while start < end:
                 while start >= self._first + len(self._batch):
                     self._first, self._batch = self._first + len(self._batch), next(self._batches)

@@ -20,7 +20,8 @@ def expands_beyond(stream: IO[bytes], max_bytes: int) -> bool:
     size_bytes = stored_bytes = 0
     texts = []
     for number in range(metadata.num_columns):
-        column, chunks = metadata.schema.column(number), [group.column(number) for group in groups]
+        column = metadata.schema.column(number)
+        chunks = [group.column(number) for group in groups]
         size_bytes += sum(chunk.num_values for chunk in chunks) * max(_VALUE_BYTES, column.length or 0)
         stored_bytes += sum(chunk.total_uncompressed_size for chunk in chunks)
         if column.physical_type == "BYTE_ARRAY" and chunks:

@@ -34,8 +34,10 @@ class Source:
     max_bytes: int | None = None
 
     def __init__(self, name: str, path: Path, content: Content) -> None:
-        self.name, self.path = name, path
-        self.content, self.size_bytes = content, content.size_bytes
+        self.name = name
+        self.path = path
+        self.content = content
+        self.size_bytes = content.size_bytes
 
     def digest(self) -> str:
         """Return the hex SHA-256 of what it holds now. It is part of a batch's key."""

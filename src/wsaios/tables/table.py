@@ -251,7 +251,8 @@ class Table:
         return "json"
 
     def _delimited_kind(self, head: bytes, named: str | None) -> Kind:
-        options, findings = self.options, Findings()
+        options = self.options
+        findings = Findings()
         lines = head.splitlines(keepends=True)
         if len(head) > _SAMPLE_BYTES and len(lines) > 1:
             lines.pop()  # it may be incomplete
@@ -286,7 +287,8 @@ class Table:
 
     def _head(self, size_bytes: int) -> bytes:
         """Return the start of the text in UTF-8: more than `size_bytes`, or else all of it."""
-        pieces, size = [], 0
+        pieces = []
+        size = 0
         for chunk in self._chunks():
             pieces.append(chunk)
             size += len(chunk)

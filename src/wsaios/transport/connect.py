@@ -101,7 +101,8 @@ def server_for(url: str, wiring: Wiring, of_run: Callable[..., Dispatcher] | Non
 
     The scheduler of a run gives `of_run`, which creates the dispatchers that decide what its clients may do.
     """
-    location, dispatcher = locate(url), of_run or Dispatcher
+    location = locate(url)
+    dispatcher = of_run or Dispatcher
     if of_run is None and not wiring.settings.serves:
         return NullServer()
     if location.remote:

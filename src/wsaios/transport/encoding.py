@@ -39,7 +39,9 @@ class RowChunker:
 
     def take(self) -> list[bytes]:
         """Return the collected rows and start a new chunk."""
-        rows, self._rows, self._size = self._rows, [], 0
+        rows = self._rows
+        self._rows = []
+        self._size = 0
         return rows
 
 

@@ -128,7 +128,8 @@ class OfflineAccess:
         return wiring
 
     def _stop_reading(self) -> None:
-        reading, self._reading = self._reading, None
+        reading = self._reading
+        self._reading = None
         if reading is not None:
             _, wiring, dispatcher = reading
             dispatcher.close()
@@ -169,7 +170,8 @@ class OfflineAccess:
                 _settle(each.answer, answer)
 
     def _fail(self, error: Exception) -> None:
-        operations, self._pending = self._pending, deque()
+        operations = self._pending
+        self._pending = deque()
         for each in operations:
             _settle(each.answer, error)
 

@@ -168,7 +168,8 @@ class _Sender:
         return await self._responder.ask(BatchSeal(self._handle))
 
     async def abort(self) -> None:
-        last, self._in_flight = self._in_flight, None
+        last = self._in_flight
+        self._in_flight = None
         if last is not None:
             last.cancel()
             await asyncio.gather(last, return_exceptions=True)
@@ -176,7 +177,8 @@ class _Sender:
             await self._responder.ask(BatchAbort(self._handle))
 
     async def _await_in_flight(self) -> None:
-        last, self._in_flight = self._in_flight, None
+        last = self._in_flight
+        self._in_flight = None
         if last is not None:
             await last
 

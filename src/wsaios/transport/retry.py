@@ -97,7 +97,8 @@ class RetryState:
             self._reason = self._reason or str(getattr(error, "reason", error))
         if isinstance(error, LedgerUnavailable) and error.still:
             # The owner hangs but exists. If it dies, its successor gets the full `retry_s` to start.
-            self._since, self._owner_expected = now, True
+            self._since = now
+            self._owner_expected = True
         self._owner_expected = self._owner_expected or self.lost or type(error) is NotRunning
         if self._should_give_up(error, now - self._since) or (self.lost and not again):
             self._give_up(error)
@@ -111,7 +112,10 @@ class RetryState:
 
     def reset(self) -> None:
         """Reset the state, because the request has made progress."""
-        self._since, self._pause_s, self._reason, self._owner_expected = None, _BACKOFF_S[0], "", False
+        self._since = None
+        self._pause_s = _BACKOFF_S[0]
+        self._reason = ""
+        self._owner_expected = False
 
     def _should_give_up(self, error: Exception, for_s: float) -> bool:
         if isinstance(error, LedgerUnavailable):

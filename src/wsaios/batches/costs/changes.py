@@ -67,7 +67,8 @@ def is_related(plan: BatchPlan, earlier: BatchView) -> bool:
 
 def describe_change(plan: BatchPlan, earlier: BatchView) -> str | None:
     """Say how the plan differs from an earlier batch; None if no difference is recorded."""
-    names, before = differences(plan.meta(), earlier.meta), dict(earlier.meta.get("revisions", {}))
+    names = differences(plan.meta(), earlier.meta)
+    before = dict(earlier.meta.get("revisions", {}))
     if "schema" in names:
         before.pop(SCHEMA_FIELDS, None)  # the order is compared only for the same fields
     if any(has_moved(before.get(name, now), now) for name, now in plan.revisions.items() if name.startswith(MODEL)):
@@ -124,7 +125,8 @@ def is_same_request(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
 
 def earlier_revisions(plan: BatchPlan, meta: Mapping[str, Any]) -> dict[str, str]:
     """Return a batch's revisions, without those that differ from the plan's only because of where it was planned."""
-    before, is_same = meta.get("revisions", {}), is_same_request(plan, meta)
+    before = meta.get("revisions", {})
+    is_same = is_same_request(plan, meta)
     return {
         name: each for name, each in before.items() if not (is_same and has_moved(each, plan.revisions.get(name, "")))
     }
@@ -142,7 +144,8 @@ def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool
     allows fixing a bug and resuming, while a new file never gets old results. The same holds for a batch that an
     earlier release started without columns that are sent now.
     """
-    name, before = encode(found.id, "batch"), earlier_revisions(plan, found.meta)
+    name = encode(found.id, "batch")
+    before = earlier_revisions(plan, found.meta)
     if unsent := [each for each in plan.sent_columns if each not in found.meta.get("sent_columns", ())]:
         what = f"an earlier release started {name} without sending {listed(unsent)}"
         if not own_file:

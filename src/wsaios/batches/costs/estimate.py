@@ -43,7 +43,8 @@ class DescribedModel(NamedTuple):
 
     def input_of(self, row: object, *, shown: bool = False) -> ModelInput:
         """Return the input for a task's arguments. One that is `shown` lacks the operator's system text."""
-        spec, system = self.spec, None if shown else self.spec.system
+        spec = self.spec
+        system = None if shown else self.spec.system
         if is_request(row):
             return request_input(row, system=system, params=spec.token_limits)
         return model_input(row, embeds=spec.embeds, system=system, params=spec.token_limits, schema=spec.schema)
@@ -84,8 +85,10 @@ def estimate(
             continue
         attached += count_attachments(given.messages)
         estimator.add(given)
-    ways, described = estimator.ways(), None if model.price is None else format_price(model.price, now_us)
-    tokens, costs = (estimator.input_tokens, estimator.max_output_tokens), (ways[0].input_cost, ways[0].max_output_cost)
+    ways = estimator.ways()
+    described = None if model.price is None else format_price(model.price, now_us)
+    tokens = (estimator.input_tokens, estimator.max_output_tokens)
+    costs = (ways[0].input_cost, ways[0].max_output_cost)
     return Preview(count, first, *tokens, *costs, described, skipped, attached, ways)
 
 

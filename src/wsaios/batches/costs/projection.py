@@ -33,7 +33,8 @@ async def project(plan: BatchPlan, ask: Ask, batch: Batch) -> Projection | None:
     """
     if plan.trial is None or plan.request.sample is None:
         return None
-    view, model = await ask(BatchStatusOf(batch.id)), plan.models.served.get(plan.request.model or "")
+    view = await ask(BatchStatusOf(batch.id))
+    model = plan.models.served.get(plan.request.model or "")
     price = None if model is None else model.price
     return await project_stored(ask, view, plan.trial.rows, partial(at_current_price, plan), price)
 
@@ -59,7 +60,9 @@ async def project_stored(
             break
     if not rows or not (spent.tokens or spent.nanocost):
         return None
-    spent, factor, ratio = priced(spent), input_rows / rows, input_length * rows / length
+    spent = priced(spent)
+    factor = input_rows / rows
+    ratio = input_length * rows / length
     if LENGTHS not in batch.meta or abs(ratio - 1) < _SAME_LENGTH:
         ratio = 1.0
     growth = 1 + (ratio - 1) * _input_share(spent, price)

@@ -28,7 +28,9 @@ def answered_rows(plan: BatchPlan, ledger: str | None) -> set[int]:
         location = locate(url)
         if not location.remote and (location.path is None or not location.path.exists()):
             return set()
-        store, found, first = ledger_of(url, Settings()), set[int](), 0
+        store = ledger_of(url, Settings())
+        found = set[int]()
+        first = 0
         try:
             scope = ModelScope(DEFAULT_TENANT, fingerprints)
             forecast = Forecast(store.reads(), scope, provider_batch=_uses_provider(plan), out=_out(plan))
@@ -45,7 +47,9 @@ def answered_rows(plan: BatchPlan, ledger: str | None) -> set[int]:
 
 async def answered_rows_on(plan: BatchPlan, ask: Callable[[AnsweredRequests], Awaitable[list[int]]]) -> set[int]:
     """Return the same as `answered_rows`, from the scheduler that `ask` sends requests to and with its model."""
-    found, first, parts = set[int](), 0, numbered_requests(plan.arguments())
+    found = set[int]()
+    first = 0
+    parts = numbered_requests(plan.arguments())
     callee = plan.request.callee
     own = () if plan.is_described(callee) or callee in plan.on_workers else plan.registry.specs[callee].fingerprints
     while plan.reuses and (part := await asyncio.to_thread(next, parts, None)):

@@ -45,7 +45,8 @@ async def wrong_rows(ask: Ask, batch: BatchView, after: int, limit: int) -> tupl
     reader = await ResultReader.of_batch(ask, batch)
     if (trial := reader.trial) is None:
         raise NotPossible("grade", batch.id, "a batch without stored expected answers", "upload it with `expect`")
-    found, size_bytes = list[WrongRow](), 0
+    found = list[WrongRow]()
+    size_bytes = 0
     columns = [name for name in batch.meta.get("wanted", ()) if name != batch.meta.get("id")]
     async for page in reader.pages(inputs=True, after=after):
         for row in page:

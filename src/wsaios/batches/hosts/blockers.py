@@ -24,7 +24,8 @@ async def refuse_paused(wiring: Wiring, url: str, specs: Sequence[HandlerSpec], 
     Raises:
         NotPossible: the batch, a row, its lane or the whole ledger is paused; the error says how to resume.
     """
-    core, name = wiring.loop.core, encode(batch.id, "batch")
+    core = wiring.loop.core
+    name = encode(batch.id, "batch")
     targets = {"all:*": "all", **{f"lane:{spec.lane}": f"lane:{spec.lane}" for spec in specs}}
     targets[f"batch:{batch.id}"] = name
     for key in targets.keys() & (core.table.paused if core is not None else set()):
@@ -48,7 +49,8 @@ async def describe_limits(wiring: Wiring, url: str, specs: Sequence[HandlerSpec]
     notes = []
     for on in dict.fromkeys([*names, f"tenant:{batch.tenant}"]):
         each = f"{on.partition(':')[0]}:{EACH}"
-        limit, declared = known.get(on) or known.get(each), own.get(on, Limit(on))
+        limit = known.get(on) or known.get(each)
+        declared = own.get(on, Limit(on))
         if limit is not None and (bounds := ", ".join(_bounds(limit, declared))):
             options = joined(" and ", _overridden(limit, declared))
             overrides = "; this overrides " + options if options else ""

@@ -208,7 +208,8 @@ class BatchDriver:
 
     async def announce(self, found: FoundBatch | None, earlier: BatchView | None) -> None:
         """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for."""
-        plan, ended = self._plan, {} if found is None else found.batch.ended
+        plan = self._plan
+        ended = {} if found is None else found.batch.ended
         if earlier is None or (found is not None and encode(found.batch.id, "batch") == earlier.id):
             return
         if (change := describe_change(plan, earlier)) is not None:
@@ -225,7 +226,8 @@ class BatchDriver:
 
     async def start(self, found: FoundBatch | None) -> Batch:
         """Resume the batch that `find` returned, or submit a new one, and return it."""
-        plan, accepted = self._plan, None
+        plan = self._plan
+        accepted = None
         if found is None:
             if plan.request.resume:
                 self._listener.note("there is nothing to resume; starting the batch")
@@ -252,7 +254,8 @@ class BatchDriver:
 
     def _keep_operator_caps(self, batch: Batch) -> None:
         """Note the caps that are in effect in place of the request's, because an operator has set them."""
-        caps, request = operator_caps(batch.meta), self._plan.request
+        caps = operator_caps(batch.meta)
+        request = self._plan.request
         self._kept_caps = {name: value for name, value in caps.items() if value != getattr(request, name)}
         for name, value in () if is_finished(batch) else self._kept_caps.items():
             self._listener.note("an operator has set " + option(name, value) + ", which only an operator can change")
@@ -270,7 +273,8 @@ class BatchDriver:
             self._listener.note(repricing)
 
     async def _run(self, batch: Batch) -> None:
-        host, listener = self._host, self._listener
+        host = self._host
+        listener = self._listener
         await host.release(batch, listener)
         finished = asyncio.ensure_future(host.wait(batch))
         listener.phase("run", batch.rows)
@@ -316,11 +320,16 @@ class BatchDriver:
                 self._listener.advance(count)
 
     async def _poll(self, batch: Batch, finished: "asyncio.Future[None]") -> None:
-        done, moved_s, explained_s, stall_s, unavailable = -1, 0.0, 0.0, STALL_S, False
+        done = -1
+        moved_s = 0.0
+        explained_s = 0.0
+        stall_s = STALL_S
+        unavailable = False
         while not finished.done():
             try:
                 progress = await self._host.ask(BatchProgressOf(batch.id))
-                view, now_s = progress.view, time.monotonic()
+                view = progress.view
+                now_s = time.monotonic()
                 if done < 0 and progress.spent.unpriced and self._plan.request.max_cost is not None:
                     unpriced = f"the earlier calls without a price ({progress.spent.unpriced:,})"
                     self._listener.note(option("max_cost") + f" leaves out {unpriced}")
@@ -337,10 +346,14 @@ class BatchDriver:
                 self._report_pause(view)
                 is_explained = self._held or self._paused or progress.waits_for_provider
                 if view.done + self.cascade.asked != done or is_explained:
-                    done, moved_s, explained_s, stall_s = view.done + self.cascade.asked, now_s, now_s, STALL_S
+                    done = view.done + self.cascade.asked
+                    moved_s = now_s
+                    explained_s = now_s
+                    stall_s = STALL_S
                 elif now_s - explained_s > stall_s:
                     await self._explain_stall(batch, now_s - moved_s)
-                    explained_s, stall_s = time.monotonic(), 2 * stall_s
+                    explained_s = time.monotonic()
+                    stall_s = 2 * stall_s
                 unavailable = False
             except LedgerUnavailable as error:
                 # Running rows continue; `finished` fails if the outage is permanent.
@@ -355,7 +368,8 @@ class BatchDriver:
 
     def _explained(self, stop: Stop) -> Stop:
         """Return a stop in the terms of the request's options, if these offer a way on."""
-        request, spent = self._plan.request, self.spent
+        request = self._plan.request
+        spent = self.spent
         if stop.reason == "not_online":
             return replace(stop, message=stop.message + ", or leave out " + option("finish_within_s"))
         if stop.reason == "account" and request.provider_batch and "OperationNotSupported" in stop.message:
@@ -419,7 +433,8 @@ class BatchDriver:
 
     async def _explain_stall(self, batch: Batch, stalled_s: float) -> None:
         """Say why no row has finished recently, unless rows are running and merely slow."""
-        progress, note = await self._host.ask(BatchProgressOf(batch.id, explain=True)), self._listener.note
+        progress = await self._host.ask(BatchProgressOf(batch.id, explain=True))
+        note = self._listener.note
         if progress.retry is not None:
             reason, *_ = progress.retry.splitlines() or [""]
             note(f"rows are waiting for a retry; the next one: {reason:.200}")

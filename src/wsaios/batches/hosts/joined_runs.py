@@ -36,7 +36,9 @@ class JoinedRuns:
     """
 
     def __init__(self, plan: BatchPlan, wiring: Wiring, url: str, answers: Dispatcher) -> None:
-        self._plan, self._wiring, self._url = plan, wiring, url
+        self._plan = plan
+        self._wiring = wiring
+        self._url = url
         self.registry = Registry(Config(plan.folder), plan.registry.lanes, wiring.log, routes={})
         self.registry.handlers = plan.registry.handlers
         self.registry.connect(self._publish, Records(answers.ask, ANSWERS))
@@ -70,7 +72,8 @@ class JoinedRuns:
 
     async def follow_joined(self, run: object, request: requests.FollowBatch) -> list[str]:
         """Start the rows of a joined run, and return notes on its limits. Raises `NotPossible` if they are paused."""
-        wiring, batch = self._wiring, await self._wiring.service.batch(request.batch)
+        wiring = self._wiring
+        batch = await self._wiring.service.batch(request.batch)
         specs = [self._plan.registry.specs[name] for name in self._handlers[run]]
         if not request.continues:
             await refuse_paused(wiring, self._url, specs, batch)
@@ -99,7 +102,8 @@ class JoinedRuns:
         self._wiring.register_handler(spec)
 
     async def _provide(self, need: HandlerNeed, salt: str) -> str:
-        name, plan = need.name, self._plan
+        name = need.name
+        plan = self._plan
         is_own = name in plan.registry.specs and name not in self.registry.specs
         if not is_own and not any(name in names for names in self._handlers.values()):
             if need.model is None:
@@ -118,7 +122,8 @@ class JoinedRuns:
 
     def _install(self, need: HandlerNeed, settings: ModelConfig) -> None:
         """Register a model, in place of one that no run uses any more."""
-        registry, name = self.registry, need.name.removeprefix(MODEL)
+        registry = self.registry
+        name = need.name.removeprefix(MODEL)
         registry.models.start()
         registry.models.retire(name)
         registry.handlers.put_back(need.name, None)
@@ -131,7 +136,8 @@ class RunDispatcher(Dispatcher):
 
     def __init__(self, runs: JoinedRuns, refusal: Callable[[], LedgerOwned], service: Service, **options: int) -> None:
         super().__init__(service, **options)
-        self._joined, self._refusal = runs, refusal
+        self._joined = runs
+        self._refusal = refusal
         self._routes[requests.JoinRun] = lambda each: runs.join(self, msgspec.json.decode(each.needs, type=Needs))
         self._routes[requests.FollowBatch] = lambda each: runs.follow_joined(self, each)
 

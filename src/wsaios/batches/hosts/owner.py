@@ -103,7 +103,8 @@ class OwnerHost(Host):
         Raises:
             UnknownHandler: no worker has joined within `wait_s`.
         """
-        name, remote = plan.request.callee, self.wiring.remote
+        name = plan.request.callee
+        remote = self.wiring.remote
         handler = plan.registry.handlers.get(name)
         if remote is None or handler is None or not is_stand_in(handler.function):
             return plan
@@ -163,7 +164,9 @@ class OwnerHost(Host):
 
     def _take_offer(self, offered: HandlerSpec) -> HandlerSpec:
         """Pass on what workers offer. If their model is another one, hold all rows before any of them is sent there."""
-        models, name, offer = self._plan.models, offered.name.removeprefix(MODEL), self.wiring.offer_of(offered.name)
+        models = self._plan.models
+        name = offered.name.removeprefix(MODEL)
+        offer = self.wiring.offer_of(offered.name)
         if offered.name in self._plan.on_workers and offer is not None and name in models.config.models:
             try:
                 refuse_other_model(models.served[name], models.config.models[name], offer.settings)

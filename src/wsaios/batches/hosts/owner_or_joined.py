@@ -59,7 +59,9 @@ class OwnerOrJoinedHost(CommandHost):
 
     async def start(self, plan: BatchPlan, who: str, listener: BatchListener) -> None:
         """Begin to reach a scheduler. The first request waits for that, and raises its errors."""
-        self._plan, self._who, self._listener = plan, who, listener
+        self._plan = plan
+        self._who = who
+        self._listener = listener
         # Inside a handler, the owner may be waiting for this very call.
         self._may_share = OWNER.get() is NO_OWNER
         self._connecting = asyncio.ensure_future(self._connect())
@@ -71,7 +73,9 @@ class OwnerOrJoinedHost(CommandHost):
 
     async def stop(self) -> None:
         """Leave the scheduler, or stop it if it is this run's own."""
-        connecting, self._connecting, self._stopping = self._connecting, None, True
+        connecting = self._connecting
+        self._connecting = None
+        self._stopping = True
         if connecting is None:
             return
         try:
@@ -101,11 +105,13 @@ class OwnerOrJoinedHost(CommandHost):
 
     async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
         """Accept the batch once, even if the owner changes meanwhile."""
-        before, is_first = await self.ask(BatchLookUp(key)), True
+        before = await self.ask(BatchLookUp(key))
+        is_first = True
 
         async def submit_once(host: Host) -> Batch:
             nonlocal is_first
-            found, is_first = None if is_first else await host.ask(BatchLookUp(key)), False
+            found = None if is_first else await host.ask(BatchLookUp(key))
+            is_first = False
             if found is not None and (before is None or found.batch.id != before.batch.id):
                 return found.batch
             return await host.submit(handler, rows, options, key, meta)
@@ -157,7 +163,8 @@ class OwnerOrJoinedHost(CommandHost):
             raise NotRunning
         if (holder := self._holder()) is not None and holder.is_run and self._may_share:
             return await self._join(holder)
-        own, self._host = OwnerHost(self._plan, self._address(), self._grace_s), None
+        own = OwnerHost(self._plan, self._address(), self._grace_s)
+        self._host = None
         try:
             await own.start(self._who)
         except LedgerOwned:

@@ -21,7 +21,8 @@ class Claims:
     """The locks of one run, which is called `who`, on the ledger in the file `ledger`. `name` is for messages."""
 
     def __init__(self, name: str, ledger: Path, who: str) -> None:
-        self._name, self._ledger = name, ledger
+        self._name = name
+        self._ledger = ledger
         self._holder = current_holder("owner", who, time.time_ns() // 1000)
         self._held: list[OwnerLock] = []
 

@@ -44,7 +44,8 @@ class Needs(msgspec.Struct, frozen=True):
 
 def needs_of(plan: BatchPlan) -> Needs:
     """Describe a plan. Raises `ModelUnavailable` if this process lacks one of its keys."""
-    salt, handlers = token_hex(16), []
+    salt = token_hex(16)
+    handlers = []
     for spec in plan.registry.specs.values():
         limit = spec.limit or Limit(spec.name)
         is_given = spec.name == plan.request.callee and plan.request.running is not None

@@ -28,7 +28,8 @@ class ArrowFrame(ColumnFrame):
     def __init__(self, frame: "nw.DataFrame[Any]", restore: Callable[[Any], Any]) -> None:
         self._frame = frame
         self._restore = restore
-        self.names, self.rows = frame.columns, len(frame)
+        self.names = frame.columns
+        self.rows = len(frame)
 
     def column(self, at: int) -> list[Any]:
         """Return the values of a column. NaN counts as missing."""
@@ -69,12 +70,15 @@ class ArrowFrame(ColumnFrame):
 
 def arrow_frame(data: Any) -> ArrowFrame | None:
     """Return the frame, or None if `data` is none. A lazy Polars frame is collected, and returned as a lazy one."""
-    arrow, polars = sys.modules.get("pyarrow"), sys.modules.get("polars")
+    arrow = sys.modules.get("pyarrow")
+    polars = sys.modules.get("polars")
     restore: Callable[[Any], Any] = _unchanged
     if arrow is not None and isinstance(data, arrow.RecordBatch):
-        data, restore = arrow.Table.from_batches([data]), _record_batch
+        data = arrow.Table.from_batches([data])
+        restore = _record_batch
     elif polars is not None and isinstance(data, polars.LazyFrame):
-        data, restore = data.collect(), polars.DataFrame.lazy
+        data = data.collect()
+        restore = polars.DataFrame.lazy
     try:
         frame = nw.from_native(data, eager_only=True, pass_through=True)
     except nw.exceptions.DuplicateError:

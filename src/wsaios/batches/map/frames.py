@@ -65,7 +65,8 @@ class ColumnFrame(Frame):
                 raise InputError(self.label, "", f"{count} columns have the name {name!r}; give each its own")
         if not chosen:
             return [{} for _ in range(self.rows)]
-        keys, columns = [name for _, name in chosen], [self.column(at) for at, _ in chosen]
+        keys = [name for _, name in chosen]
+        columns = [self.column(at) for at, _ in chosen]
         return [dict(zip(keys, cells, strict=True)) for cells in zip(*columns, strict=True)]
 
 
@@ -107,7 +108,8 @@ class PandasFrame(ColumnFrame):
     """
 
     def __init__(self, frame: Any) -> None:
-        self._frame, self.rows = frame.copy(deep=False), len(frame)
+        self._frame = frame.copy(deep=False)
+        self.rows = len(frame)
         own = list(map(column_name, frame.columns))
         levels = {column_name(name): at for at, name in enumerate(frame.index.names) if name is not None}
         self._levels = [at for name, at in levels.items() if name not in own]
@@ -115,7 +117,8 @@ class PandasFrame(ColumnFrame):
 
     def column(self, at: int) -> list[Any]:
         """Return the values of a column, or of a level of the index."""
-        frame, width = self._frame, self._frame.shape[1]
+        frame = self._frame
+        width = self._frame.shape[1]
         cells = frame.iloc[:, at] if at < width else frame.index.get_level_values(self._levels[at - width])
         missing = cells.isna().tolist()
         if str(cells.dtype).lower() in {"float32", "float[pyarrow]"}:
@@ -131,7 +134,8 @@ class PandasFrame(ColumnFrame):
 
     def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:  # noqa: ARG002
         """Return a copy with the same index. Lists and dicts stay Python objects."""
-        pandas, frame = sys.modules["pandas"], self._frame.iloc[:rows].copy()
+        pandas = sys.modules["pandas"]
+        frame = self._frame.iloc[:rows].copy()
         for name, values in columns.items():
             label = (name, *[""] * (frame.columns.nlevels - 1)) if frame.columns.nlevels > 1 else name
             # With the frame's own index, the values are assigned by position, so it may have repeated labels.

@@ -98,7 +98,8 @@ class MapJob:
 
     def prepare(self, given: Supplied) -> BatchPlan:
         """Check every row, and plan the batch. `given` describes the handlers that a scheduler or a plugin has."""
-        call, listener = self.call, self.listener
+        call = self.call
+        listener = self.listener
         supplied = replace(
             given,
             rows=None if self._is_path else InputRows(self._frame, call.request.attach),
@@ -122,7 +123,8 @@ class MapJob:
         return plan
 
     def _check_result_column(self) -> None:
-        into, names = self.call.run.into, self._frame.names
+        into = self.call.run.into
+        names = self._frame.names
         if into is None and "result" in names:
             where = f"the column 'result' exists and is kept, so the new results are in {result_column(names)!r}"
             self.plan.warn(f"{where}; " + option("into", "result") + " replaces it, or name another column")
@@ -137,7 +139,8 @@ class MapJob:
 
     def _check_columns_beside(self, into: str) -> None:
         """Protect the user's columns whose names start with `into`, and name those that an earlier schema left."""
-        names, replaced = self._frame.names, replaced_beside(into, self.plan.layout)
+        names = self._frame.names
+        replaced = replaced_beside(into, self.plan.layout)
         is_repeated = f"{into}_error" in names
         if own := [name for name in names if name in replaced and not is_repeated]:
             reason = f"it would also replace {listed(own)}; drop or rename that first, or name another column"
@@ -167,7 +170,8 @@ class MapJob:
         """Return the newest batch of `map` on the same file, or a related one on data in memory; None if quiet."""
         if self.call.run.quiet:
             return None
-        name, recent = self.plan.file.path.name, await host.ask(ListBatches(_RECENT_BATCHES, states=["sealed"]))
+        name = self.plan.file.path.name
+        recent = await host.ask(ListBatches(_RECENT_BATCHES, states=["sealed"]))
         of_map = (each for each in recent if "key" in each.meta and "out" not in each.meta)
         alike = (each for each in of_map if each.meta.get("name") == name)
         return next((each for each in alike if self._is_path or is_related(self.plan, each)), None)
@@ -183,12 +187,15 @@ class MapJob:
         Raises:
             BatchStopped: the batch has stopped by itself.
         """
-        frame, driver, trial = self._frame, self._driver, self._results.trial
+        frame = self._frame
+        driver = self._driver
+        trial = self._results.trial
         columns, types = self._results.columns(frame.names, self.plan.layout, self.call.run.into)
         rows = frame.with_columns(columns, self.plan.checked.rows, types, self._warn)
         if driver is None or driver.batch is None:
             return rows
-        name, done = encode(driver.batch.id, "batch"), self._results.errors.count(None)
+        name = encode(driver.batch.id, "batch")
+        done = self._results.errors.count(None)
         if (stop := driver.stopped) is not None:
             without = self.plan.request.rerun_suffix(accepted=True)
             how = f"{_BEFORE_RESUMING.get(stop.reason, '')}call map again{without} to resume"
@@ -205,7 +212,8 @@ class MapJob:
         return rows
 
     def _summary(self, driver: BatchDriver, name: str, succeeded: int) -> Iterator[str]:
-        rows, results = self.plan.checked.rows, self._results
+        rows = self.plan.checked.rows
+        results = self._results
         yield f"{name}: {amount(rows, 'row')}, {succeeded:,} succeeded, {rows - succeeded:,} failed"
         yield from label_lines(results.tally.labels)
         if driver.spent.tokens or driver.spent.nanocost:

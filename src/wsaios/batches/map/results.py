@@ -39,7 +39,8 @@ class Results:
         """Read all rows of the plan's batch, finished or not, for this frame."""
         listener.phase("write", plan.checked.rows)
         reader = plan.reader(ask, batch)
-        self.tally, self.trial = reader.tally, reader.trial
+        self.tally = reader.tally
+        self.trial = reader.trial
         async for page in reader.pages():
             placed = list(enumerate(page, len(self.values)))
             self.values += [frame.compact(row.value) for row in page]

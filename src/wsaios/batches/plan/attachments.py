@@ -198,7 +198,8 @@ class Attachments:
                 raise InvalidInput("the URL", f"is malformed: {error}") from None
             return _content_part(source, unquote(name) if name.lower().endswith(".pdf") else None)
         if isinstance(source, bytes):
-            content, name = self._checked("the content", source), _UNNAMED_PDF
+            content = self._checked("the content", source)
+            name = _UNNAMED_PDF
         else:
             if source not in self._files:
                 self._files[source] = self._checked(str(source), self.read(source))

@@ -50,8 +50,10 @@ def registry_with_models(request: BatchRequest, folder: Path, given: Supplied) -
     # Only the first handler may run in the lane that lists it; `prepare` looks that up.
     registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes))), StderrLog(), routes={})
     models = registry.models
-    registry.from_plugins, models.sources = plugins.functions, plugins.sources
-    base_url, timeout_s = request.base_url, request.request_timeout_s
+    registry.from_plugins = plugins.functions
+    models.sources = plugins.sources
+    base_url = request.base_url
+    timeout_s = request.request_timeout_s
     settings = _without_none(cache=request.cache or None, timeout_s=timeout_s)
     for name in names:
         models.find(name, base_url, **settings)
@@ -154,7 +156,9 @@ def add_callee(
     request: BatchRequest, registry: Registry, folder: Path, given: Supplied, *, whole_requests: bool
 ) -> tuple[Handler, frozenset[str], frozenset[str] | None]:
     """Register the first handler, and return it with the required and accepted argument names (None: any)."""
-    size, lane, models = request.batch_size, request.lane, registry.models
+    size = request.batch_size
+    lane = request.lane
+    models = registry.models
     options = attempt_options(request) | limit_options(request, models)
     if request.model is None:
         find = function_or_stand_in if _remote_lane(request, models) else import_function
@@ -191,7 +195,8 @@ def add_cheap_model(request: BatchRequest, registry: Registry) -> None:
     if (served := models.served.get(name)) is None:
         if request.cheap_price is not None:
             raise no_effect("cheap_price", "applies only to a model that is not built in")
-        model, options = resolve(name), attempt_options(request)
+        model = resolve(name)
+        options = attempt_options(request)
         # It is a plain function, which cannot run in a local lane that the request names for a served model.
         lane = lane if lane in remote_lanes(models.config.lanes) else model.lane
         registry.add_handler(MODEL + name, model.function, options, lane=lane, batch_size=model.batch_size)

@@ -58,7 +58,8 @@ def refuse_other_model(model: ServedModel, declared: ModelConfig, offered: Mappi
 
     `offered` are their `setting_digests`. The batch would get another model's answers, at this one's price.
     """
-    own, default = setting_digests(model), ModelConfig()
+    own = setting_digests(model)
+    default = ModelConfig()
     given = [key for key in own if getattr(declared, key) != getattr(default, key)]
     if differing := [key for key in given if offered.get(key, own[key]) != own[key]]:
         reason = f"the workers have another value for {', '.join(differing)}; give them and this command the same table"

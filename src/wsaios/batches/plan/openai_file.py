@@ -24,7 +24,8 @@ def request_lines(content: Content, options: TableOptions, *, model_given: bool)
     Raises:
         InputError: the first line is invalid, or neither it nor the command names a model.
     """
-    source, first = content.name, _first_row(content, options)
+    source = content.name
+    first = _first_row(content, options)
     if first is None or not is_batch_line(first.values) or not first.values.keys().isdisjoint(_PROMPT_COLUMNS):
         return None
     try:

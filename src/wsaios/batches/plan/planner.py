@@ -155,14 +155,16 @@ class BatchPlan(msgspec.Struct, frozen=True):
     @property
     def remote(self) -> dict[str, RemoteLane]:
         """The remote lanes in which the batch's first handler and its cheap model run, by name."""
-        lanes, on_workers = remote_lanes(self.models.config.lanes), self.on_workers
+        lanes = remote_lanes(self.models.config.lanes)
+        on_workers = self.on_workers
         handlers = {lane: [name for name, own in on_workers.items() if own == lane] for lane in on_workers.values()}
         return {name: with_own_actors(lanes[name], each, self.request.batch_size) for name, each in handlers.items()}
 
     @property
     def on_workers(self) -> dict[str, str]:
         """The lane of each handler that runs on workers."""
-        request, remote = self.request, remote_lanes(self.models.config.lanes)
+        request = self.request
+        remote = remote_lanes(self.models.config.lanes)
         lanes = {request.callee: request.lane} | {
             name: self.registry.specs[name].lane for name in request.cheap_handlers
         }
@@ -179,9 +181,11 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     def reader(self, ask: Ask, batch: int) -> ResultReader:
         """Return a reader for the results of the plan's batch."""
-        prompts, warnings = self.intake.prompts, self.table.findings.prompt_warnings
+        prompts = self.intake.prompts
+        warnings = self.table.findings.prompt_warnings
         # A later stage replaces the labels, so they are then not counted.
-        tally, trial = Tally(None if prompts is None or self.request.then else prompts.labels), self._trial_results()
+        tally = Tally(None if prompts is None or self.request.then else prompts.labels)
+        trial = self._trial_results()
         return ResultReader(ask, batch, numbers=self.table.only, tally=tally, trial=trial, warnings=warnings)
 
     def _trial_results(self) -> TrialResults | None:
@@ -195,7 +199,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     def meta(self) -> dict[str, Any]:
         """Return the metadata stored with the batch, which distinguishes it from other batches."""
-        request, files = self.request, self.files
+        request = self.request
+        files = self.files
         return {
             "name": self.file.path.name,
             "key": self.key,
@@ -247,7 +252,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
 
     def definition(self) -> dict[str, Any]:
         """Return the options to submit with `rows`, which say what each row asks. None are needed for plain calls."""
-        request, others = self.request, self.request.identity(BatchOptions)
+        request = self.request
+        others = self.request.identity(BatchOptions)
         if self.table.findings.failed_rows or not (self.file.can_reopen or self.openai_format):
             others["store_columns"] = True
         plain = self.openai_format or (request.model is None and not self.intake.then_prompts)
@@ -272,7 +278,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
             InputError: a file has changed since it was validated.
         """
         if self.intake.attachments is not None:
-            rows, failed = self.table.verified_rows(self.checked.rows), self.table.findings.failed_rows
+            rows = self.table.verified_rows(self.checked.rows)
+            failed = self.table.findings.failed_rows
             yield from self.intake.attachments.blobs(row for row in rows if row.number not in failed)
 
     def row_ids(self) -> Iterator[RowId]:
@@ -322,7 +329,9 @@ def prepare(
         if given.registry is None
         else _on_handlers(request, given.registry, lines)
     )
-    handlers, models, specs = registry.handlers, registry.models, tuple(registry.specs.values())
+    handlers = registry.handlers
+    models = registry.models
+    specs = tuple(registry.specs.values())
     then_prompts = stage_prompts(request.then_prompt or (), request.then)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
     request, wanted = _with_own_ids(request, file, wanted)
@@ -360,7 +369,8 @@ def prepare(
         if request.keep_columns or table.always_kept
         else None
     )
-    inputs, names_model = () if kept is None else kept.names, bool(request.cheap_handlers)
+    inputs = () if kept is None else kept.names
+    names_model = bool(request.cheap_handlers)
     layout = ResultLayout.of(
         inputs=inputs,
         fields=schema_fields(schema),
@@ -438,10 +448,8 @@ def _on_handlers(request: BatchRequest, registry: Registry, lines: RequestLines 
     """Use the handlers of an upload's scheduler. Without options for the prompt, a row may be a task's arguments."""
     if (handler := registry.handlers.get(request.callee)) is None:
         raise UnknownHandler(request.callee)
-    required, prompts = (
-        frozenset(() if handler.batched else handler.required),
-        _prompts(request, registry.models, lines),
-    )
+    required = frozenset(() if handler.batched else handler.required)
+    prompts = _prompts(request, registry.models, lines)
     if prompts is None:
         return _Callee(request, registry, handler, required, handler.accepts, None)
     prompts = msgspec.structs.replace(prompts, task_rows=not (request.attach or request.given(PROMPT_OPTIONS)))
@@ -495,8 +503,10 @@ def with_request_lines(
 
 def _prompts(request: BatchRequest, models: Models, lines: RequestLines | None) -> Prompts | None:
     if request.model is not None:
-        model, cheap = models.served.get(request.model), models.served.get(request.cheap_model or "")
-        attaches, mapped = bool(request.attach), bool(request.mapping)
+        model = models.served.get(request.model)
+        cheap = models.served.get(request.cheap_model or "")
+        attaches = bool(request.attach)
+        mapped = bool(request.mapping)
         return prompts_of(request, model, attaches=attaches, mapped=mapped, lines=lines, cheap=cheap)
     if request.attach:
         raise no_effect("attach", f"applies only to a model, and {request.callee} is not one")

@@ -48,12 +48,14 @@ class InputRows(Source):
         Raises:
             InputError: a value in a wanted column has no JSON form.
         """
-        forms, names = set(map(folded, wanted)), self._rows.names
+        forms = set(map(folded, wanted))
+        names = self._rows.names
         needed = [name for name in names if folded(name) in forms]
         # If a column is missing, the error lists those that exist.
         complete = all(any(folded(each).startswith(folded(name)) for name in needed) for each in wanted)
         self.is_whole = not (only_wanted and wanted and complete)
-        records, left_out = self._rows.records(names if self.is_whole else needed), {}
+        records = self._rows.records(names if self.is_whole else needed)
+        left_out = {}
         self._encode_images(records, [name for name in needed if folded(name) in self._attach])
         try:
             lines = _encoder.encode_lines(records)

@@ -34,7 +34,8 @@ def plan_trial(
     Raises:
         InvalidInput, InputError: the expected answers cannot be used.
     """
-    column, prompts = request.expect, intake.prompts
+    column = request.expect
+    prompts = intake.prompts
     if column is None and request.sample is None:
         return None
     # The length of an attachment is not known without opening it.
@@ -45,7 +46,8 @@ def plan_trial(
     else:
         if request.model is not None and not request.then and (prompts is None or prompts.embeds):
             raise no_effect("expect", "an embedding model gives no answers to compare")
-        mapping, later = intake.mapping, intake.then_prompts.values()
+        mapping = intake.mapping
+        later = intake.then_prompts.values()
         used = (*wanted_columns(mapping, None, intake.required, intake.accepted, prompts, later), *request.attach)
         sends_by_name = prompts is not None and prompts.template is None and not mapping.pairs
         check_unused(column, (*used, *prompts.accepted) if prompts is not None and sends_by_name else used)
@@ -61,7 +63,8 @@ def _prompt_lengths(table: InputTable, intake: RowSelection) -> Iterator[int]:
     """Yield the estimated input tokens of each row, or nothing if the rows are not sent to a model."""
     if (prompts := intake.prompts) is None:
         return
-    schema, columns = prompts.shared.get("schema"), [name for name in table.wanted if name != intake.id_column]
+    schema = prompts.shared.get("schema")
+    columns = [name for name in table.wanted if name != intake.id_column]
     shared = estimate_text_tokens(
         prompts.shared.get("system", "") + ("" if schema is None else instruction_for(schema))
     )

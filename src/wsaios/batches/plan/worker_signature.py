@@ -17,7 +17,8 @@ def planned_for(plan: BatchPlan, info: HandlerInfo) -> BatchPlan:
     Raises:
         InvalidInput, InputError: an option or a row does not fit the handler.
     """
-    request, batched = plan.request, info.fields is not None
+    request = plan.request
+    batched = info.fields is not None
     if request.batch_size is not None and not batched:
         reason = f"the workers' {request.callee} is not batched; give them " + option("batch_size") + " too"
         raise InvalidInput(option("batch_size"), reason, code="no_effect")

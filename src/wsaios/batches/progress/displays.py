@@ -81,7 +81,9 @@ class LineProgress:
 
     def phase(self, phase: str, total: int) -> None:
         """Reset the counters. Announce the phase if it is long, unless it is the ``run`` phase."""
-        self._phase, self._total, self._usage = phase, total, ""
+        self._phase = phase
+        self._total = total
+        self._usage = ""
         self._estimator = RateEstimator(total)
         self._due_s = self._now_s() + _EVERY_S
         self._tenth = 1 if phase == "run" else _NEVER
@@ -133,7 +135,8 @@ class BarProgress:
                     yield Text(self.footer)
 
         self._now_s = now_s
-        console, counts = Console(stderr=True), TextColumn("{task.fields[counts]}")
+        console = Console(stderr=True)
+        counts = TextColumn("{task.fields[counts]}")
         # On a narrow terminal, show only the numbers.
         before = [TextColumn("{task.description:<9}"), BarColumn(bar_width=None)] if console.width >= _WIDE else []
         self._bar = WithFooter(*before, counts, console=console, auto_refresh=False, expand=True)
@@ -147,7 +150,8 @@ class BarProgress:
 
     def phase(self, phase: str, total: int) -> None:
         """Restart the bar on the same line, unless the phase is too brief to show."""
-        self._phase, self._total = phase, total
+        self._phase = phase
+        self._total = total
         self._estimator = RateEstimator(total)
         self._shown = phase == "run" or not is_brief(phase, total)
         if self._shown:

@@ -26,7 +26,8 @@ class RateEstimator:
         """Units per second, or 0 if not known yet."""
         if not self._seen:
             return 0.0
-        (began_s, before), (now_s, done) = self._seen[0], self._seen[-1]
+        (began_s, before) = self._seen[0]
+        (now_s, done) = self._seen[-1]
         return (done - before) / (now_s - began_s) if now_s > began_s else 0.0
 
     @property

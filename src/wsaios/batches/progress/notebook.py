@@ -17,7 +17,9 @@ class NotebookProgress:
 
     def __init__(self) -> None:
         self._output: Any = None
-        self._phase, self._total, self._usage = "", 0, ""
+        self._phase = ""
+        self._total = 0
+        self._usage = ""
         self._estimator = RateEstimator(0)
         self._counts: tuple[int, int] | None = None
         self._frame_s = 0.0
@@ -53,7 +55,8 @@ class NotebookProgress:
     def _draw(self) -> None:
         if self._counts is None:
             return
-        (done, failed), self._counts = self._counts, None
+        (done, failed) = self._counts
+        self._counts = None
         lines = list(
             filter(None, (progress_line(self._phase, done, self._total, failed, self._estimator), self._usage))
         )

@@ -36,12 +36,14 @@ async def top_errors(ledger: Responder, batch: int) -> tuple[ErrorCount, ...]:
     counts = Counter[tuple[str, str]]()
     examples: dict[tuple[str, str], str] = {}
     async for row in _unsuccessful(ledger, batch):
-        failure, state = row.failure, row.state
+        failure = row.failure
+        state = row.state
         kind = state.capitalize() if failure is None else failure.kind
         message = one_line(row.reason or state if failure is None else failure.message)
         group = kind, _VARIABLE.sub("", message)
         if group not in counts and len(counts) >= _MAX_GROUPS:
-            group, message = (kind, "\n"), "various messages"
+            group = (kind, "\n")
+            message = "various messages"
         counts[group] += 1
         examples.setdefault(group, message)
     return tuple(ErrorCount(group[0], examples[group], rows) for group, rows in counts.most_common(TOP_ERRORS))

@@ -89,12 +89,13 @@ class BatchExport:
         if fields is None and answer is None:
             last = (specs or {}).get(batch.then[-1].handler if batch.then else batch.handler)
             if last is not None and last.model is not None and last.model.schema is not None:
-                fields, answer = schema_fields(last.model.schema), type_of(last.model.schema)
+                fields = schema_fields(last.model.schema)
+                answer = type_of(last.model.schema)
         id_column = batch.meta.get(ID_COLUMN, None if original is None else original.id_column)
         inputs: Sequence[str] = ()
         if keep_columns:
             inputs = await (_input_names(ask, batch) if original is None else asyncio.to_thread(original.columns))
-        own = _READABLE_COLUMNS if readable else _COLUMNS
+        own: tuple[str, ...] = _READABLE_COLUMNS if readable else _COLUMNS
         if id_column is not None and not readable:
             own = (_INPUT_ID, *own)
         elif id_column is not None and id_column not in inputs:
@@ -155,7 +156,9 @@ class BatchExport:
             await asyncio.to_thread(file.write, chunk)
 
     def _line(self, row: ResultRow) -> dict[str, Any]:
-        layout, outcome, failure = self._layout, row.outcome, row.outcome.failure
+        layout = self._layout
+        outcome = row.outcome
+        failure = row.outcome.failure
         result = msgspec.Raw(outcome.result) if outcome.result else None
         line: dict[str, Any] = dict.fromkeys(layout.leading)
         if self._readable:

@@ -112,7 +112,8 @@ class ResultFiles:
 
     def add(self, row: ResultRow, row_id: RowId) -> None:
         """Write a finished row."""
-        outcome, layout = row.outcome, self._layout
+        outcome = row.outcome
+        layout = self._layout
         if self._openai_format:
             self._add_openai_line(str(row_id), outcome)
             return
@@ -122,12 +123,14 @@ class ResultFiles:
         if thinking := outcome.thinking:
             more = {layout.thinking: thinking, **more}
         if row.warning:
-            more, self._any_warning = {layout.prompt_warning: row.warning, **more}, True
+            more = {layout.prompt_warning: row.warning, **more}
+            self._any_warning = True
         if (failure := outcome.failure) is None:
             if layout.model is not None:
                 more = {layout.model: outcome.model, **more}
             if outcome.truncated:
-                more, self._any_truncated = {layout.truncated: True, **more}, True
+                more = {layout.truncated: True, **more}
+                self._any_truncated = True
             self._add_result(row_id, outcome.result, more, None)
         else:
             self._add_error(row, row_id, failure, more)
@@ -140,7 +143,8 @@ class ResultFiles:
         if len(self._stages) > 1:
             error["handler"] = outcome.handler or None  # an owner of an earlier release does not tell it
         if outcome.thinking:
-            error["thinking"], self._error_thinking = outcome.thinking, True
+            error["thinking"] = outcome.thinking
+            self._error_thinking = True
         self._errors.write(_encode(error) + b"\n")
         self._failed = True
         if self._layout.error is not None:
@@ -154,7 +158,8 @@ class ResultFiles:
         self._results.write(b'{"id":%b,"result":%b%b}\n' % (_encode(row_id), result, rest))
 
     def _add_openai_line(self, custom_id: str, outcome: RowResult) -> None:
-        task, failure = decode(outcome.id), outcome.failure
+        task = decode(outcome.id)
+        failure = outcome.failure
         if failure is None:
             self._results.write(output_line(task, custom_id, outcome.result))
         else:
@@ -215,7 +220,8 @@ class ResultFiles:
 
     def _table(self, layout: ResultLayout) -> Table:
         """Return the results in this layout. One without an error column has no failed rows."""
-        as_lines, skip = self._write_table is None, self._layout.error if layout.error is None else None
+        as_lines = self._write_table is None
+        skip = self._layout.error if layout.error is None else None
         return layout.table(
             self._results,
             self._stop,

@@ -57,7 +57,8 @@ class ResultRow(msgspec.Struct, frozen=True, gc=False):
     @property
     def error(self) -> str | None:
         """Why the row has no result, or None if it has one."""
-        state, failure = self.outcome.state, self.outcome.failure
+        state = self.outcome.state
+        failure = self.outcome.failure
         if failure is None:
             return None if state == SUCCEEDED else state.capitalize()
         return error_text(failure.kind or state.capitalize(), failure.message)
@@ -100,11 +101,14 @@ class ResultReader:
 
         It grades the rows if their expected answers are in that file or in the ledger, and the caller may read them.
         """
-        number, trial, labels = decode(batch.id, "batch"), trial_in(batch.meta, batch.rows), None
+        number = decode(batch.id, "batch")
+        trial = trial_in(batch.meta, batch.rows)
+        labels = None
         if batch.stores_columns:
             with suppress(Forbidden, WrongVersion):  # the caller is a viewer, or the owner is of an earlier release
                 definition: BatchDefinition = await ask(BatchDefinitionOf(number))
-                has_inputs, labels = True, None if batch.then else labels_in(definition.answer_schema)
+                has_inputs = True
+                labels = None if batch.then else labels_in(definition.answer_schema)
         results = TrialResults(trial, {}) if trial is not None and has_inputs else None
         return cls(ask, number, numbers=sample_in(batch.meta, batch.rows), tally=Tally(labels), trial=results)
 
@@ -137,7 +141,9 @@ class ResultReader:
         return page
 
     def _row(self, found: RowResult, given: Input) -> ResultRow:
-        tally, trial, correct = self.tally, self.trial, None
+        tally = self.tally
+        trial = self.trial
+        correct = None
         number = found.row if self._numbers is None else self._numbers[found.row - 1]
         if warning := (self._warnings and self._warnings.get(number)) or found.prompt_warning:
             tally.warnings[warning] += 1

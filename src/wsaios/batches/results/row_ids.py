@@ -26,7 +26,8 @@ class OriginalInput:
         Raises:
             InputError: the input is missing, or has changed since the batch ran.
         """
-        self._source, column = str(meta.get("input")), meta.get("id")
+        self._source = str(meta.get("input"))
+        column = meta.get("id")
         if self._source == STANDARD_INPUT:
             raise InputError("standard input", "", "it was not kept; the ids are in the errors file")
         self.id_column = column if isinstance(column, str) else None

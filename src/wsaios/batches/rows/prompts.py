@@ -145,8 +145,10 @@ class Prompts(msgspec.Struct, frozen=True):
             raise InputError(source, row.place, error.reason) from None
 
     def _input(self, row: Row, source: str) -> dict[str, Any]:
-        values, main = row.values, "text" if self.embeds else "prompt"
-        text, column = values.get(main), "messages"
+        values = row.values
+        main = "text" if self.embeds else "prompt"
+        text = values.get(main)
+        column = "messages"
         if not self.embeds and not text and not values.get(column):
             found = {name: each for each, name in wanted_names(values, _CONVERSATIONS).items()}
             names = (found.get(name, name) for name in _CONVERSATIONS)

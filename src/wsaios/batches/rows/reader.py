@@ -136,7 +136,8 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     Raises:
         InputError: a column or id is missing, the arguments do not match the handler, or they are too large.
     """
-    source, id_column = selection.source, selection.id_column
+    source = selection.source
+    id_column = selection.id_column
     if selection.mapping.pairs:
         _check_arguments(selection.mapping, selection)
     encode = msgspec.json.Encoder().encode_into
@@ -147,7 +148,8 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     for row in islice(rows, selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
         # An attached document needs no text.
-        columns, failure = row.values, "" if attachments is not None and selection.kind == "documents" else row.failure
+        columns = row.values
+        failure = "" if attachments is not None and selection.kind == "documents" else row.failure
         if not failure:
             arguments = _arguments(row, selection, left_out, findings)
             _check_placeholders(placeholders, row, source)
@@ -173,12 +175,10 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
 def _arguments(
     row: Row, selection: RowSelection, left_out: set[str | None], findings: Findings | None
 ) -> dict[str, Any]:
-    source, id_column, required, accepted = (
-        selection.source,
-        selection.id_column,
-        selection.required,
-        selection.accepted,
-    )
+    source = selection.source
+    id_column = selection.id_column
+    required = selection.required
+    accepted = selection.accepted
     if selection.prompts is not None:
         arguments = _prompt_arguments(row, selection.prompts, selection, findings)
     elif selection.mapping.pairs:

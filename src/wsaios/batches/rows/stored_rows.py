@@ -46,7 +46,8 @@ def stored_rows(found: Iterable[InputEntry], selection: RowSelection) -> Iterato
         *(name for text in selection.then_prompts.values() for name in template_of(text).wanted),
     }
     for entry in found:
-        columns, arguments = entry.columns, entry.arguments
+        columns = entry.columns
+        arguments = entry.arguments
         if entry.failure:
             least = {name: value for name, value in columns.items() if name == selection.id_column}
             yield _storable(unreadable_row(columns, entry.failure)) or unreadable_row(least, entry.failure)

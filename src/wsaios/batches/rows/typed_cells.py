@@ -206,7 +206,8 @@ def _time(cell: Any, _: bool) -> str:
 
 
 def _choice(values: dict[str, Any], names: dict[str, Any], cell: Any, _: bool) -> Any:
-    text, known = str(cell), names | values
+    text = str(cell)
+    known = names | values
     for spelling in (text, text.removesuffix(".0")):
         if spelling in known:
             return known[spelling]

@@ -83,7 +83,8 @@ class OutputGuard:
 
     async def started(self, batch: Batch) -> None:
         """Record the run. A run that was allowed to overwrite still is when it is resumed."""
-        name, overwrites = encode(batch.id, "batch"), self._plan.request.overwrites
+        name = encode(batch.id, "batch")
+        overwrites = self._plan.request.overwrites
         if name != self._last.batch or overwrites:
             is_first = not self._last.batch and not self._plan.paths.existing() and batch.meta.get("out") == self._out
             self._last = LastRun(name, overwrites or is_first)
@@ -95,7 +96,8 @@ class OutputGuard:
         Raises:
             InvalidInput: the old files were edited during a run that may not replace them.
         """
-        plan, name = self._plan, encode(batch.id, "batch")
+        plan = self._plan
+        name = encode(batch.id, "batch")
         if not plan.request.overwrites:
             # Comparing would replace the temporary files, and `check_start` has recorded what it recognised.
             async with self._telling_cost(batch):
@@ -105,7 +107,8 @@ class OutputGuard:
             if not is_ours and (copy := await asyncio.to_thread(back_up, path, temp_path(path))):
                 plan.warn(backup_note(path, copy))
         files = [(path, temp_path(path)) for path in (plan.paths.results, plan.paths.errors)]
-        written, last = Written(name, str(plan.file.path), batch.rows), LastRun(name, self.is_repeated(batch))
+        written = Written(name, str(plan.file.path), batch.rows)
+        last = LastRun(name, self.is_repeated(batch))
         await self._records.remember([each for each in files if each[1].exists()], written, last)
 
     @asynccontextmanager
@@ -122,7 +125,8 @@ class OutputGuard:
             raise error.followed_by(cost) from None
 
     async def _check_files(self, batch: Batch | None, *, compare: bool) -> None:
-        plan, name = self._plan, "" if batch is None else encode(batch.id, "batch")
+        plan = self._plan
+        name = "" if batch is None else encode(batch.id, "batch")
         errors = plan.paths.errors
         for other in self._batches:
             if other.meta.get("out") == str(errors) and errors.exists():
@@ -144,7 +148,8 @@ class OutputGuard:
 
     def _check_size(self, path: Path, written: Written) -> None:
         """Refuse to replace results with those of fewer rows, unless they are only those of a sample."""
-        plan, cut = self._plan, "limit" if self._plan.table.only is None else "sample"
+        plan = self._plan
+        cut = "limit" if self._plan.table.only is None else "sample"
         of_sample = any(each.id == written.batch and SAMPLE in each.meta for each in self._batches)
         if getattr(plan.request, cut) == plan.checked.rows < written.rows and not of_sample:
             shrinks = option(cut, plan.checked.rows) + " shrinks it"
@@ -172,13 +177,15 @@ class OutputGuard:
 
     def _check_functions(self) -> None:
         """Refuse to call a function again for rows that it has finished, because that may have effects or a price."""
-        plan, earlier = self._plan, self.earlier
+        plan = self._plan
+        earlier = self.earlier
         if plan.reuses and earlier is not None and ROW_CONTENT.issuperset(differences(plan.meta(), earlier.meta)):
             models = {name: each for name, each in plan.revisions.items() if name not in functions_of(earlier.meta)}
             if earlier.meta.get("key") != plan.key and not changes(earlier.meta.get("revisions", {}), models):
                 return  # the same command of a model's batch, on changed rows
         for batch in self._for_out if earlier is None else [earlier, *self._for_out]:
-            again, done = functions_of(batch.meta) & set(plan.request.stages), batch.ended.get(State.SUCCEEDED.word)
+            again = functions_of(batch.meta) & set(plan.request.stages)
+            done = batch.ended.get(State.SUCCEEDED.word)
             if again and done and self._is_my_input(batch.meta.get("input")):
                 what = f"{min(again)} has finished {amount(done, 'row')} for {plan.request.out} in {batch.id}"
                 refuse(plan, f"{what}, and a changed command starts at the first row", "run them again")

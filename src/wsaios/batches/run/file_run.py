@@ -121,7 +121,9 @@ class BatchRun:
             self._work.cancel()
 
     async def _run_and_write(self) -> None:
-        plan, host, driver = self._plan, self._scheduler, self._driver
+        plan = self._plan
+        host = self._scheduler
+        driver = self._driver
         lock = f"batch run/{hashlib.sha256(os.fsencode(plan.paths.results)).hexdigest()}"
         async with host.exclusive(lock):
             batches = await self._batches()
@@ -186,9 +188,12 @@ class BatchRun:
         return await wrote_files(self._plan, self._scheduler.ask, view)
 
     async def _write(self, batch: Batch, guard: OutputGuard) -> None:
-        plan, reader = self._plan, self._plan.reader(self._scheduler.ask, batch.id)
+        plan = self._plan
+        reader = self._plan.reader(self._scheduler.ask, batch.id)
         async with temporary_files(plan, reader, plan.row_ids(), self._listener) as files:
-            self._truncated, self._tally, self._trial = reader.tally.truncated, reader.tally, reader.trial
+            self._truncated = reader.tally.truncated
+            self._tally = reader.tally
+            self._trial = reader.trial
             if held := await why_held(*plan.paths.existing()):
                 self._paths = Paths.of(str(free_name(plan.paths.results)))
                 plan.warn(f"{held}, so the results go to {self._paths.results}")
@@ -208,7 +213,8 @@ class BatchRun:
                 self._errors = await top_errors(ledger, batch.id)
 
     def _summary(self) -> Summary:
-        driver, seconds = self._driver, time.monotonic() - self._began_s
+        driver = self._driver
+        seconds = time.monotonic() - self._began_s
         summary = summary_of(
             self._plan, driver.batch, driver.before, completed=self._completed, seconds=seconds, ledger=self._url
         )
@@ -221,7 +227,8 @@ class BatchRun:
         if summary.finished:
             summary = replace(summary, labels=self._tally.labels, prompt_warnings=dict(self._tally.warnings))
         if summary.finished and (trial := self._trial) is not None:
-            examples, projection = tuple(trial.examples), self._projection
+            examples = tuple(trial.examples)
+            projection = self._projection
             summary = replace(summary, examples=examples, accuracy=trial.accuracy, projection=projection)
         usage = driver.spent.view() if driver.spent.calls else None
         truncated = driver.spent.truncated if self._truncated is None else self._truncated

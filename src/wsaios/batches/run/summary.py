@@ -92,7 +92,8 @@ def summary_of(
 ) -> Summary:
     """Summarize a run; `before` rows had finished when it started, and `completed` means it was not stopped."""
     ended = {} if batch is None else batch.ended
-    done, succeeded = sum(ended.values()), ended.get(State.SUCCEEDED, 0)
+    done = sum(ended.values())
+    succeeded = ended.get(State.SUCCEEDED, 0)
     finished = completed and batch is not None and done >= batch.rows
     counts: dict[str, Any] = {state.word: ended.get(state, 0) for state in _TERMINAL_STATES}
     return Summary(

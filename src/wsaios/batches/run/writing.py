@@ -26,7 +26,8 @@ async def temporary_files(
 ) -> AsyncIterator[ResultFiles]:
     """Yield the complete temporary files of a finished batch. Those that are not installed are deleted on exit."""
     listener.phase("write", plan.checked.rows)
-    stages, suffix = plan.request.stages, plan.request.rerun_suffix(accepted=True)
+    stages = plan.request.stages
+    suffix = plan.request.rerun_suffix(accepted=True)
     with result_files(plan.paths, stages, suffix, plan.kept, plan.layout, openai_format=plan.openai_format) as files:
         async for page in reader.pages():
             for row, row_id in zip(page, row_ids, strict=False):
@@ -46,7 +47,8 @@ async def wrote_files(plan: BatchPlan, ask: Ask, batch: BatchView) -> bool:
 
     The ids and the kept columns come from the plan's input, so the rows that the batch read must still lead it.
     """
-    meta, kept = batch.meta, None
+    meta = batch.meta
+    kept = None
     if meta.get(SAMPLE) != plan.table.only or (meta.get("id") is not None and batch.rows > plan.checked.rows):
         return False
     request = replace(
@@ -58,7 +60,8 @@ async def wrote_files(plan: BatchPlan, ask: Ask, batch: BatchView) -> bool:
     )
     with suppress(InputError):  # the input has a column that cannot be kept
         kept = KeptColumns(plan.table, replace(plan.intake, id_column=request.id_column), plan.checked)
-    inputs, names_model = () if kept is None else kept.names, request.cheap_model is not None
+    inputs = () if kept is None else kept.names
+    names_model = request.cheap_model is not None
     widest = ResultLayout.of(inputs=inputs, fields=meta.get(FIELDS, ()), keep_failed=True, names_model=names_model)
     theirs = replace(plan, request=request, kept=kept, layout=widest, trial=None)
     row_ids = islice((plan.table.only or count(1)) if request.id_column is None else theirs.row_ids(), batch.rows)

@@ -18,7 +18,8 @@ ConfusionTable = Counter[tuple[Labels, Labels | None]]
 def wilson_interval(correct: int, rows: int, confidence: float = 0.95) -> tuple[float, float]:
     """Return Wilson's score interval for a share. Unlike the normal approximation, it also holds near 0 and 1."""
     z = NormalDist().inv_cdf((1 + confidence) / 2)
-    middle, half = correct + z * z / 2, z * sqrt(correct * (rows - correct) / rows + z * z / 4)
+    middle = correct + z * z / 2
+    half = z * sqrt(correct * (rows - correct) / rows + z * z / 4)
     low, high = ((middle + sign * half) / (rows + z * z) for sign in (-1, 1))
     return low if correct else 0.0, high if correct < rows else 1.0
 
@@ -30,14 +31,18 @@ def share_of(correct: int, rows: int) -> tuple[float | None, float | None, float
 
 def label_figures(table: ConfusionTable, labels: Sequence[str]) -> tuple[LabelFigures, ...]:
     """Return the figures of each label, the lowest F1 first, and last those that were neither expected nor given."""
-    rows, given, correct = Counter[str](), Counter[str](), Counter[str]()
+    rows = Counter[str]()
+    given = Counter[str]()
+    correct = Counter[str]()
     for (expected, answer), count in table.items():
         rows.update(dict.fromkeys(expected, count))
         given.update(dict.fromkeys(answer or (), count))
         correct.update(dict.fromkeys(set(expected).intersection(answer or ()), count))
 
     def figures(label: str) -> LabelFigures:
-        right, wanted, answered = correct[label], rows[label], given[label]
+        right = correct[label]
+        wanted = rows[label]
+        answered = given[label]
         f1 = 2 * right / (wanted + answered) if wanted + answered else None
         return LabelFigures(label, wanted, right, *share_of(right, wanted), answered, *share_of(right, answered), f1)
 
@@ -46,7 +51,8 @@ def label_figures(table: ConfusionTable, labels: Sequence[str]) -> tuple[LabelFi
 
 def with_label_figures(accuracy: Accuracy, table: ConfusionTable, labels: Sequence[str]) -> Accuracy:
     """Add the figures by label. For Cohen's kappa and the commonest answer, each set of labels is one category."""
-    expected, given = Counter[Labels](), Counter[Labels | None]()
+    expected = Counter[Labels]()
+    given = Counter[Labels | None]()
     for (right, answer), count in table.items():
         expected[right] += count
         given[answer] += count

@@ -134,7 +134,8 @@ class Score:
         `model` says who answered, in a batch with a cheap model.
         """
         grader = self._grader
-        expected, answer = grader.expected(cell), grader.answer(result)
+        expected = grader.expected(cell)
+        answer = grader.answer(result)
         correct = None if expected is None else not failed and grader.is_same(answer, expected)
         self._outcomes[model, correct] += 1
         if correct is False:

@@ -115,9 +115,13 @@ def read_expected(
     Raises:
         InputError: no row has the column, or none has an answer in it that could be given.
     """
-    first, count, has_column, expected = None, 0, False, dict[int, object]()
+    first = None
+    count = 0
+    has_column = False
+    expected = dict[int, object]()
     for row in rows:
-        first, count = first or row, row.number
+        first = first or row
+        count = row.number
         name = name_in(row.values, column)
         has_column |= name in row.values
         if (value := grader.expected(row.values.get(name))) is not None:
@@ -128,7 +132,8 @@ def read_expected(
         raise missing_column(first, column, source, "; " + option("expect") + " names the column of right answers")
     if not expected:
         raise InputError(source, "", f"the column {column!r} is empty; give the right answer for at least some rows")
-    labels, cells = set(grader.labels), list(map(grader.items, expected.values())) if grader.labels else []
+    labels = set(grader.labels)
+    cells = list(map(grader.items, expected.values())) if grader.labels else []
     if unknown := [cell[-1] for cell in cells if not labels.issuperset(cell)]:
         values = f"such as {listed(list(dict.fromkeys(unknown))[:_LISTED_VALUES])}"
         if len(unknown) == len(cells) and all(map(labels.isdisjoint, cells)):

@@ -25,7 +25,9 @@ from wsaios.monitoring.anomalies.series import Findings, Series, default_train_s
 def anomalies(options: AnomalyOptions) -> None:
     """Run the command."""
     with reporting_errors(as_json=options.as_json):
-        config, found, too_short = _config(options), [], []
+        config = _config(options)
+        found = []
+        too_short = []
         for series in _read(options):
             train_steps = options.train_steps or default_train_steps(len(series.values))
             try:
@@ -58,7 +60,8 @@ def _read(options: AnomalyOptions) -> list[Series]:
         if options.query is not None:
             raise InvalidInput("--query", "needs the URL of Prometheus, such as http://HOST:9090, in place of a file")
         return [read_table(Path(options.source), options.time_column, options.value_column)]
-    url, headers = check_url("URL", options.source), {}
+    url = check_url("URL", options.source)
+    headers = {}
     if options.query is None:
         raise InvalidInput("--query", "is needed for Prometheus")
     if not math.isfinite(options.hours + options.step_s):

@@ -95,7 +95,8 @@ def delete(
         not_erased = ""
         for view in sorted(views, key=lambda view: view.finished):
             deleted = client.delete_batch(view.id)
-            rows, not_erased = deleted.rows, deleted.meta.get(NOT_ERASED, "")
+            rows = deleted.rows
+            not_erased = deleted.meta.get(NOT_ERASED, "")
             if as_json:
                 print_json({"id": view.id, "deleted": rows})
             else:

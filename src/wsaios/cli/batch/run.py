@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import FrameType
-from typing import Final
+from typing import Any, Final
 
 import typer
 from msgspec.structs import asdict, replace
@@ -103,7 +103,8 @@ def run_batch(flags: RunFlags) -> None:
         given_as["prompt"] = "--prompt-file"
     if flags.labels_file is not None and flags.labels is None:
         given_as["labels"] = "--labels-file"
-    spelling, as_json = partial(flag_spelling, given_as=given_as), flags.as_json
+    spelling = partial(flag_spelling, given_as=given_as)
+    as_json = flags.as_json
     with reporting_errors(as_json=as_json, spelling=spelling):
         request = _request_of(flags)
         if flags.dry_run:
@@ -129,7 +130,7 @@ def run_batch(flags: RunFlags) -> None:
 
 def _request_of(flags: RunFlags) -> BatchRequest:
     """Parse the flags whose values are not yet of their options' types, and validate all."""
-    options = asdict(flags) | {
+    options: dict[str, Any] = asdict(flags) | {
         "out": flags.out or "",
         "params": parse_params(flags.params) if flags.params else None,
         "mapping": dict(ColumnMapping.parse(flags.mapping or ()).pairs),
@@ -155,7 +156,9 @@ def _stop_message(stop: Stop, outage_timeout_s: float) -> str:
 def _run(
     request: BatchRequest, runner: asyncio.Runner, flags: RunFlags, spelling: Spelling
 ) -> tuple[Summary, signals.Signal | None]:
-    ledger, grace_s, quiet = flags.ledger, flags.grace_s, flags.quiet
+    ledger = flags.ledger
+    grace_s = flags.grace_s
+    quiet = flags.quiet
     progress = progress_for(quiet=quiet, spelling=spelling)
     note = print_stderr if quiet else progress.note
     with ExitStack() as stack:
@@ -195,7 +198,8 @@ def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_j
 
 def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     """Yield the summary lines: row counts, output files and what to do next."""
-    source, suffix = label_of(request.source), spell(request.rerun_suffix(accepted=bool(summary.id)), flag_spelling)
+    source = label_of(request.source)
+    suffix = spell(request.rerun_suffix(accepted=bool(summary.id)), flag_spelling)
     source = Path(source).name or source
     name = f"{summary.id} of {source}" if summary.id else source
     counts = [(word, getattr(summary, word)) for word in ("succeeded", "failed", "cancelled", "expired", "lost")]

@@ -26,7 +26,8 @@ from wsaios.tables.files.opening import Named, NamedInput, names_of
 
 def run_compare(flags: dict[str, Any]) -> None:
     """Compare the candidates that these flags describe."""
-    source, as_json = tuple(flags.pop("source")), flags.pop("as_json")
+    source = tuple(flags.pop("source"))
+    as_json = flags.pop("as_json")
     START_UP.finish()
     with signals.handling(lambda *_: sys.exit(TERMINATED), signals.TERMINATE), reporting_errors(as_json=as_json):
         result = run_comparison(NamedInput(source), flags, flag_spelling)

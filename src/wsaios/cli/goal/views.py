@@ -40,7 +40,9 @@ def goal_lines(goals: Iterable[GoalView]) -> Iterator[str]:
 
 def goal_fields(goal: GoalView) -> Iterator[str]:
     """Yield the fields of one goal."""
-    best, spent, options = goal["best"], goal["spent"], goal["options"]
+    best = goal["best"]
+    spent = goal["spent"]
+    options = goal["options"]
     target = "" if goal["target"] is None else f" to {_number(goal['target'])}"
     yield from fields(
         [
@@ -67,12 +69,14 @@ def chart(cycles: Sequence[Cycle], target: float | None) -> Iterator[str]:
     points = [(cycle.ended_us, cycle.value) for cycle in cycles if cycle.value is not None]
     if len(points) < _MIN_POINTS:
         return
-    first_us, last_us = points[0][0], points[-1][0]
+    first_us = points[0][0]
+    last_us = points[-1][0]
     columns: dict[int, list[float]] = {}
     for at_us, value in points:
         columns.setdefault((at_us - first_us) * (_WIDTH - 1) // max(1, last_us - first_us), []).append(value)
     values = [value for _, value in points] + ([] if target is None else [target])
-    low, high = min(values), max(values)
+    low = min(values)
+    high = max(values)
 
     def row_of(value: float) -> int:
         return round((high - value) / (high - low) * (_HEIGHT - 1)) if high > low else 0

@@ -172,7 +172,8 @@ def _lines(trace: Trace, slots: int, results: Sequence[Result]) -> Iterator[str]
 def _rows(results: Sequence[Result]) -> Iterator[tuple[object, ...]]:
     for each in results:
         for row in each.classes:
-            wait, done = row.wait_s, row.completion_s
+            wait = row.wait_s
+            done = row.completion_s
             times = (wait.mean, wait.p50, wait.p95, wait.p99, wait.longest, done.mean, done.p50, done.p95, done.p99)
             yield (
                 each.policy,

@@ -95,7 +95,8 @@ def setting_of(request: ReplayOptions, trace: Trace) -> ReplaySettings:
         _check_known("--lane", "handler", handler, known["handler"])
         _check_known("--lane", "lane", lane, lanes)
     sizes = batch_sizes_of("--batch-size", request.batch_size, trace)
-    limits, keys = {limit.on: limit for limit in trace.limits}, set()
+    limits = {limit.on: limit for limit in trace.limits}
+    keys = set()
     for limit in _limits(request.limit or ()):
         kind, _, which = limit.on.partition(":")
         if which != EACH:
@@ -103,7 +104,8 @@ def setting_of(request: ReplayOptions, trace: Trace) -> ReplaySettings:
         if kind == "key" and TASKS in limit.running:
             keys.add(which)
         limits[limit.on] = limit
-    bounds, kept = tuple(limits.values()), _reserved_slots(request.reserve, lanes)
+    bounds = tuple(limits.values())
+    kept = _reserved_slots(request.reserve, lanes)
     slots = lanes.pop(LANE)
     wait_us = round(1000 * request.max_wait_ms)
     return ReplaySettings(

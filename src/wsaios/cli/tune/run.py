@@ -50,15 +50,18 @@ def tune(request: TuneOptions) -> None:
     with reporting_errors(as_json=request.as_json):
         trace = trace_of(request)
         earlier, later = halves(trace)
-        objective, setting = _objective(request, (earlier, later)), setting_of(request, trace)
+        objective = _objective(request, (earlier, later))
+        setting = setting_of(request, trace)
         policy = request.policy or (RECORDED if trace.ordering else "priority")
         ordering, *others = orderings_of(request, policy, trace).values()
         if others:
             raise InvalidInput("--policy", "name only the current policy; the search tries the others")
-        slots, sizes = _slots(request, setting), batch_sizes_of("--max-batch-size", request.max_batch_size, trace)
+        slots = _slots(request, setting)
+        sizes = batch_sizes_of("--max-batch-size", request.max_batch_size, trace)
         space = Space(earlier, ordering, setting, slots, sizes)
         search = Search(space.dimensions, cast("SamplerName", request.sampler), seed=request.seed)
-        progress, done = progress_for(quiet=request.as_json), count(1)
+        progress = progress_for(quiet=request.as_json)
+        done = count(1)
 
         def replay(candidate: Candidate) -> Outcome:
             outcome = objective.replay(earlier, *space.settings(candidate))
@@ -76,7 +79,8 @@ def tune(request: TuneOptions) -> None:
         finally:
             progress.close()
         best = min(tried, key=lambda each: tried[each].score)
-        first, second = compare(earlier, best), compare(later, best)
+        first = compare(earlier, best)
+        second = compare(later, best)
         left_out = [spell(each, flag_spelling) for each in trace.left_out]
         report = _Report(objective, len(tried), best, min(first.gain, second.gain) > 0, first, second, left_out)
         if request.as_json:
@@ -113,7 +117,9 @@ def _slots(request: TuneOptions, setting: ReplaySettings) -> range:
 
 
 def _lines(report: _Report, setting: ReplaySettings, slots: range) -> Iterator[str]:
-    objective, best, later = report.objective, report.best, report.later
+    objective = report.objective
+    best = report.best
+    later = report.later
     name = printable(objective.measure if objective.grade == ALL else f"{objective.measure} of {objective.grade}")
     yield (
         f"{report.trials:,} trials on the earlier {report.earlier.current.classes[0].count:,} requests, with "

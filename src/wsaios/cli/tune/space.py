@@ -76,7 +76,9 @@ class Space:
     def __init__(
         self, trace: Trace, ordering: Ordering, setting: ReplaySettings, slots: range, batch_sizes: Mapping[str, int]
     ) -> None:
-        self._ordering, self._setting, self._largest = ordering, setting, batch_sizes
+        self._ordering = ordering
+        self._setting = setting
+        self._largest = batch_sizes
         self._service_s = fmean(job.service_us for job in trace.jobs) / S
         exponents = {f"batch {handler}": (0, (rows - 1).bit_length()) for handler, rows in batch_sizes.items()}
         ranges = {"ageing": (0, _AGEING_STEPS - 1), "slots": (slots[0], slots[-1]), **exponents}

@@ -134,7 +134,8 @@ async def _run_and_follow(
     async def begun(operations: Any) -> Run:
         nonlocal begin, run_id
         run = await begin(operations)
-        begin, run_id = attach_to(run.id), run.id
+        begin = attach_to(run.id)
+        run_id = run.id
         return run
 
     if detach:
@@ -261,7 +262,8 @@ async def _draw_live(operations: Operations, run_id: str, end: "asyncio.Future[R
         while not end.done():
             began = time.monotonic()
             try:
-                view, steps = await operations.run_status(run_id), await operations.run_steps(run_id)
+                view = await operations.run_status(run_id)
+                steps = await operations.run_steps(run_id)
             except LedgerUnavailable as error:
                 # The run continues meanwhile. If the outage is permanent, `end` raises.
                 lines = [f"waiting for the ledger: {error.reason}"]

@@ -133,7 +133,8 @@ def show(
     from wsaios.cli.workflow.views import path_lines, run_fields, run_json, step_json, step_lines
 
     with open_client(ledger, as_json=as_json) as client:
-        view, steps = client.run_status(run_id), client.run_steps(run_id)
+        view = client.run_status(run_id)
+        steps = client.run_steps(run_id)
         if as_json:
             print_json({"run": run_json(view), "steps": [step_json(step) for step in steps]})
             return

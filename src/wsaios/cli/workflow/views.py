@@ -162,7 +162,8 @@ def _note(step: StepView) -> str:
 
 def kept_line(steps: Sequence[StepView], before: RunView) -> str:
     """Name the steps that a retry has kept. `before` is the run as it had ended."""
-    kept, ended_at = [], before.ended_at or before.created_at
+    kept = []
+    ended_at = before.ended_at or before.created_at
     for step in steps:
         if step.ended_at is not None and step.ended_at <= ended_at:
             kept.append(step.id)

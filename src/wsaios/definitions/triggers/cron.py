@@ -94,7 +94,8 @@ class Cron:
         wall = next(self._walls(at_s + offset), None)
         if change is not None and (wall is None or wall - offset >= change):
             # Nothing is due before the change. Continue from the new wall-clock time, which may repeat an earlier one.
-            at_s, offset = change, self._offset(change)
+            at_s = change
+            offset = self._offset(change)
             wall = next(self._walls(change + offset - 1), None)
         if wall is None:
             return None

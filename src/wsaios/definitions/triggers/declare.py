@@ -106,7 +106,8 @@ def _run(handler: str | None, arguments: Arguments, workflow: object, given: dic
     for field, value in (("arguments", arguments), ("rows", given.pop("rows", None))):
         if value is not None:
             raise InvalidInput(field, "not allowed with a workflow; pass its declared inputs with input=…")
-    named, values = check_name("workflow", workflow), given.pop("input", None)
+    named = check_name("workflow", workflow)
+    values = given.pop("input", None)
     if values is not None and not isinstance(values, Mapping):
         raise InvalidInput("input", f"must be a mapping of names to values, not {type(values).__name__}")
     plain: Any = None if values is None else checked(dict(values), "input")

@@ -47,7 +47,8 @@ def changed(old: Tree, new: Tree, pattern: str) -> Iterator[Changed]:
     if old is new:
         return
     if not pattern.endswith("*"):
-        before, after = _at(old, pattern), _at(new, pattern)
+        before = _at(old, pattern)
+        after = _at(new, pattern)
         if not same(before, after):
             yield Changed(pattern, before, after)
         return

@@ -162,10 +162,13 @@ def batch_of(
         InvalidInput: the rows or options are invalid.
         ExpressionFailed: an expression cannot be evaluated.
     """
-    start, batch, context = ready.start, ready.batch, context_of(name, moment)
+    start = ready.start
+    batch = ready.batch
+    context = context_of(name, moment)
     assert isinstance(start, StartBatch)  # checked by the caller
     assert batch is not None
-    rows, spec = _check_rows(filled(ready.given, context, budget)), specs(start.handler)
+    rows = _check_rows(filled(ready.given, context, budget))
+    spec = specs(start.handler)
     template = _template(start.handler, with_defaults(start.options, spec), now_us)
     draft = batch.draft(template, move_callback_to_batch(template, {"name": name}), context, specs, budget)
     draft.batch.key, columns = f"trigger {moment.key}", batch.columns(context, budget)

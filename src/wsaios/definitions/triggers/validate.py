@@ -49,7 +49,9 @@ def compile_trigger(spec: TriggerSpec, languages: TriggerParsers) -> CompiledTri
     """
     check_name("trigger name", spec.name)
     _one_of("overlap", spec.overlap, get_args(Overlap))
-    when, cron, where = spec.when, None, None
+    when = spec.when
+    cron = None
+    where = None
     if isinstance(when, OnCron):
         _one_of("catch_up", when.catch_up, get_args(CatchUp))
         check_integer("catch_up_limit", when.catch_up_limit, 1, MAX_CATCH_UP)

@@ -29,15 +29,18 @@ class UrlTemplate(Template):
         """
         if self.whole:
             return super().fill(context, budget)
-        text, before = "", ""
+        text = ""
+        before = ""
         for part in self.parts:
             if isinstance(part, str):
-                text, before = text + part, before + part
+                text = text + part
+                before = before + part
                 continue
             value = written(evaluate(part, context, budget))
             if _SERVER.match(before):
                 if value in {".", ".."}:
                     raise ExpressionFailed(part.source, f"{value!r} would change the path of the URL")
                 value = quote(value, safe="")
-            text, before = text + value, before + "x"
+            text = text + value
+            before = before + "x"
         return text

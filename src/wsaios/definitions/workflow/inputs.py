@@ -96,7 +96,8 @@ def with_run_options(new: NewRun, options: Mapping[str, Any]) -> NewRun:
 
 def _mismatches(declaration: Mapping[str, Any], value: JsonValue) -> list[str]:
     """Return what is wrong with a value. The validator cannot be interrupted, so its work is limited beforehand."""
-    size_bytes, items = len(_encode(value)), declaration.get("items")
+    size_bytes = len(_encode(value))
+    items = declaration.get("items")
     while isinstance(items, dict):
         options = items.get("enum", ())
         if len(options) * size_bytes > _MAX_COMPARISONS and not all(isinstance(each, str) for each in options):

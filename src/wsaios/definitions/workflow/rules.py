@@ -189,8 +189,10 @@ class _ExpressionChecker:
     ) -> None:
         self.indirect_reads: dict[int, list[int]] = {}
         self._locations: dict[tuple[int, int], tuple[Path, Placeholder, Reference]] = {}
-        self._definition, self._index = definition, index
-        self._findings, self._language = findings, language
+        self._definition = definition
+        self._index = index
+        self._findings = findings
+        self._language = language
 
     def step(self, number: int, step: Step, parents: list[int]) -> None:
         """Check all expressions of one step."""
@@ -206,7 +208,8 @@ class _ExpressionChecker:
             if step.wait_for.filter:
                 self._one((*here, "wait_for", "filter"), Placeholder(step.wait_for.filter, 0), names, number, known)
         if step.foreach:
-            shared, names = names, names | {"item", "index"}
+            shared = names
+            names = names | {"item", "index"}
             for name, value in step.batch_options.items():
                 self._value((*here, name), value, names if name in ROW_TEMPLATES else shared, number, known)
         if step.args:
@@ -267,7 +270,8 @@ class _ExpressionChecker:
 
     def _check_type(self, path: Path, expression: Expression) -> None:
         """Check a bare expression's type where it is known: for a declared input, or a constant without calls."""
-        field, source = str(path[-1]), expression.source.strip()
+        field = str(path[-1])
+        source = expression.source.strip()
         found = self._definition.input.get(source.removeprefix("input."), {}).get("type")
         if not expression.references and "(" not in source:
             with suppress(ExpressionFailed):
@@ -293,7 +297,8 @@ class _ExpressionChecker:
         number: int,
         known: Container[int],
     ) -> None:
-        root, rest = found.path[0], found.path[1:]
+        root = found.path[0]
+        rest = found.path[1:]
         if root not in names:
             reason = _SCOPE_HINTS.get(
                 root, f"unknown variable {root!r}; available variables: {', '.join(sorted(names))}"
@@ -350,7 +355,8 @@ class _ExpressionChecker:
     def report_missing_dependency(self, number: int, target: int) -> None:
         """Report that a step reads another step that it does not depend on, and that may not have finished."""
         path, placeholder, found = self._locations[number, target]
-        step, other = self._definition.steps[number].id, self._definition.steps[target].id
+        step = self._definition.steps[number].id
+        other = self._definition.steps[target].id
         reason = (
             "a step cannot read itself"
             if number == target

@@ -103,7 +103,8 @@ def _refuse_reference(_uri: str) -> NoReturn:
 
 def _findings_for(error: Any, document: Any, findings: Findings) -> list[Finding]:
     path: Path = tuple(error.instance_path)
-    kind, detail = error.kind.name, error.kind.value
+    kind = error.kind.name
+    detail = error.kind.value
     value = _at(document, path)
     last = str(path[-1]) if path else "definition"
     if kind == "additionalProperties":

@@ -61,7 +61,8 @@ class _Loader(BaseLoader):  # type: ignore[misc]
 
 def _amqp_connection(url: str, address: Address) -> tuple[str, dict[str, Any]]:
     """Return the address without its options, and the other arguments of kombu's connection."""
-    parts, options = urlsplit(url), address.options
+    parts = urlsplit(url)
+    options = address.options
     # By default, Celery accepts a certificate for any host.
     tls = {"cert_reqs": ssl.CERT_REQUIRED, "server_hostname": parts.hostname}
     tls |= {name.removeprefix("ssl_"): value for name, value in options.items() if name.startswith("ssl_")}

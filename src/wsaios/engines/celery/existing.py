@@ -53,7 +53,8 @@ class ExistingTasks:
         broker = address_of(f"{path}.broker", config.broker, config.broker_env)
         backend = address_of(f"{path}.backend", config.backend, config.backend_env, REDIS)
         # With a backend, the sender would subscribe to each result, and nothing would read the subscription.
-        self._sender, self._reader = _app(broker, None), _app(broker, backend)
+        self._sender = _app(broker, None)
+        self._reader = _app(broker, backend)
         self._line = Line(self._sender) if is_amqp(broker) else None
         if self._line is not None:
             weakref.finalize(self, self._line.discard)

@@ -36,7 +36,8 @@ class Line:
 
     def discard(self) -> None:
         """Close the socket without waiting for the broker. Never raises."""
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             with suppress(Exception):
                 connection.collect()

@@ -17,7 +17,8 @@ def split(message: bytes) -> list[bytes]:
     """Return the pieces to send, in order."""
     if len(message) <= PIECE_BYTES:
         return [message]
-    key, starts = secrets.token_bytes(8), range(0, len(message), PIECE_BYTES)
+    key = secrets.token_bytes(8)
+    starts = range(0, len(message), PIECE_BYTES)
     return [
         _HEAD.pack(_MARK, key, index, len(starts)) + message[start : start + PIECE_BYTES]
         for index, start in enumerate(starts)

@@ -68,7 +68,8 @@ class RabbitMq:
         self._line.close()
 
     def _read(self, connection: Any, deliver: Deliver, closed: threading.Event, state: State) -> None:
-        token, caught_up = secrets.token_hex(8), threading.Event()
+        token = secrets.token_hex(8)
+        caught_up = threading.Event()
 
         def receive(message: Any) -> None:
             probe = message.properties.get("correlation_id")

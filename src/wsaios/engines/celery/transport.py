@@ -72,7 +72,8 @@ class CelerySchedulerTransport(_End):
         self._line = Line(self._app)
         self._commands: deque[tuple[Any, bytes]] = deque()
         self._sender, self._closed = Sender(self._state), threading.Event()
-        closed, caught_up = self._closed, threading.Event()
+        closed = self._closed
+        caught_up = threading.Event()
 
         def state(error: Exception | None) -> None:
             if not closed.is_set():

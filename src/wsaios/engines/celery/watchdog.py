@@ -93,7 +93,8 @@ def _run(pipe: int, parent: int, warn: Warn) -> None:
 def _cover_stall(pipe: int, parent: int, setup: _Setup, warn: Warn) -> bool:
     """Report the worker as alive until it beats again. Return False if it is gone, or was killed as hung."""
     config = setup.config
-    codec, stalled_s = Codec(setup.lane, config.secret(), Command, silent), 0.0
+    codec = Codec(setup.lane, config.secret(), Command, silent)
+    stalled_s = 0.0
     with closing(CeleryWorkerTransport(setup.lane, config, silent).connect()) as broker:
         # A process that a handler has forked can keep the pipe open after the worker's death.
         while os.getppid() == parent:

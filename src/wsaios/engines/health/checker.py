@@ -47,6 +47,7 @@ class Checker(Generic[K]):
         problem = await problem_of(target, self._config)
         self._failures[key] = self._failures.get(key, 0) + 1 if problem else 0
         if not problem or self._failures[key] >= self._config.failures:
-            before, self.verdicts[key] = self.verdicts.get(key), problem
+            before = self.verdicts.get(key)
+            self.verdicts[key] = problem
             if bool(before) != bool(problem):
                 self._changed(key, problem)

@@ -138,7 +138,8 @@ class HttpAction:
 
     async def aclose(self) -> None:
         """Close all connections. Later calls open new ones."""
-        transports, self._transports = self._transports, {}
+        transports = self._transports
+        self._transports = {}
         for transport in transports.values():
             await transport.close_pool()
 

@@ -75,7 +75,8 @@ def _from_previous_result(value: Any, handler: Handler) -> dict[str, Any]:
     Raises:
         GiveUp: the result does not match the handler's signature.
     """
-    required, accepts = handler.required, handler.accepts
+    required = handler.required
+    accepts = handler.accepts
     if handler.batched:
         row: dict[str, Any] = value
         return row

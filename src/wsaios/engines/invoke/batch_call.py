@@ -52,7 +52,8 @@ class BatchCall:
 
     def returned(self, part: Part, results: object) -> None:
         """Record the results that the call for `part` returned."""
-        name, rows = self._run.handler.name, len(part)
+        name = self._run.handler.name
+        rows = len(part)
         if not isinstance(results, list):
             results = _as_list(results)
         if inspect.iscoroutine(results):

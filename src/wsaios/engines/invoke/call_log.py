@@ -44,7 +44,8 @@ class CallLog:
         """Add a line, and return whether it is the first since `take`."""
         self._lines.append(line)
         self._added += 1
-        first, self.changed = not self._announced, True
+        first = not self._announced
+        self.changed = True
         self._announced = True
         return first
 
@@ -55,13 +56,17 @@ class CallLog:
                 self._lines.pop()
             self._added = self._kept
             # Lines that have been reported must be replaced.
-            self.changed, self._announced = self._taken or bool(self._lines), False
+            self.changed = self._taken or bool(self._lines)
+            self._announced = False
         self._kept = self._added
 
     def take(self) -> bytes:
         """Return the last lines as a JSON array. If earlier ones were dropped, the first line says how many."""
-        self.changed, self._announced, self._taken = False, False, True
-        added, room = self._added, MAX_BYTES
+        self.changed = False
+        self._announced = False
+        self._taken = True
+        added = self._added
+        room = MAX_BYTES
         kept: deque[LogLine] = deque()
         for line in reversed(self._lines.copy()):
             room -= len(msgspec.json.encode(line))
@@ -131,7 +136,8 @@ def _keeps_lines(run: LoggingCall) -> bool:
 
 
 def _add(run: LoggingCall, level: str, message: str, logger: str) -> None:
-    level, logger = shortened(level.lower(), _MAX_NAME_CHARS), shortened(logger, _MAX_NAME_CHARS)
+    level = shortened(level.lower(), _MAX_NAME_CHARS)
+    logger = shortened(logger, _MAX_NAME_CHARS)
     if run.log is None:
         run.log = CallLog()
     if run.log.add(LogLine(datetime.now(UTC), level, message, logger, run.attempts[0].number)) and run.on_log:
@@ -151,6 +157,8 @@ def _traceback(exc_info: object) -> str:
 
 def _with_traceback(message: str, trace: str) -> str:
     """Join the beginning of a message and the end of its traceback. Secrets go first, so that none is cut in two."""
-    message, trace = without_secrets(message), without_secrets(trace)
-    message, trace = shortened(message, _MAX_CHARS), storable(trace.rstrip()[-_MAX_CHARS:])
+    message = without_secrets(message)
+    trace = without_secrets(trace)
+    message = shortened(message, _MAX_CHARS)
+    trace = storable(trace.rstrip()[-_MAX_CHARS:])
     return f"{message}\n{trace}" if trace else message

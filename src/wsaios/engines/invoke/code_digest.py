@@ -138,7 +138,8 @@ class _Walk:
     def _function(self, function: FunctionType, depth: int) -> None:
         code = function.__code__
         self.visit(code, depth)
-        named, positional = dict(function.__kwdefaults__ or {}), code.co_varnames[: code.co_argcount]
+        named = dict(function.__kwdefaults__ or {})
+        positional = code.co_varnames[: code.co_argcount]
         named.update(zip(reversed(positional), reversed(function.__defaults__ or ()), strict=False))
         for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
             with suppress(ValueError):  # the variable has no value yet

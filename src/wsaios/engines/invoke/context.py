@@ -364,7 +364,9 @@ class Context:
     def unsent(self) -> list[ProgressReport]:
         """Return one report per row if anything changed since the last call. Called by the engine, not by handlers."""
         self._dirty = False
-        note, saved, used = self._note, self._saved, self._used
+        note = self._note
+        saved = self._saved
+        used = self._used
         sent_note, sent_saved, sent_used = self._sent
         self._sent = (note, saved, used)
         if self._call.told or (note is sent_note and saved is sent_saved and used is sent_used):
@@ -398,7 +400,8 @@ class Context:
         cast("Any", self._call).add_charge(self._attempts[row].task, charge)
 
     def _take_chunks(self) -> list[Chunk]:
-        chunks, self._chunks = self._chunks, []
+        chunks = self._chunks
+        self._chunks = []
         return chunks
 
     def _is_cancelled(self, row: int) -> bool:

@@ -118,7 +118,8 @@ class Execution(msgspec.Struct, eq=False):
 
     def begin_turn(self, now_s: float) -> None:
         """Start a new quantum."""
-        self.used_s, self.since_s = 0.0, now_s
+        self.used_s = 0.0
+        self.since_s = now_s
 
     def took(self, seconds: float) -> None:
         """Add running time to the current quantum."""

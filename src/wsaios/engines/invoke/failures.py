@@ -30,7 +30,9 @@ def failure_of(error: BaseException, source: BaseException | None = None) -> Fai
     `source` is the provider's error that `error` is or wraps. Its message is added if the wrapper hides it.
     """
     source = error if source is None else source
-    message, inner, answer = public_message_of(error), public_message_of(source), response_body_of(source)
+    message = public_message_of(error)
+    inner = public_message_of(source)
+    answer = response_body_of(source)
     if inner not in message:
         message = shortened(f"{message}\nCaused by {_kind(source)}: {inner}", MAX_MESSAGE_CHARS)
     if answer:

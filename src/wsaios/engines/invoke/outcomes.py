@@ -41,7 +41,8 @@ def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
         if isinstance(value, WithThinking):
             end.thinking = value.thinking
         else:
-            end.spend, end.origin = value.spend, value.origin
+            end.spend = value.spend
+            end.origin = value.origin
         return end
     data = writer.write(value)
     if isinstance(data, Failure):
@@ -61,35 +62,43 @@ def unawaited(attempts: Iterable[Attempt], value: Coroutine[Any, Any, Any]) -> l
 
 def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:
     """Return the same outcome for every attempt of a call that raised `error`."""
-    cause, wait_s = Cause.NONE, 0.0
+    cause = Cause.NONE
+    wait_s = 0.0
     if isinstance(error, RetryAfter):
-        verdict, wait_s = Verdict.RETRY_AFTER, error.seconds
+        verdict = Verdict.RETRY_AFTER
+        wait_s = error.seconds
         failure = Failure("RetryAfter", public_message_of(error))
     elif isinstance(error, GiveUp):
-        verdict, failure = Verdict.GIVEN_UP, Failure(error.kind, public_message_of(error))
+        verdict = Verdict.GIVEN_UP
+        failure = Failure(error.kind, public_message_of(error))
     else:
         cause, source, wait_s = classify(error) or ProviderError(Cause.NONE, error)
-        verdict, failure = _VERDICTS.get(cause, Verdict.FAILED), failure_of(error, source)
+        verdict = _VERDICTS.get(cause, Verdict.FAILED)
+        failure = failure_of(error, source)
     ends = [
         Ended(each.task, each.fence, verdict, failure=failure, retry_after_s=wait_s, cause=cause) for each in attempts
     ]
     if len(ends) == 1 and (steps := origins(error, ends[0].task)):
         ends[0].failed_steps = tuple(sorted({name for origin in steps for name in origin.steps}))
         if any(origin.final for origin in steps) and not isinstance(error, RetryAfter):
-            ends[0].verdict, ends[0].cause = Verdict.GIVEN_UP, Cause.NONE
+            ends[0].verdict = Verdict.GIVEN_UP
+            ends[0].cause = Cause.NONE
     return ends
 
 
 def failed(attempts: Iterable[Attempt], kind: str, message: str, *, permanent: bool = False) -> list[Ended]:
     """Fail attempts for a reason that the engine found; with `permanent`, they are not retried."""
-    failure, verdict = Failure(kind, message), Verdict.GIVEN_UP if permanent else Verdict.FAILED
+    failure = Failure(kind, message)
+    verdict = Verdict.GIVEN_UP if permanent else Verdict.FAILED
     return [Ended(each.task, each.fence, verdict, failure=failure) for each in attempts]
 
 
 def stopped(run: Execution, attempts: Iterable[Attempt]) -> list[Ended]:
     """Return the outcomes of attempts that timed out or were cancelled."""
-    verdict, failure = Verdict.CANCELLED, _CANCELLED
+    verdict = Verdict.CANCELLED
+    failure = _CANCELLED
     if run.overdue:
         limit_s = run.work.timeout_s or 0.0
-        verdict, failure = Verdict.TIMED_OUT, Failure("TimedOut", f"it did not finish within {limit_s:g} s")
+        verdict = Verdict.TIMED_OUT
+        failure = Failure("TimedOut", f"it did not finish within {limit_s:g} s")
     return [Ended(each.task, each.fence, verdict, failure=failure) for each in attempts]

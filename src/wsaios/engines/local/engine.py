@@ -206,8 +206,10 @@ class LocalEngine:
 
         Nothing is reported afterwards.
         """
-        tracker, self._tracker = self._tracker, None
-        lanes, self._lanes = self._lanes, {}
+        tracker = self._tracker
+        self._tracker = None
+        lanes = self._lanes
+        self._lanes = {}
         self._gpu_queues = {}
         if tracker is None:
             return

@@ -39,7 +39,8 @@ def run_on_loop(
 
 async def until_cancelled(coroutine: Coroutine[Any, Any, Any], run: Execution) -> Any:
     """Await the coroutine on an event loop of its own, as in a worker process, and cancel it with its call."""
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    loop = asyncio.get_running_loop()
+    task = asyncio.current_task()
 
     def check() -> None:
         if run.cancelled and task is not None:

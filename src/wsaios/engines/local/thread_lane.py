@@ -122,7 +122,8 @@ class ThreadLane:
     def _trim_prefetched(self) -> None:
         """Collect finished calls, then return the excess prefetched calls of handlers that turned out slower."""
         self._finished.collect()
-        names, self._slower = self._slower, {}
+        names = self._slower
+        self._slower = {}
         for name in names:
             self._take_back(name, self._prefetch.rows(name))
 
@@ -195,7 +196,9 @@ class ThreadLane:
         self._shrinking = self._tracker.loop.call_later(_IDLE_S, self._shrink) if more else None
 
     def _serve(self) -> None:
-        get, claim, post = self._queue.get, self._waiting.pop, self._finished.post
+        get = self._queue.get
+        claim = self._waiting.pop
+        post = self._finished.post
         while (run := get()) is not None:
             if not claim(run, None):
                 continue

@@ -97,7 +97,9 @@ class Tracker:
 
     def admit(self, work: Work, handler: Handler, lane: Lane) -> Execution | None:
         """Register a call for the attempts of `work` that are new; return None if all are duplicates."""
-        running, recent, older = self.running, self._recent, self._older
+        running = self.running
+        recent = self._recent
+        older = self._older
         keys = [(attempt.task, attempt.fence) for attempt in work.attempts]
         attempts = work.attempts
         for key in keys:
@@ -134,7 +136,8 @@ class Tracker:
             self._report_log(run)
         if run.timer is not None:
             self.deadlines.disarm(run)
-        running, recent = self.running, self._recent
+        running = self.running
+        recent = self._recent
         for key in run.keys:
             del running[key]
             recent.add(key)
@@ -223,7 +226,8 @@ class Tracker:
         self._flushing = False
         if not self._reports or self._closed:
             return
-        reports, self._reports = self._reports, []
+        reports = self._reports
+        self._reports = []
         # The commit is not awaited here, but a sink that is a coroutine function must still be run.
         committed = self._sink(reports)
         if isinstance(committed, Coroutine):

@@ -166,7 +166,8 @@ def blames_certificate(error: BaseException) -> bool:
 
 
 def _classify_response(error: BaseException, response: Response) -> ProviderError | None:
-    cause, wait_s = _cause(error, response), _wait_s(error, response)
+    cause = _cause(error, response)
+    wait_s = _wait_s(error, response)
     if response.status == _PAYMENT_REQUIRED and wait_s is not None:
         cause = Cause.RATE_LIMIT  # OpenRouter: the calls in flight have reserved the credit
     told_to_wait = cause == Cause.RATE_LIMIT or (cause == Cause.OVERLOAD and wait_s is not None)

@@ -52,7 +52,8 @@ def response_of(error: BaseException) -> Response:
     """Return the response that `error` itself carries. No attribute that could block on the network is read."""
     response = getattr(error, "response", None)
     if isinstance(response, dict):  # botocore
-        meta, details = response.get("ResponseMetadata", {}), response.get("Error", {})
+        meta = response.get("ResponseMetadata", {})
+        details = response.get("Error", {})
         code = str(details.get("Code", "")).lower()
         return Response(meta.get("HTTPStatusCode", 0), _headers(meta.get("HTTPHeaders")), str(details), code)
     # `body` is the parsed body in openai and anthropic, `details` in google-genai.

@@ -117,7 +117,8 @@ class WorkerActor:
             await self._until_responsive(reader, self._running)
         error = self._running.result() if self._running.done() else None
         self._transport.outbox.collect()
-        messages, reader.messages = reader.messages, []
+        messages = reader.messages
+        reader.messages = []
         reader.filled.clear()
         busy, draining = (0, False) if self._worker is None else (self._worker.busy, self._worker.draining)
         return messages, busy, draining, error
@@ -147,14 +148,16 @@ class WorkerActor:
 
     async def _until_responsive(self, reader: _Reader, running: asyncio.Future[str]) -> None:
         """Wait until the worker's event loop runs, a message is sent, or the worker ends."""
-        ran, filled = Future[None](), asyncio.create_task(reader.filled.wait())
+        ran = Future[None]()
+        filled = asyncio.create_task(reader.filled.wait())
         self._on_loop(lambda: ran.set_result(None))
         ends: list[asyncio.Future[Any]] = [filled, asyncio.wrap_future(ran), running]
         await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         filled.cancel()
 
     def _start(self) -> asyncio.Future[str]:
-        ended, transport = Future[str](), self._transport
+        ended = Future[str]()
+        transport = self._transport
 
         async def run() -> None:
             self._loop = asyncio.get_running_loop()

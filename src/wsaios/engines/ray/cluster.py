@@ -85,7 +85,8 @@ def revision_of(setup: Setup) -> str:
 
 def start_actor(setup: Setup, revision: str) -> tuple[str, Any]:
     """Ask Ray for an actor, and return its name and handle. The name is also the worker's id."""
-    lane, name = setup.ray, f"{setup.lane}-{revision}-{secrets.token_hex(3)}"
+    lane = setup.ray
+    name = f"{setup.lane}-{revision}-{secrets.token_hex(3)}"
     actors = ray.remote(WorkerActor).options(
         name=name,
         lifetime="detached" if lane.outlives_scheduler else None,

@@ -140,7 +140,8 @@ class ActorPool:
             self._tell(Problem(f"a Ray actor {'died' if actor.used else 'cannot start'}; replacing it", error))
         if error and not actor.used:
             # It keeps its place in the pool meanwhile, so that a broken handler does not start actors in a tight loop.
-            wait_s, self._retry_s = self._retry_s, min(2 * self._retry_s, _MAX_RETRY_S)
+            wait_s = self._retry_s
+            self._retry_s = min(2 * self._retry_s, _MAX_RETRY_S)
             await asyncio.sleep(wait_s)
         del self._actors[actor.name]
         self.resize(self._size)
@@ -154,7 +155,8 @@ class ActorPool:
                 await asyncio.sleep(_RETRY_S)
                 continue
             if messages:
-                actor.used, self._retry_s = True, _RETRY_S
+                actor.used = True
+                self._retry_s = _RETRY_S
                 self._tell(Relay(actor.name, messages))
             actor.answered.set()
             actor.heard.set()
@@ -171,7 +173,8 @@ class ActorPool:
         while True:
             await actor.filled.wait()
             actor.filled.clear()
-            messages, actor.outgoing = actor.outgoing, []
+            messages = actor.outgoing
+            actor.outgoing = []
             # The scheduler repeats what was lost, and `_poll` notices a death.
             with suppress(RayError):
                 await _result(actor.handle.deliver.remote(messages))
@@ -189,7 +192,8 @@ class ActorPool:
                 async with asyncio.timeout(setup.heartbeat_s * (1 if actor.silences else LATE)):
                     await actor.heard.wait()
             if actor.heard.is_set():
-                actor.silences, actor.overdue = 0, False
+                actor.silences = 0
+                actor.overdue = False
             else:
                 actor.silences += 1
                 self._tell(Stalled(actor.name, actor.silences * setup.heartbeat_s))

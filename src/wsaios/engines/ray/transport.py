@@ -42,7 +42,8 @@ class RayTransport:
         self._pipe: Pipe[FromDriver] | None = None
         self._problem = ""
         self.connected = False
-        self.size, self.slots = config.ray.actors, config.ray.slots
+        self.size = config.ray.actors
+        self.slots = config.ray.slots
         self.min_size, self.max_size = config.ray.bounds
 
     def resize(self, size: int) -> int:
@@ -112,7 +113,8 @@ class RayTransport:
                 self._log(Problem("the Ray driver has ended; starting another", "see Ray's messages above"))
             return self.connected
         finally:
-            self._pipe, self.connected = None, False
+            self._pipe = None
+            self.connected = False
             writer.close()
             if process is not None:
                 await _wait_or_kill(process)
@@ -128,7 +130,8 @@ class RayTransport:
         elif isinstance(message, Stalled):
             deliver(self._codec.encode(stall_notice(message.worker, message.stalled_s)))
         elif isinstance(message, Ready):
-            self.connected, self._problem = True, ""
+            self.connected = True
+            self._problem = ""
             self._settled.set()
         else:
             self._log(message)

@@ -49,7 +49,8 @@ class Call:
         """Take or release the call's slot, as when it is suspended."""
         if self.member is None or held == self.holds_slot:
             return
-        capacity, self.holds_slot = self.member.capacity, held
+        capacity = self.member.capacity
+        self.holds_slot = held
         capacity.busy += 1 if held else -1
         if self.work.worker_deaths >= ISOLATING_DEATHS:
             # A call that waits for other tasks must not keep them off its worker.
@@ -87,7 +88,9 @@ class Calls:
 
     def unseen(self, work: Work) -> Work | None:
         """Return the work without the attempts that were accepted before, or None if that leaves none."""
-        calls, recent, older = self._calls, self._recent, self._older
+        calls = self._calls
+        recent = self._recent
+        older = self._older
         new = [
             each
             for each in work.attempts
@@ -205,7 +208,8 @@ class Waiting:
 
     def take_all(self) -> list[Call]:
         """Remove and return all calls."""
-        queues, self._queues = self._queues, {}
+        queues = self._queues
+        self._queues = {}
         return [call for queue in queues.values() for call in queue]
 
 

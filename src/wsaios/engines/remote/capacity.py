@@ -37,7 +37,8 @@ class Capacity:
     def register(self, registration: Registration) -> None:
         """Replace what the worker offers."""
         self.registration = registration
-        self.slots, self.weight = registration.slots, registration.weight
+        self.slots = registration.slots
+        self.weight = registration.weight
         labels = {f"{name}={value}": float(self.slots) for name, value in registration.labels.items()}
         self.resources = dict(amounts({**labels, **registration.resources}))
         self._gpus.count = self.resources.get(GPU, 0) // MILLION

@@ -75,7 +75,8 @@ class Channel:
             return refusal
         if request.deduplicated and not getattr(request, "token", ""):
             request = replace(request, token=secrets.token_hex(16))
-        data, future = encoded_request(request), Future[Any]()
+        data = encoded_request(request)
+        future = Future[Any]()
         keys = [(each.task, each.fence) for each in attempts]
         with self._lock:
             self._last += 1

@@ -66,7 +66,8 @@ class Installation:
 
     def joined(self, ledger: str, installation: str) -> None:
         """Record the scheduler that the worker serves from now on."""
-        self._ledger, self._served = ledger, installation
+        self._ledger = ledger
+        self._served = installation
         self._rivals.discard(ledger)
         self._asking.clear()
 

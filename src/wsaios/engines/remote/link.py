@@ -38,6 +38,7 @@ class Link(Generic[T]):
 
         They end with number `sent`. Send them as one message: many could delay the acknowledgements that end this.
         """
-        before, self._sent_at_check = self._sent_at_check, self.sent
+        before = self._sent_at_check
+        self._sent_at_check = self.sent
         stalled = bool(self.unacknowledged) and self.unacknowledged[0][0] <= before
         return [body for _, body in self.unacknowledged] if stalled else []

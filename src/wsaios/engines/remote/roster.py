@@ -61,7 +61,8 @@ class Member:
 
     def view(self, lane: str) -> WorkerView:
         """Describe the worker."""
-        offer, load = self.heartbeat.registration, self.heartbeat.load
+        offer = self.heartbeat.registration
+        load = self.heartbeat.load
         return WorkerView(
             self.id,
             lane,
@@ -121,7 +122,8 @@ class Roster:
         self.members: dict[str, Member] = {}
         self._sessions = count(1)
         self._installation = installation_of(config)
-        self._ledger, self._epoch = "", 0
+        self._ledger = ""
+        self._epoch = 0
         self._due: dict[str, Member] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._answered = asyncio.Event()
@@ -153,7 +155,8 @@ class Roster:
         for member in self.members.values():
             member.requests.close()
             self._send(member, 0, Leaving())
-        self._timer, self.members = None, {}
+        self._timer = None
+        self.members = {}
         await self._transport.close()
 
     def tell(self, member: Member, command: Run | Control | None) -> None:
@@ -165,10 +168,12 @@ class Roster:
         self._due[member.id] = member
 
     def _flush(self) -> None:
-        due, self._due = self._due, {}
+        due = self._due
+        self._due = {}
         for member in due.values():
             if self.members.get(member.id) is member:
-                commands, member.outgoing = member.outgoing, []
+                commands = member.outgoing
+                member.outgoing = []
                 self._send(member, member.link.add(commands) if commands else 0, commands or None)
 
     def _send(
@@ -191,7 +196,8 @@ class Roster:
         notice = None if self._timer is None else self.codec.decode(data)
         if notice is None:
             return
-        member, body = self.members.get(notice.worker), notice.body
+        member = self.members.get(notice.worker)
+        body = notice.body
         if type(body) is Heartbeat and body.stalled_s:
             if member is not None and not self._listener.is_overdue(member, body.stalled_s):
                 member.missed = 0

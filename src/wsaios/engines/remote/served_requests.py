@@ -40,12 +40,14 @@ class ServedRequests:
 
     def take(self) -> Answers:
         """Return what the next command must carry."""
-        due, self._due = self._due, Answers()
+        due = self._due
+        self._due = Answers()
         return due
 
     def close(self) -> None:
         """Stop waiting for answers."""
-        tasks, self._tasks = self._tasks, {}
+        tasks = self._tasks
+        self._tasks = {}
         for task in tasks.values():
             task.cancel()
 

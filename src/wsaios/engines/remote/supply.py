@@ -23,7 +23,8 @@ class Supply(msgspec.Struct, frozen=True):
 
 def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) -> Supply:
     """Sum up the active workers. Calls that finish on draining workers keep their slots."""
-    slots, largest = sum(each.slots for each in workers), dict(before.largest)
+    slots = sum(each.slots for each in workers)
+    largest = dict(before.largest)
     total: Counter[str] = Counter()
     calls: Counter[str] = Counter()
     offers: dict[str, Offer] = {}

@@ -209,7 +209,8 @@ class Worker:
         if time.monotonic() - self._beat_s >= self._config.heartbeat_s:
             self._send_due()
             self._missed += 1
-        command, self._newest = self._newest, None
+        command = self._newest
+        self._newest = None
         if command is not None and command.ledger == self._ledger and not isinstance(command.body, Leaving):
             if command.session > self._session and (command.ledger, command.session) not in self._left:
                 self._open_session(command)

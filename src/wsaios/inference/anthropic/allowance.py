@@ -40,10 +40,8 @@ class Allowance:
         """Take note of the usage in a chat response."""
         if usage is None:
             return
-        read, written = (
-            usage["prompt_tokens"] - usage["prompt_tokens_details"]["cached_tokens"],
-            usage["completion_tokens"],
-        )
+        read = usage["prompt_tokens"] - usage["prompt_tokens_details"]["cached_tokens"]
+        written = usage["completion_tokens"]
         row = {"all": usage["total_tokens"], "tokens": read + written, "input-tokens": read, "output-tokens": written}
         used = self._used = {name: each * (1 - 1 / _AVERAGED_ROWS) + row[name] for name, each in self._used.items()}
         # The header for all tokens repeats the tighter of the two limits, so it counts only if they are missing.

@@ -49,7 +49,8 @@ class MessagesClient(HttpClient):
     async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
         """Send a request and yield the translated chunks, then None if the answer has ended."""
         translation, _ = self._prepared(server, path, body)
-        request, instruction = translation.request | {"stream": True}, translation.demands.instruction
+        request = translation.request | {"stream": True}
+        instruction = translation.demands.instruction
         chunks = ChatChunks(int(time.time()), instruction, with_tools="tools" in request)
         async with aclosing(super().events(server, _MESSAGES, request)) as events:
             async for event in events:
@@ -68,7 +69,8 @@ class MessagesClient(HttpClient):
         """Return the translation with our cache markers, and the prefix that `PromptCache.mark` returns."""
         if path != _CHAT:
             raise InvalidRequest(f"a model of the anthropic backend answers chat requests, but not /v1{path}")
-        caller, cache = current_caller.get(), self._caches[server.base_url, server.model]
+        caller = current_caller.get()
+        cache = self._caches[server.base_url, server.model]
         translation = translate(body, server.model, caller.recall)
         return translation, cache.mark(translation.request, may_divide=not (caller.online or translation.conversation))
 
@@ -81,7 +83,8 @@ class MessagesClient(HttpClient):
             UnusableAnswer: it does not do what the request demanded.
         """
         self._allowance.count(last.get("usage"))
-        caller, (choice,) = current_caller.get(), last["choices"]
+        caller = current_caller.get()
+        (choice,) = last["choices"]
         if choice["finish_reason"] in {"stop", "tool_calls"} and (
             problem := await translation.demands.problem_of(content, caller)
         ):

@@ -49,7 +49,8 @@ class Demands(msgspec.Struct):
         if caller.mismatch_of is None:
             return None
         for each in calls:
-            text, schema = msgspec.json.encode(each.get("input") or {}).decode(), self.arguments.get(each["name"])
+            text = msgspec.json.encode(each.get("input") or {}).decode()
+            schema = self.arguments.get(each["name"])
             if schema is not None and (mismatch := await caller.mismatch_of(text, schema)):
                 return f"the arguments for the strict tool {each['name']} do not fit its schema: {mismatch}"
         if calls or self.answer is None or caller.checks_answer:

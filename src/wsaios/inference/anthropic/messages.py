@@ -82,7 +82,8 @@ def _checked_turn(at: int, message: dict[str, Any], *, first: bool) -> tuple[str
 
 
 def _turn(message: dict[str, Any], *, first: bool) -> tuple[str, list[Block]]:
-    role, blocks = message["role"], _blocks(message.get("content"))
+    role = message["role"]
+    blocks = _blocks(message.get("content"))
     match role:
         case "system" | "developer":
             if any(each["type"] != "text" for each in blocks):

@@ -43,7 +43,8 @@ class AnthropicModel(OpenAiModel):
 
     def reasons(self, params: Mapping[str, Any]) -> bool | None:
         """Return whether the model thinks about a request with these parameters; None if it is not Claude."""
-        body, known = {**params, "messages": _HELLO}, {name: rules for name in self.names if (rules := rules_of(name))}
+        body = {**params, "messages": _HELLO}
+        known = {name: rules for name in self.names if (rules := rules_of(name))}
         try:
             return any(thinks(translate(body, name).request, rules) for name, rules in known.items()) if known else None
         except InvalidRequest:

@@ -48,7 +48,9 @@ def fit_thinking(request: dict[str, Any], effort: str | None, model: str, rules:
 
 def _budget(request: dict[str, Any], effort: str | None, model: str, rules: Rules) -> int:
     """Return the budget for an effort. It leaves half of a token limit for the answer, if it can."""
-    budget, least, limit = _BUDGETS[effort or "medium"], _BUDGETS["minimal"], request.get("max_tokens")
+    budget = _BUDGETS[effort or "medium"]
+    least = _BUDGETS["minimal"]
+    limit = request.get("max_tokens")
     name = "reasoning_effort" if effort else "thinking"
     if "enabled" not in rules.thinking:
         raise InvalidRequest(f"{model} cannot think, so it takes no {name!r}")
@@ -59,7 +61,8 @@ def _budget(request: dict[str, Any], effort: str | None, model: str, rules: Rule
 
 def fit_sampling(request: dict[str, Any], model: str, rules: Rules) -> None:
     """Drop sampling parameters that ask for nothing and would be refused. Raises `InvalidRequest` for the others."""
-    thinking, both = thinks(request, rules), {"temperature", "top_p"} <= request.keys()
+    thinking = thinks(request, rules)
+    both = {"temperature", "top_p"} <= request.keys()
     if rules.sampling == "none" or thinking or (both and rules.sampling == "one"):
         for name in [name for name, neutral in NEUTRAL_SAMPLING.items() if request.get(name) == neutral]:
             request.pop(name, None)

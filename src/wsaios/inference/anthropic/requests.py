@@ -59,7 +59,9 @@ def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: No
     Raises:
         InvalidRequest: it asks for something that the Messages API or this model cannot do.
     """
-    request, rules, demands = effective_params(body), rules_of(model), Demands()
+    request = effective_params(body)
+    rules = rules_of(model)
+    demands = Demands()
     if unsupported := _UNSUPPORTED & request.keys():
         raise InvalidRequest(f"Anthropic's API has no parameter {min(unsupported)!r}")
     if "system" in request:
@@ -140,7 +142,8 @@ def _translate_format(request: dict[str, Any], schemas: StrictSchemas, demands: 
 
 
 def _translate_tool_choice(request: dict[str, Any], rules: Rules | None, demands: Demands) -> None:
-    choice, parallel = request.pop("tool_choice", None), request.pop("parallel_tool_calls", True)
+    choice = request.pop("tool_choice", None)
+    parallel = request.pop("parallel_tool_calls", True)
     if choice is None and parallel:
         return
     if isinstance(choice, dict) and choice["type"] == "allowed_tools":

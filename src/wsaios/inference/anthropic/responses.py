@@ -221,8 +221,10 @@ def _usage(usage: _Usage | None) -> dict[str, Any]:
     """Return ``usage`` and the tier. Anthropic's input count leaves out what was read from or written to its cache."""
     if usage is None or usage.input_tokens is None:
         return {}
-    cached, written = usage.cache_read_input_tokens or 0, usage.cache_creation_input_tokens or 0
-    read, generated = usage.input_tokens + cached + written, usage.output_tokens or 0
+    cached = usage.cache_read_input_tokens or 0
+    written = usage.cache_creation_input_tokens or 0
+    read = usage.input_tokens + cached + written
+    generated = usage.output_tokens or 0
     thinking = usage.output_tokens_details and usage.output_tokens_details.thinking_tokens
     counts: dict[str, Any] = {
         "prompt_tokens": read,

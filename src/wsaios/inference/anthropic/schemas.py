@@ -107,7 +107,8 @@ def _reduced(node: object) -> dict[str, Any]:
 
 def _with_one_type_per_enum(node: dict[str, Any]) -> dict[str, Any]:
     """Split an ``enum`` with several types into alternatives. The API compares each value with one type only."""
-    kinds, values = node.get("type"), node.get("enum", [node["const"]] if "const" in node else [])
+    kinds = node.get("type")
+    values = node.get("enum", [node["const"]] if "const" in node else [])
     if not (values and kinds and (isinstance(kinds, list) or None in values)) or "anyOf" in node:
         return node
     kinds = kinds if isinstance(kinds, list) else [kinds]
@@ -147,7 +148,8 @@ def _is_supported(key: str, value: Any) -> bool:
 
 
 def _has_unlisted_keys(node: dict[str, Any]) -> bool:
-    listed, others = node.get("properties") or {}, node.get("additionalProperties")
+    listed = node.get("properties") or {}
+    others = node.get("additionalProperties")
     if others not in (None, False) or "patternProperties" in node or "allOf" in node:
         return True
     return (not listed and others is None) or any(name not in listed for name in node.get("required") or ())

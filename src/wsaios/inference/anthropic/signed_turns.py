@@ -69,7 +69,8 @@ def _arranged(content: list[Block]) -> list[Block]:
     texts = [each for each in content if each["type"] == "text"]
     others = [each for each in content if each["type"] not in {*_CARRIED, "text"}]
     if "".join("".join(written).split()) == "".join("".join(each["text"] for each in texts).split()):
-        given, texts = texts, [{"type": "text", "text": each} for each in written]
+        given = texts
+        texts = [{"type": "text", "text": each} for each in written]
         for each in given:
             add_marker(texts, each)
     arranged = []

@@ -25,7 +25,8 @@ def instruction_first(messages: list[dict[str, Any]], schema: dict[str, Any]) ->
             break
     else:
         return messages
-    first, moved = users[0], [*messages]
+    first = users[0]
+    moved = [*messages]
     if not isinstance(messages[first].get("content"), str | list) or (at == first and not rest):
         return messages
     moved[at] = messages[at] | {"content": rest if at == first else _joined(rest, _REMINDER)}

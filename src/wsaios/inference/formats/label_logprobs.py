@@ -23,7 +23,8 @@ def label_logprobs(logprobs: Any, label: str, labels: Collection[str]) -> Any:
         texts = [" " if _SPECIAL_TOKEN.fullmatch(each) else each for each in tokens]
     except (AttributeError, KeyError, TypeError):
         return logprobs
-    text, words = "".join(texts), r"\s+".join(map(re.escape, label.split()))
+    text = "".join(texts)
+    words = r"\s+".join(map(re.escape, label.split()))
     # Tokens may split or escape a character, so the label's own spelling is not always among them.
     found = [*re.finditer(rf"(?<!\w)({words})(?!\w)", text, re.IGNORECASE)] or [*_IN_OBJECT.finditer(text)]
     if not found:

@@ -21,7 +21,8 @@ def refused_field(error: ErrorResponse) -> str | None:
     """Return the field that a refusal is about; empty if it names none, and None for any other error."""
     if error.status_code not in _BAD_PARAMETER:
         return None
-    text, param = str(error.body), error.body.get("param") if isinstance(error.body, dict) else None
+    text = str(error.body)
+    param = error.body.get("param") if isinstance(error.body, dict) else None
     if CACHE_OPTIONS in text or BREAKPOINT in text:
         return BREAKPOINT
     if param and isinstance(param, str):

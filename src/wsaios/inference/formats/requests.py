@@ -57,7 +57,8 @@ def check_request(url: object, body: object) -> ApiRequest:
     if body.get("stream"):
         raise InvalidInput("body.stream", "must be false, because the result is one response")
     field = INPUT_FIELDS[url]
-    value, choices = body.get(field), body.get("n")
+    value = body.get(field)
+    choices = body.get("n")
     if url == CHAT:
         check_messages("body.messages", value)
     elif not isinstance(value, str | list) or value == []:

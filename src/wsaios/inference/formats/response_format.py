@@ -66,7 +66,8 @@ def _is_strict(node: object) -> bool:
         return all(map(_is_strict, node))
     if not isinstance(node, dict):
         return True
-    properties, required = node.get("properties", {}), node.get("required", [])
+    properties = node.get("properties", {})
+    required = node.get("required", [])
     if node.get("type") == "object" and not (
         node.get("additionalProperties") is False
         and isinstance(properties, dict)

@@ -67,7 +67,8 @@ def response_of(
 
 def error_response(kind: str, message: str, traceback: str) -> tuple[int, dict[str, Any]]:
     """Return the HTTP status and body for the failure of a model task. A provider's error keeps its own."""
-    status, error = _STATUS_BY_KIND.get(kind, _SERVER_ERROR), {"message": message or kind}
+    status = _STATUS_BY_KIND.get(kind, _SERVER_ERROR)
+    error = {"message": message or kind}
     if traceback.startswith(RESPONSE_LABEL):
         status, body = msgspec.json.decode(traceback.partition("\n")[0].removeprefix(RESPONSE_LABEL))
         # A redirect, or an error inside a successful response, is no answer to pass on.

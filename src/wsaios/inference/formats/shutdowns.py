@@ -53,7 +53,8 @@ _ON_AZURE: Final = {"gpt-4o-mini": Shutdown("Azure", date(2027, 4, 14), "gpt-6-l
 
 def shutdown_of(model: str, *, on_azure: bool = False) -> Shutdown | None:
     """Return the announced end of a model, or None if none is known."""
-    name, table = plain_name(model), _ON_AZURE if on_azure else SHUTDOWNS
+    name = plain_name(model)
+    table = _ON_AZURE if on_azure else SHUTDOWNS
     return table.get(name) or table.get(_SNAPSHOT.sub("", name))
 
 

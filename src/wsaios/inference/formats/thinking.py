@@ -37,7 +37,9 @@ class ThinkingSplitter:
 
     def add(self, piece: str) -> tuple[str, str]:
         """Return the thinking and the answer that are now certain. What may be the start of a tag is held back."""
-        text, thinking, self._held = self._held + piece, "", ""
+        text = self._held + piece
+        thinking = ""
+        self._held = ""
         if self._place == "start":
             if text.lstrip().startswith(_OPENING):
                 self._place, text = "thinking", text.lstrip().removeprefix(_OPENING)
@@ -60,7 +62,8 @@ class ThinkingSplitter:
 
     def end(self) -> tuple[str, str]:
         """Return the thinking and the answer that were held back."""
-        held, self._held = self._held, ""
+        held = self._held
+        self._held = ""
         return (held, "") if self._place == "thinking" else ("", held)
 
 

@@ -59,7 +59,8 @@ class Answer:
         count = len(self.tokens)
         while count and self._decode(self.tokens[: count - 1]).startswith(text):
             count -= 1
-        entries, before = [], list[int]()
+        entries = []
+        before = list[int]()
         for each in scores[:count]:
             if (entry := entry_of(each, partial(self._text_after, before)))["token"] or self._adds_text(each.token):
                 entries.append(entry)
@@ -68,7 +69,8 @@ class Answer:
 
     def _text_after(self, before: list[int], token: int) -> str:
         # Decoded alone, a SentencePiece token loses its leading space.
-        start, both = self._decode(before), self._decode([*before, token])
+        start = self._decode(before)
+        both = self._decode([*before, token])
         return both[len(start) :] if both.startswith(start) and both != start else self._decode([token])
 
     def _adds_text(self, token: int) -> bool:

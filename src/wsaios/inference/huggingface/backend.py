@@ -95,7 +95,8 @@ class TransformersBackend(Backend):
 
     @cached_property
     def _kind(self) -> Kind:
-        description, api = self._description, self._config.api
+        description = self._description
+        api = self._config.api
         # The class of a model that brings its own code can have any name, so `api` decides.
         if api == "embeddings" or (api is not None and self._config.options.get("trust_remote_code")):
             return "embedder" if api == "embeddings" else "generator"

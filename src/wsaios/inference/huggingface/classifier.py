@@ -73,7 +73,8 @@ class Classifier:
 
     def _logprobs(self, rows: list[_Row]) -> Any:
         """Return the log probabilities, shape (n_rows, n_labels)."""
-        width, device = max(len(row.tokens) for row in rows), self._model.device
+        width = max(len(row.tokens) for row in rows)
+        device = self._model.device
         padded = [row.tokens + [self._pad_token] * (width - len(row.tokens)) for row in rows]
         mask = [[1] * len(row.tokens) + [0] * (width - len(row.tokens)) for row in rows]
         with torch.inference_mode():
@@ -83,7 +84,8 @@ class Classifier:
         return output.logits.float().log_softmax(-1).cpu()
 
     def _output(self, row: _Row, logprobs: Any) -> ModelOutput:
-        labels, best = self._model.config.id2label, int(logprobs.argmax())
+        labels = self._model.config.id2label
+        best = int(logprobs.argmax())
         details = None
         if row.top_logprobs is not None:
             details = {"content": [entry_of(scored(logprobs, best, row.top_logprobs), lambda each: str(labels[each]))]}

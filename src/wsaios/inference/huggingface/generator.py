@@ -73,7 +73,8 @@ class Generator:
         """Generate the texts in batches of similar length."""
         prepared = [self._prepare(at, each) for at, each in enumerate(call.inputs)]
         rows = [each for each in prepared if isinstance(each, _Row)]
-        lengths, added = [len(row.prompt) for row in rows], [row.answer.max_tokens for row in rows]
+        lengths = [len(row.prompt) for row in rows]
+        added = [row.answer.max_tokens for row in rows]
         max_width = None if self._has_encoder else self._context
         for batch in padded_batches(lengths, self._batch_tokens, self._max_padding, added, max_width):
             if not call.cancelled():
@@ -154,11 +155,15 @@ class Generator:
 
     def _padded(self, prompts: list[list[int]]) -> dict[str, Any]:
         """Return the inputs of `generate`. An encoder's are padded at the end, and others after their common prefix."""
-        width, device = max(map(len, prompts)), self._model.device
+        width = max(map(len, prompts))
+        device = self._model.device
         shared, cache = (width, None) if self._has_encoder else shared_prefix(self._model, prompts)
-        padded, mask = [], []
+        padded = []
+        mask = []
         for prompt in prompts:
-            start, gap, rest = prompt[:shared], width - len(prompt), prompt[shared:]
+            start = prompt[:shared]
+            gap = width - len(prompt)
+            rest = prompt[shared:]
             padded.append(start + [self._pad_token] * gap + rest)
             mask.append([1] * len(start) + [0] * gap + [1] * len(rest))
         inputs = {"input_ids": torch.tensor(padded, device=device), "attention_mask": torch.tensor(mask, device=device)}
@@ -169,9 +174,11 @@ def _model_class(config: Any) -> Any:
     """Return the class that loads all of a model. For BART, the causal one would load only the decoder."""
     name = next(iter(config.architectures or ()), type(config).__name__)
     if config.is_encoder_decoder and not name.endswith("CausalLM"):
-        chosen, known = AutoModelForSeq2SeqLM, MODEL_FOR_SEQ_TO_SEQ_CAUSAL_LM_MAPPING
+        chosen = AutoModelForSeq2SeqLM
+        known = MODEL_FOR_SEQ_TO_SEQ_CAUSAL_LM_MAPPING
     else:
-        chosen, known = AutoModelForCausalLM, MODEL_FOR_CAUSAL_LM_MAPPING
+        chosen = AutoModelForCausalLM
+        known = MODEL_FOR_CAUSAL_LM_MAPPING
     if type(config) not in known and chosen.__name__ not in (getattr(config, "auto_map", None) or ()):
         raise UnsupportedModel(f"it is a {name}; {SUPPORTED}")
     return chosen

@@ -34,7 +34,8 @@ def kind_of(config: Mapping[str, Any]) -> Kind:
 
 
 def _check_classifier(name: str, config: Mapping[str, Any]) -> None:
-    labels, problem = len(config.get("id2label") or ()) or config.get("num_labels"), config.get("problem_type")
+    labels = len(config.get("id2label") or ()) or config.get("num_labels")
+    problem = config.get("problem_type")
     if labels == 1 or problem == "regression":
         raise UnsupportedModel(f"is a {name} that gives a score instead of a label, such as a cross-encoder")
     if problem == "multi_label_classification":

@@ -30,7 +30,8 @@ def shared_prefix(model: Any, prompts: list[list[int]]) -> tuple[int, Any]:
 
 def _allows_inner_padding(model: Any) -> bool:
     """Return whether the model has rotary positions and only full attention. A sliding window would count the gap."""
-    usual, takes = model.generation_config, inspect.signature(model.forward).parameters
+    usual = model.generation_config
+    takes = inspect.signature(model.forward).parameters
     if usual.use_cache is False or usual.cache_implementation or not takes.keys() >= _ARGUMENTS:
         return False
     if not getattr(model.config, "rope_parameters", None) or getattr(model.config, "sliding_window", None):

@@ -74,7 +74,8 @@ class Adapter:
         # The body of most rows has no parameter to which a rule could apply.
         if rules is UNKNOWN or "messages" not in body or (len(body) == 1 and is_short(body)):
             return Prepared(body)
-        sent, markers = apply_rules(body, rules), list[Marker]()
+        sent = apply_rules(body, rules)
+        markers = list[Marker]()
         if rules.breakpoints and not whole:
             sent, markers = with_breakpoints(sent, self._starts)
         added = _added(body, sent)

@@ -82,7 +82,8 @@ class ApiKey:
 
     def split(self, text: str) -> tuple[str, str]:
         """Split streamed text into a redacted part, and an ending that may be the start of a secret."""
-        text, cut = self.redact(text), None
+        text = self.redact(text)
+        cut = None
         for secret in self._secrets:
             for start in range(max(0, len(text) - len(secret)), len(text) if cut is None else cut):
                 if secret.startswith(text[start:]):
@@ -150,6 +151,7 @@ def _pattern(secret: str) -> str:
 
 
 def _escaped(character: str) -> str:
-    percent, code = "".join(f"%(?:25)?{byte:02x}" for byte in character.encode()), ord(character)
+    percent = "".join(f"%(?:25)?{byte:02x}" for byte in character.encode())
+    code = ord(character)
     plus_or_space = "|[+ ]" if character in "+ " else ""
     return rf"(?:\\?{re.escape(character)}{plus_or_space}|(?i:{percent}|\\u{code:04x}|&#x{code:x};|&#{code};))"

@@ -23,7 +23,8 @@ class Balancer:
 
     def order(self, skipped: Collection[int] = ()) -> tuple[list[int], list[int]]:
         """Return the available endpoints in the order in which to try them, and those whose circuit is open."""
-        now_s, weights = self._now_s(), self._weights
+        now_s = self._now_s()
+        weights = self._weights
         every = sorted(
             (index for index in range(len(weights)) if index not in skipped), key=lambda index: -weights[index]
         )

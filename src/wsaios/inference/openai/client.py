@@ -153,7 +153,8 @@ class HttpClient:
 
     def _translated(self, server: Server, error: Exception) -> Exception:
         """Return a replacement for aiohttp's error, which refers to the request's headers and the proxy's password."""
-        where, is_permanent = server.route, False
+        where = server.route
+        is_permanent = False
         reason: object
         match error:
             case aiohttp.ConnectionTimeoutError():
@@ -167,7 +168,8 @@ class HttpClient:
                 reason = f"{error.certificate_error}; {CERTIFICATE_ADVICE}"
                 is_permanent = True
             case aiohttp.ClientConnectorSSLError(os_error=cause) if _NOT_TLS.search(str(cause)):
-                reason, is_permanent = scheme_advice(server), True
+                reason = scheme_advice(server)
+                is_permanent = True
             case aiohttp.ClientConnectorError(os_error=cause):
                 has_reason = isinstance(cause, ConnectionError) and cause.errno
                 reason = sockets.why_not_connected(cause) if has_reason else cause
@@ -180,7 +182,8 @@ class HttpClient:
 
 async def _event_data(content: aiohttp.StreamReader, silence_s: float) -> AsyncIterator[bytes]:
     """Yield the data of each server-sent event. Source: the HTML standard, section 9.2.6."""
-    rest, data = b"", list[bytes]()
+    rest = b""
+    data = list[bytes]()
     last_event_s = time.monotonic()
     while True:
         async with asyncio.timeout(silence_s):

@@ -38,7 +38,9 @@ class Forwarder:
         if given.request is None:
             raise TypeError("the input is not a whole request")
         send = self._post if on_chunk is None else partial(self._stream, on_chunk)
-        url, body, adapter = given.request.url, given.request.body, self._adapters.of(server)
+        url = given.request.url
+        body = given.request.body
+        adapter = self._adapters.of(server)
         if url == RESPONSES:
             # A translation to chat has to name the token limit as the model does.
             params = apply_rules(given.params, Rules(token_limit=adapter.rules.token_limit))

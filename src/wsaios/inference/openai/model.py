@@ -139,7 +139,8 @@ class OpenAiModel(Backend, Instance):
 
     async def unload(self) -> None:
         """End the health checks, and close the connections."""
-        checking, self._checking = self._checking, None
+        checking = self._checking
+        self._checking = None
         if checking is not None and checking.cancel():
             await asyncio.wait([checking])
         await self._client.close()
@@ -232,7 +233,8 @@ class OpenAiModel(Backend, Instance):
         self, given: ModelInput, server: Server, path: str, body: Body, answer: StreamedAnswer
     ) -> AsyncGenerator[ModelOutput, None]:
         """Yield the text piece by piece, and collect everything in `answer`."""
-        held, complete = "", False
+        held = ""
+        complete = False
         try:
             async with aclosing(self._streams.events(server, path, body)) as events:
                 async for event in events:

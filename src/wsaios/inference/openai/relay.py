@@ -21,7 +21,9 @@ async def relay(events: AsyncGenerator[Any, None], server: Server, on_chunk: OnC
         ConnectionDropped: the stream ended too early.
         UnusableAnswer: an event has another format.
     """
-    counted, reason, complete = ModelOutput(None), None, False
+    counted = ModelOutput(None)
+    reason = None
+    complete = False
     held: dict[str, str] = {}
     async with aclosing(events):
         async for event in events:
@@ -43,7 +45,8 @@ async def relay(events: AsyncGenerator[Any, None], server: Server, on_chunk: OnC
 def _hold_back_key(choice: dict[str, Any], held: dict[str, str], server: Server) -> None:
     """Move an ending that may be the start of the API key into the choice's next chunk."""
     owner, field = (choice["delta"], "content") if choice.get("delta") is not None else (choice, "text")
-    index, text = str(choice.get("index")), owner.get(field) or ""
+    index = str(choice.get("index"))
+    text = owner.get(field) or ""
     if isinstance(text, str) and (text := held.pop(index, "") + text):
         owner[field], held[index] = (
             (server.key.redact(text), "") if choice.get("finish_reason") else server.key.split(text)

@@ -33,7 +33,9 @@ class RenewedKey(ApiKey):
         credentials: Callable[[str], tuple[dict[str, str], list[str], list[str]]],
     ) -> None:
         super().__init__(*credentials(""))
-        self._model, self._source, self._credentials = model, source, credentials
+        self._model = model
+        self._source = source
+        self._credentials = credentials
         self._keys = deque[str](maxlen=_HIDDEN_KEYS)
         self._read_s = 0.0
         self._lock = asyncio.Lock()

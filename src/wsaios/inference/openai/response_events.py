@@ -24,7 +24,8 @@ def output_of(response: Any) -> ModelOutput:
     items = response.get("output") if isinstance(response, dict) else None
     if not (isinstance(items, list) and all(isinstance(each, dict) for each in items)):
         raise NotAResponse("the response is not in the format of the Responses API: it has no list of output items")
-    reason, details = str(response.get("status") or "completed"), response.get("incomplete_details")
+    reason = str(response.get("status") or "completed")
+    details = response.get("incomplete_details")
     if reason == "completed":
         reason = "tool_calls" if any(each.get("type") == "function_call" for each in items) else "stop"
     elif reason == "incomplete" and isinstance(details, dict):
@@ -40,7 +41,9 @@ async def relay_events(events: AsyncGenerator[Any, None], server: Server, on_eve
         ConnectionDropped: the stream ended too early.
         UnusableAnswer: an event has another format.
     """
-    held, begun, output = _HeldKey(server, on_event), False, None
+    held = _HeldKey(server, on_event)
+    begun = False
+    output = None
     async with aclosing(events):
         async for given in events:
             if given is None:

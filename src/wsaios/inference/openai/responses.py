@@ -67,7 +67,8 @@ class ResponsesApi:
         output = await send(chat, server)
         # Only this shows that the 404 was not about the model's name or the base URL.
         self._found.setdefault(key, False)
-        unique, now_s = secrets.token_hex(12), int(time.time())
+        unique = secrets.token_hex(12)
+        now_s = int(time.time())
         return translated(request.body, output, model=server.model, unique=unique, created_s=now_s)
 
 

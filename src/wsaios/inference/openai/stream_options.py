@@ -23,7 +23,8 @@ class CountedStreams:
 
     async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
         """Yield the events of a request. Caps and quotas rest on the counts, so no parameter turns them off."""
-        key, given = (server.base_url, server.model), body.get(_FIELD)
+        key = (server.base_url, server.model)
+        given = body.get(_FIELD)
         plain = {name: value for name, value in body.items() if name != _FIELD} | {"stream": True}
         options = {**(given if isinstance(given, dict) else {}), "include_usage": True}
         for asks in (True, False) if self._accepts.get(key, True) else (False,):

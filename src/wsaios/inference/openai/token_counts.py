@@ -27,10 +27,13 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
     if not isinstance(usage, dict):
         return ModelOutput(value, finish_reason, service_tier=tier)
     parts = [usage, *(part for name in _DETAILS if isinstance(part := usage.get(name), dict))]
-    read, written, total = _count([usage], _INPUT), _count([usage], _OUTPUT), _count([usage], ("total_tokens",))
+    read = _count([usage], _INPUT)
+    written = _count([usage], _OUTPUT)
+    total = _count([usage], ("total_tokens",))
     if not (read or written or total):
         return ModelOutput(value, finish_reason, service_tier=tier)
-    cached, stored = _count(parts, _CACHED) or 0, _count(parts, _WRITTEN) or 0
+    cached = _count(parts, _CACHED) or 0
+    stored = _count(parts, _WRITTEN) or 0
     reasoning = _count(parts, ("reasoning_tokens",)) or 0
     if read is None and total is not None:
         read = max(total - (written or 0), 0)
@@ -40,12 +43,14 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
         cached = max(cached - stored, 0)
     if read is not None and (cached + stored > read or 0 < unlisted == cached + stored != reasoning):
         # Gateways to Anthropic keep its habit of leaving the cache out of the input count.
-        read, unlisted = read + cached + stored, max(unlisted - cached - stored, 0)
+        read = read + cached + stored
+        unlisted = max(unlisted - cached - stored, 0)
     if not unlisted and reasoning > (written or 0):
         unlisted = reasoning
     if unlisted:
         # xAI and Gemini bill reasoning as output, but leave it out of the output count.
-        written, reasoning = (written or 0) + unlisted, reasoning or unlisted
+        written = (written or 0) + unlisted
+        reasoning = reasoning or unlisted
     for_an_hour = _count(parts, ("ephemeral_1h_input_tokens",)) or 0
     counts = read, written, cached, stored, reasoning
     return ModelOutput(value, finish_reason, *counts, service_tier=tier, long_cache_write_tokens=for_an_hour)

@@ -140,7 +140,8 @@ class AnthropicBatches:
 
 
 def _status(batch: dict[str, Any]) -> Status:
-    state, counts = str(batch["processing_status"]), batch.get("request_counts") or {}
+    state = str(batch["processing_status"])
+    counts = batch.get("request_counts") or {}
     whole = state == "ended" and not (counts.get("canceled") or counts.get("expired"))
     return Status(str(batch["id"]), state, ended=state == "ended", whole=whole, done=int(counts.get("succeeded") or 0))
 

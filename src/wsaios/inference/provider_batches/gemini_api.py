@@ -55,7 +55,8 @@ class GeminiBatches:
 
     async def upload(self, job: Job, lines: Sequence[bytes]) -> tuple[str, ...]:
         """Upload the input file, in the two requests of Google's resumable protocol."""
-        data, start = b"\n".join([*lines, b""]), msgspec.json.encode({"file": {"displayName": _display_name(job)}})
+        data = b"\n".join([*lines, b""])
+        start = msgspec.json.encode({"file": {"displayName": _display_name(job)}})
         headers = {
             "x-goog-upload-protocol": "resumable",
             "x-goog-upload-command": "start",

@@ -100,7 +100,8 @@ class Host:
         provider = PROVIDERS[backend]
         batches: Callable[[BatchHttp, Server], BatchApi] = AnthropicBatches if backend == ANTHROPIC else OpenAiBatches
         if backend != ANTHROPIC and is_gemini(endpoint.base_url):
-            provider, batches = provider._replace(key_header=KEY_HEADER), GeminiBatches
+            provider = provider._replace(key_header=KEY_HEADER)
+            batches = GeminiBatches
         server = server_of(handler.removeprefix(MODEL), endpoint, provider, key_function)
         api = batches(self.http, server)
         digest = hashlib.sha256(msgspec.json.encode([server.base_url, server.key.account], order="sorted"))
@@ -183,13 +184,15 @@ class Failures:
 
         A `hint` says how to go on after a job's batch was not found.
         """
-        host, cause = self._host, cause_of(error)
+        host = self._host
+        cause = cause_of(error)
         if not self.count:
             self._since_s = time.monotonic()
             name = encode(self._batch, "batch")
             host.log.warning("a request to the provider's batch API failed", batch=name, reason=str(error))
         self.count += 1
-        definition, stop = host.definition(self._batch), None
+        definition = host.definition(self._batch)
+        stop = None
         if cause in {Cause.ACCOUNT, Cause.REQUEST} or (not isinstance(error, OSError) and cause == Cause.NONE):
             reason = "not_found" if hint else "account" if cause == Cause.ACCOUNT else "provider_batch"
             stop = Stop(reason, f"{error}{hint}") if self.count >= _ACCOUNT_FAILURES else None

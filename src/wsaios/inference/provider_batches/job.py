@@ -105,7 +105,8 @@ class RunningJob:
 
     async def _advance(self, lines: list[Line]) -> None:
         account = self._host.account_of(self.job)
-        api, status = account.api, None
+        api = account.api
+        status = None
         if lines:
             status = await self._create(api, lines)
         if self.job.settled < self.job.rows:
@@ -129,7 +130,8 @@ class RunningJob:
 
     async def _create(self, api: BatchApi, lines: list[Line]) -> Status | None:
         """Request the creation. Afterwards the job has an id, is unconfirmed, or certainly does not exist."""
-        job, path = self.job, lines[0].path
+        job = self.job
+        path = lines[0].path
         # Each line is freed as soon as it has been copied.
         encoded = [line_of(job.token, row, lines.pop().request) for row in reversed(range(len(lines)))][::-1]
         try:
@@ -158,7 +160,9 @@ class RunningJob:
     async def _find(self, api: BatchApi, *, same_account: bool) -> Status | None:
         """Look for the batch until it is found, or certainly does not exist."""
         is_recent = time.time_ns() // 1000 - self.job.creating_us < _RECENT_US
-        certain_s, wait_s, told = time.monotonic() + LISTING_DELAY_S * is_recent, FIRST_POLL_S, False
+        certain_s = time.monotonic() + LISTING_DELAY_S * is_recent
+        wait_s = FIRST_POLL_S
+        told = False
         is_first = True
         while True:
             is_late = time.monotonic() >= certain_s
@@ -189,7 +193,9 @@ class RunningJob:
 
     async def _poll(self, api: BatchApi, status: Status | None) -> Status:
         """Return the status once the batch has ended, cancelling it if it is no longer wanted."""
-        wait_s, polls, output_due_s = FIRST_POLL_S, 0, None
+        wait_s = FIRST_POLL_S
+        polls = 0
+        output_due_s = None
         while True:
             status = status or await api.status(self.job.id)
             # A download that fails is repeated from here, and its failures have to add up.
@@ -197,7 +203,8 @@ class RunningJob:
                 self._failures.count = 0
             if not status.ended and self._has_to_cancel() and await self._may_cancel():
                 if not self._is_cancelling:
-                    self._is_cancelling, wait_s = True, FIRST_POLL_S
+                    self._is_cancelling = True
+                    wait_s = FIRST_POLL_S
                 elif (polls := polls + 1) == 1 and not self._is_abandoned():
                     self._warn("waiting for the provider to confirm a cancellation, so that no row is paid for twice")
                 if status.state not in CANCELLING:
@@ -213,7 +220,8 @@ class RunningJob:
             if status.ended and not (status.lacks_output and time.monotonic() < (output_due_s or 0)):
                 return status
             await self._rest(wait_s, busy=status.ended, cancels=not (self._is_cancelling or status.ended))
-            status, wait_s = None, min(_CANCELLING_POLL_S if self._is_cancelling else LAST_POLL_S, wait_s * BACKOFF)
+            status = None
+            wait_s = min(_CANCELLING_POLL_S if self._is_cancelling else LAST_POLL_S, wait_s * BACKOFF)
 
     async def _delete(self, api: BatchApi) -> None:
         for tries in range(1, _DELETE_TRIES + 1):

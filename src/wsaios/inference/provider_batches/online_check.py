@@ -36,14 +36,16 @@ async def online_refusal(host: Host, handler: str, *, always_ask: bool) -> str:
     The servers are asked if the model names an online deployment, or with `always_ask`. The request has no input, so
     it costs nothing: a server that takes online calls rejects only that request.
     """
-    model, endpoints = host.model(handler), host.endpoints(handler)
+    model = host.model(handler)
+    endpoints = host.endpoints(handler)
     if model is None or model.config.backend != OPENAI:
         return ""
     hint = f"set online_model in the settings of {model.name} to a deployment of the same model that takes them"
     is_named = any(each.online_model for each in endpoints)
     if not is_named and len(endpoints) == 1 and re.search(AZURE_URL, endpoints[0].base_url):
         return f"Azure's batch deployments refuse online calls; {hint}"
-    url, refusal = _URLS[model.backend.api], ""
+    url = _URLS[model.backend.api]
+    refusal = ""
     for endpoint in endpoints if is_named or always_ask else ():
         server = server_of(model.name, for_online_calls(endpoint), PROVIDERS[OPENAI], model.backend.key_function)
         body = msgspec.json.encode({"model": server.model, INPUT_FIELDS[url]: []})

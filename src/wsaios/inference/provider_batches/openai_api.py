@@ -142,7 +142,8 @@ class OpenAiBatches:
             await self._http.delete(self.server, _path("files", each))
 
     def _status(self, batch: dict[str, Any]) -> Status:
-        state, counts = str(batch["status"]), batch.get("request_counts") or {}
+        state = str(batch["status"])
+        counts = batch.get("request_counts") or {}
         errors = (batch.get("errors") or {}).get("data") or [] if state == "failed" else []
         done = counts.get("completed")
         has_answers = state == "completed" and not batch.get("error_file_id") if done is None else bool(done)
@@ -164,7 +165,8 @@ class OpenAiBatches:
 def response_in(server: Server, line: dict[str, Any]) -> dict[str, Any] | None:
     """Return the response in a result line of OpenAI's form, or None if its row has not run. Raises its `ApiError`."""
     response = line.get("response") or {}
-    body, status = response.get("body"), response.get("status_code") or 0
+    body = response.get("body")
+    status = response.get("status_code") or 0
     error = line.get("error") or (body.get("error") if isinstance(body, dict) else None)
     if isinstance(error, dict) and error.get("code") in _NOT_RUN:
         return None

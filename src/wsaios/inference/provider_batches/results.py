@@ -42,7 +42,8 @@ class JobResults:
         self._status = status
         self._invalid = {row: error for row, error in status.errors if row is not None and 0 <= row < job.rows}
         self._stop: Stop | None = None
-        model, definition = host.model(job.handler), host.definition(job.batch)
+        model = host.model(job.handler)
+        definition = host.definition(job.batch)
         self._adapter = None if model is None else adapter_of(model)
         params = [definition.params, None if model is None else model.config.params]
         for _, error in status.errors:
@@ -51,7 +52,8 @@ class JobResults:
 
     async def commit(self, commit: Commit) -> None:
         """Download the results, and commit those that are not committed yet."""
-        job, model = self._job, self._host.model(self._job.handler)
+        job = self._job
+        model = self._host.model(self._job.handler)
         await self._read_refusal()
         if self._status.lost and not job.settled:
             message = "the provider returns none of the rows that its batch had finished; they count as paid for"
@@ -62,7 +64,9 @@ class JobResults:
             answered = {row for row in range(job.rows) if row in places and not places[row][0]}
             self._accept(answered)
             order = sorted(range(job.rows), key=lambda row: (row not in answered, row))
-            reports, answers, size_bytes = list[Report](), {}, 0
+            reports = list[Report]()
+            answers = {}
+            size_bytes = 0
             for count, row in enumerate(order[job.settled :], job.settled + 1):
                 sent = self._sent.rows[row]
                 if row in places:
@@ -81,11 +85,14 @@ class JobResults:
                         await model.cache.keep(answers, dict.fromkeys(answers, job.batch))
                     await self._stop_batch()
                     await commit(count, reports)
-                    reports, answers, size_bytes = [], {}, 0
+                    reports = []
+                    answers = {}
+                    size_bytes = 0
 
     async def _read_refusal(self) -> None:
         """Learn from a batch that has failed as a whole. Unless a row or the queue is at fault, ours has to stop."""
-        host, job = self._host, self._job
+        host = self._host
+        job = self._job
         for row, error in self._status.errors:
             if is_queue_full(error):
                 too_long = job.rows == 1 and (stated_limit(error) or job.input_tokens) < job.input_tokens
@@ -93,7 +100,8 @@ class JobResults:
                 await host.quotas.refused(job, error, host.queued_tokens(job.account, job.handler) - job.input_tokens)
                 return
             if cause_of(error) == Cause.ACCOUNT:
-                self._stop, self._invalid = Stop("account", str(error)), {}
+                self._stop = Stop("account", str(error))
+                self._invalid = {}
             elif row not in self._invalid:
                 self._stop = self._stop or Stop("provider_batch", f"{self._status.id} has failed: {error}")
         if not self._status.errors:
@@ -141,6 +149,7 @@ class JobResults:
 
     async def _stop_batch(self) -> None:
         """Stop the batch before its rows are ready again."""
-        stop, self._stop = self._stop, None
+        stop = self._stop
+        self._stop = None
         if stop is not None:
             await self._host.act(StopSending(self._job.batch, self._job.handler, stop))

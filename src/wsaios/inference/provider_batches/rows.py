@@ -184,7 +184,8 @@ class AnswerReader:
         self._params = params
         self._adapter = adapter
         self._api = api
-        self._handler, self._origin = job.handler, job.origin
+        self._handler = job.handler
+        self._origin = job.origin
         self._writer = writer
         self._holds = holds
         self._charges: list[Charge] = []

@@ -44,7 +44,8 @@ class ProviderBatchRunner:
     def submit(self, works: Sequence[Work]) -> None:
         """Accept attempts."""
         for work in works:
-            key, handler = (work.attempts[0].batch, work.handler), self._handlers.get(work.handler)
+            key = (work.attempts[0].batch, work.handler)
+            handler = self._handlers.get(work.handler)
             if key not in self._senders and handler is not None:
                 failures = self._failures.setdefault(key, Failures(self._host, *key))
                 self._senders[key] = Sender(self._host, work.attempts[0], handler, failures, self._follow)

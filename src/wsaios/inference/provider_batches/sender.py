@@ -70,7 +70,9 @@ class Sender:
 
     def __init__(self, host: Host, first: Attempt, handler: Handler, failures: Failures, start: Start) -> None:
         self._host = host
-        self._batch, self._tenant, self._fresh = first.batch, first.tenant, first.fresh
+        self._batch = first.batch
+        self._tenant = first.tenant
+        self._fresh = first.fresh
         self._handler = handler
         self._failures = failures
         self._start = start
@@ -94,7 +96,8 @@ class Sender:
 
     async def run(self) -> None:
         """Send the rows. Those that cannot be sent are given back."""
-        host, name = self._host, self._handler.name
+        host = self._host
+        name = self._handler.name
         with suppress(NotRunning):
             try:
                 await self._send_all()
@@ -107,7 +110,8 @@ class Sender:
                 await self._report([Returned(*ref) for ref in self.refs])
 
     async def _send_all(self) -> None:
-        host, name = self._host, self._handler.name
+        host = self._host
+        name = self._handler.name
         model = host.model(name)
         if model is None:
             raise ModelUnavailable(name, "it is no longer a model on a server")
@@ -142,7 +146,8 @@ class Sender:
 
     async def _begin_trial(self) -> None:
         """Have a few rows answered before the others are sent: online if possible, and otherwise in a small job."""
-        host, name = self._host, self._handler.name
+        host = self._host
+        name = self._handler.name
         if refusal := await online_refusal(host, name, always_ask=True):
             self._sends_trial_job = True
             message = f"reasoning may use up the token limit, so {FIRST_ROWS} rows go to the provider before the others"
@@ -153,9 +158,11 @@ class Sender:
         await self._report([Returned(*ref) for ref in self.refs])
 
     async def _gets_more(self) -> bool:
-        host, name = self._host, self._handler.name
+        host = self._host
+        name = self._handler.name
         is_ready = await host.act(WantRows(self._batch, name, self._step_rows))
-        batch, linger_s = (await host.core()).table.batches.get(self._batch), self._linger_s
+        batch = (await host.core()).table.batches.get(self._batch)
+        linger_s = self._linger_s
         if batch is not None and batch.handler != name:
             linger_s = max(linger_s, min(_MAX_LINGER_S, LINGER_S * 4 ** min(len(self._own_jobs()), 5)))
         if is_ready or not self.waits:
@@ -164,7 +171,9 @@ class Sender:
 
     async def _prepare(self, model: ServedModel, account: Account) -> None:
         """Turn the attempts that have arrived into lines. Those that are invalid or in the cache end at once."""
-        attempts, self._inbox, self.waits = self._inbox, [], False
+        attempts = self._inbox
+        self._inbox = []
+        self.waits = False
         largest = max(len(each.payload) for each in attempts)
         self._step_rows = max(1, min(_STEP_ROWS, _STEP_BYTES // (largest + 1)))
         if any(each.number > 1 or each.saved for each in attempts):
@@ -181,7 +190,8 @@ class Sender:
             except (InvalidInput, MissingExtra, GiveUp) as error:
                 reports += raised([attempt], error if isinstance(error, GiveUp) else Unfit(str(error)))
         self._may_run_out |= reasoning_may_use_up_limit(model, (given for _, given in inputs))
-        keys, cached = [""] * len(inputs), dict[str, ModelOutput]()
+        keys = [""] * len(inputs)
+        cached = dict[str, ModelOutput]()
         if model.cache is not None:
             keys, cached = await model.cache.look_up([given for _, given in inputs], self._tenant, fresh=self._fresh)
         for (attempt, given), key in zip(inputs, keys, strict=True):
@@ -212,7 +222,8 @@ class Sender:
 
     async def _send(self, model: ServedModel, account: Account) -> None:
         """Create a job for the first lines, or wait until there may be room for one."""
-        host, name = self._host, self._handler.name
+        host = self._host
+        name = self._handler.name
         quota = await host.quotas.get(account.digest, name)
         lines = self._first_lines(account, quota) if self._may_send() else self._lines
         job = Job(
@@ -234,7 +245,8 @@ class Sender:
             lines = [lines[at] for at in admission.admitted]
             running = RunningJob.of_lines(host, admission.job, lines)
             self._start(running, lines)
-            self._wait_s, self.waits = FIRST_POLL_S / 10, False
+            self._wait_s = FIRST_POLL_S / 10
+            self.waits = False
             await self._created(admission.job, await running.creation)
         elif not gone:
             before = self._unsettled()
@@ -245,7 +257,9 @@ class Sender:
 
     def _first_lines(self, account: Account, quota: QueueQuota) -> list[Line]:
         """Return the lines that fit into one job now. They have one path, and at least one fits into an empty queue."""
-        host, limits, queued = self._host, account.api.limits, 0
+        host = self._host
+        limits = account.api.limits
+        queued = 0
         if time.monotonic() < quota.not_before_s or sum(job.rows for job in self._own_jobs()) >= MAX_SENT_ROWS:
             return []
         if self._sends_trial_job and self._needs_trial():
@@ -255,9 +269,13 @@ class Sender:
         if quota.tokens is not None:
             queued = host.queued_tokens(account.digest, self._handler.name)
         lines: list[Line] = []
-        readings, size_bytes, record_bytes, tokens = set[bytes](), 0, 0, 0
+        readings = set[bytes]()
+        size_bytes = 0
+        record_bytes = 0
+        tokens = 0
         for line in (each for each in self._lines if each.path == self._lines[0].path):
-            size_bytes, tokens = size_bytes + _bytes_of(line), tokens + line.size.input_tokens
+            size_bytes = size_bytes + _bytes_of(line)
+            tokens = tokens + line.size.input_tokens
             record_bytes += _ID_BYTES // 2 + len(line.cache_key) + len(line.reading) * (line.reading not in readings)
             if quota.tokens is not None and queued + tokens > quota.tokens and (lines or queued):
                 # Filling each small gap in the queue would make many small batches.

@@ -104,7 +104,8 @@ def _ask(request: bytes, *, again: bool = True) -> bytes:
         OSError: no helper can be started.
     """
     helper = _take_helper()
-    requests, replies = cast("IO[bytes]", helper.stdin), cast("IO[bytes]", helper.stdout)
+    requests = cast("IO[bytes]", helper.stdin)
+    replies = cast("IO[bytes]", helper.stdout)
     reply = b""
     with suppress(OSError):
         requests.write(request + b"\n")

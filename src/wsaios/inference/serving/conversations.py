@@ -63,11 +63,14 @@ class Conversations:
         wanted = body.get("previous_response_id")
         if not (isinstance(wanted, str) and (wanted.startswith(TRANSLATED_PREFIX) or not remote)):
             return row
-        caller, previous, items = Caller(tenant, self._memory, self._ttl_s), wanted, _items(body)
+        caller = Caller(tenant, self._memory, self._ttl_s)
+        previous = wanted
+        items = _items(body)
         while previous:
             if (kept := caller.recall(f"response {previous}")) is None:
                 raise response_not_found(wanted)
-            previous, items = kept["previous"], kept["items"] + items
+            previous = kept["previous"]
+            items = kept["items"] + items
         rest = {name: value for name, value in body.items() if name != "previous_response_id"}
         return {"url": RESPONSES, "body": rest | {"input": items}}
 

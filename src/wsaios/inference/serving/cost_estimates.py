@@ -95,7 +95,8 @@ class CostEstimator:
 
     def add(self, given: ModelInput) -> None:
         """Count one request."""
-        read, limit = estimate_tokens(given), given.params.get("max_completion_tokens", given.params.get("max_tokens"))
+        read = estimate_tokens(given)
+        limit = given.params.get("max_completion_tokens", given.params.get("max_tokens"))
         outputs = 1 if given.request is None else outputs_of(given.request)
         written = limit * outputs if isinstance(limit, int) and limit > 0 else 0
         self.input_tokens += read
@@ -104,7 +105,9 @@ class CostEstimator:
         asked_tier = str(given.params.get("service_tier") or "")
         online_tier = "" if asked_tier == BATCH_TIER else asked_tier
         for model, requests in self._sent:
-            name, price, (cached, stored) = model.name, model.price, requests.cache_use(given)
+            name = model.name
+            price = model.price
+            (cached, stored) = requests.cache_use(given)
             self._cached_tokens += cached if model is self._model else 0
             if price is None:
                 continue
@@ -138,7 +141,8 @@ class CostEstimator:
         is_known = cheap.price or cheap.name == MINILM
         if reason := self._why_not(batched=batched) or ("" if is_known else f"{cheap.name} has no price"):
             return WayEstimate(way, None, None, reason)
-        first, second = self._cost(cheap, batched=batched and cheap.batch_api), self._cost(self._model, batched=batched)
+        first = self._cost(cheap, batched=batched and cheap.batch_api)
+        second = self._cost(self._model, batched=batched)
         note = f"if {cheap.name} answers {ASSUMED_AVOIDED:.0%} of the rows"
         if sum(second) and cheap.price:
             ratio = sum(first) / sum(second)

@@ -50,7 +50,8 @@ def _of_requests(model: ServedModel, folder: Path) -> tuple[str, ...]:
         found = [fingerprint([_settings(config), *local])]
         plain = fingerprint([_settings(replace(config, system=None, params={}, schema=None)), *local])
     else:
-        identity, revision = model_identity(model), model_revision(model)
+        identity = model_identity(model)
+        revision = model_revision(model)
         found = [fingerprint([identity, revision]), f"{fingerprint({model.name: identity})}/{revision}"]
         plain = fingerprint([{name: value for name, value in identity.items() if name not in defaults}, revision])
     return (*found, fingerprint_with(plain, defaults)) if defaults else tuple(found)

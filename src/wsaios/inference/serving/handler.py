@@ -107,7 +107,8 @@ class ServedModel:
         A fallback takes the system message and the schema from `asked`, the model in whose place it answers, since
         they define the task. It keeps its own parameters, since it may not accept those of another model.
         """
-        config, params = asked or self.config, self.config.params
+        config = asked or self.config
+        params = self.config.params
         if is_request(row):
             given = request_input(row, system=config.system, params=params)
         else:
@@ -153,7 +154,8 @@ class ServedModel:
         ask: Call = partial(self._call, meter, online, context)
         with_responses = False
         if any(given.schema is not None or given.request is not None for given in inputs):
-            ask, with_responses = self._with_formats(ask), any(map(is_responses, inputs))
+            ask = self._with_formats(ask)
+            with_responses = any(map(is_responses, inputs))
         if with_responses or self.backend.needs_caller:
             ask = partial(asked.conversations.answer, ask, context.tenants)
         if with_responses and self.backend.remote:

@@ -24,7 +24,8 @@ def fingerprint(value: object) -> str:
 
 def model_identity(model: ServedModel) -> dict[str, Any]:
     """Return the settings of a model that affect its answers."""
-    config, backend = model.config, model.backend
+    config = model.config
+    backend = model.backend
     settings: dict[str, Any] = {
         "system": config.system,
         "params": config.params,
@@ -66,7 +67,8 @@ def model_revision(model: ServedModel) -> str | None:
 def serving_revisions(handler: str, serving: Serving) -> dict[str, str]:
     """Return the revision of which endpoints get a model's calls, by its name; none unless there are several."""
     weighted = [each for each in serving.endpoints if each.weighted]
-    names, ids = sorted({each.name for each in weighted}), sorted({each.id for each in weighted})
+    names = sorted({each.name for each in weighted})
+    ids = sorted({each.id for each in weighted})
     revision = f"{_CHOICE}{fingerprint(names)}/{fingerprint(ids)}"
     return {f"endpoints of {handler}": revision} if len(serving.endpoints) > 1 else {}
 

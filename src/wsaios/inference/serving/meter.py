@@ -63,9 +63,11 @@ class Meter:
 
     def metered(self, row: int, output: object, result: object) -> object:
         """Return a row's `result` with the finish reason and the origin of `output`, its final answer."""
-        reason, cut_off = self._reasons.get(row), False
+        reason = self._reasons.get(row)
+        cut_off = False
         if isinstance(output, ModelOutput) and output.finish_reason is not None:
-            reason, cut_off = output.finish_reason, may_be_incomplete(output)
+            reason = output.finish_reason
+            cut_off = may_be_incomplete(output)
         prompt_cut = isinstance(output, ModelOutput) and output.prompt_cut
         origin = output.origin if isinstance(output, ModelOutput) else None
         if reason is None and not prompt_cut:
@@ -80,7 +82,8 @@ class Meter:
         # One row's share of an embeddings request may be 0, but a server that reports 0 for all has not counted.
         reported = any(tokens_of(each) for each in map(_answer_in, outputs) if each is not None)
         for given, output in zip(inputs, outputs, strict=False):
-            answer, pieces = _answer_in(output), self._pieces.pop(given.row, [])
+            answer = _answer_in(output)
+            pieces = self._pieces.pop(given.row, [])
             unanswered = not isinstance(output, ModelOutput) and (
                 bool(pieces) or (self._remote and isinstance(output, _UNANSWERED))
             )
@@ -99,7 +102,8 @@ class Meter:
 
     def _charge_of(self, answer: ModelOutput) -> Charge:
         """Return a request's counts, with no kind exceeding the total that includes it."""
-        read, written = safe_count(answer.input_tokens), safe_count(answer.output_tokens)
+        read = safe_count(answer.input_tokens)
+        written = safe_count(answer.output_tokens)
         cached = min(safe_count(answer.cached_input_tokens), read)
         stored = min(safe_count(answer.cache_write_tokens), read - cached)
         return Charge(

@@ -24,7 +24,9 @@ class _Sender:
 
     def __init__(self, context: Context, row: int, address: str) -> None:
         self.sent = 0
-        self._context, self._row, self._address = context, row, address
+        self._context = context
+        self._row = row
+        self._address = address
 
     def send(self, document: object) -> None:
         self._context._emit(self._row, self._address, self.sent, msgspec.json.encode(document))

@@ -50,7 +50,8 @@ class RateLimits:
 
     def attach(self, spec: HandlerSpec, publish: Callable[[HandlerSpec], None]) -> HandlerSpec:
         """Return the handler's own spec with the model's limits added, and `publish` it again whenever they change."""
-        self._spec, self._publish = spec, publish
+        self._spec = spec
+        self._publish = publish
         return self._limited(spec)
 
     def detach(self) -> None:

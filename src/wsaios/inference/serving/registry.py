@@ -87,7 +87,8 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
         InvalidInput: names the argument.
     """
     if backend in (None, OPENAI) and name.startswith(LOCAL_FORM):
-        backend, options = TRANSFORMERS, {"model": _local_name(name), **options}
+        backend = TRANSFORMERS
+        options = {"model": _local_name(name), **options}
     if backend == OPENAI:
         backend = backend_in(name) or OPENAI
     options = dict(with_backend(name, options) if backend is None else options)
@@ -286,7 +287,8 @@ class Models:
         """Unload all models. A failure is logged, so that the others are still unloaded."""
         while self._preloading:
             self._preloading.popitem()[1].cancel()
-        retired, self._retired = self._retired, {}
+        retired = self._retired
+        self._retired = {}
         for task in filter(None, retired.values()):
             task.cancel()
         for model in (*retired, *self.served.values()):

@@ -48,7 +48,8 @@ def checked_answer(given: ModelInput, answer: Answer, *, from_provider: bool, on
     """
     if not isinstance(answer, ModelOutput):
         return answer
-    ending, reason = ending_of(answer), f"finish reason: {answer.finish_reason or 'none'}"
+    ending = ending_of(answer)
+    reason = f"finish reason: {answer.finish_reason or 'none'}"
     if ending == Ending.BROKEN_OFF and not online:
         return BrokenOffAnswer(f"the answer was broken off ({reason}){_quoted(answer)}", answer)
     if given.request is not None or (online and not from_provider):

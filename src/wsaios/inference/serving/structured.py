@@ -49,7 +49,8 @@ class Structured:
                     again[at] = found
                 else:
                     answers[at] = found
-            pending, asked = list(again), asked + 1
+            pending = list(again)
+            asked = asked + 1
             for at, answer in zip(pending, await self._ask_again(list(again.values())), strict=True):
                 answers[at] = answer
         return answers

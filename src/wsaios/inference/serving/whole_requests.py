@@ -49,7 +49,8 @@ def _join(given: ModelInput, answers: list[Answer], model: str) -> Answer:
     outputs = [each for each in answers if isinstance(each, ModelOutput)]
     if given.request is None or len(outputs) < len(answers):
         return next((each for each in answers if isinstance(each, Exception)), answers[0])
-    unique, now_s = secrets.token_hex(12), int(time.time())
+    unique = secrets.token_hex(12)
+    now_s = int(time.time())
     try:
         if given.request.url != RESPONSES:
             return response_of(given.request, outputs, model=model, unique=unique, created_s=now_s)

@@ -63,7 +63,8 @@ def output_of(document: dict[str, Any], given: ModelInput) -> ModelOutput:
         UnusableAnswer: the response does not choose one of the labels.
     """
     # A chat response has `model` and `usage` in the same places.
-    paid, answers = replace(piece_of(document), finish_reason="stop"), document.get("answers")
+    paid = replace(piece_of(document), finish_reason="stop")
+    answers = document.get("answers")
     try:
         answer = msgspec.convert(answers.get(LABEL_KEY) if isinstance(answers, dict) else None, _Choice)
     except msgspec.ValidationError as error:

@@ -62,7 +62,8 @@ class Child:
     def receive(self) -> None:
         """Read messages, and end the process when the connection closes."""
         try:
-            stream, decoder = self._connection.makefile("rb"), msgspec.msgpack.Decoder(Load | Run | Cancel)
+            stream = self._connection.makefile("rb")
+            decoder = msgspec.msgpack.Decoder(Load | Run | Cancel)
             while header := stream.read(HEADER_BYTES):
                 message = decoder.decode(stream.read(int.from_bytes(header)))
                 if not isinstance(message, Cancel):

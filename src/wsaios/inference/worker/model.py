@@ -100,7 +100,8 @@ class WorkerModel(Instance):
 
         If that returns False, the input's text ends there.
         """
-        number, texts = next(self._numbers), [""] * len(inputs)
+        number = next(self._numbers)
+        texts = [""] * len(inputs)
         async with aclosing(self._ask(Run(number, "stream", list(inputs)))) as replies:
             async for reply in replies:
                 if reply.piece is not None:

@@ -114,7 +114,8 @@ def _union(options: Sequence[Any]) -> Convert | None:
 
 def _by_parts(kind: Any) -> Convert | None:
     """Convert a list, dict or dataclass that holds a union which msgspec rejects, such as one of two models."""
-    origin, arguments = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    arguments = get_args(kind)
     if origin in {list, Sequence, Iterable} and arguments and (item := converter_of(arguments[0])):
         return lambda value: [item(each) for each in msgspec.convert(value, list)]
     if origin in {dict, Mapping} and arguments and (entry := converter_of(arguments[-1])):
@@ -124,7 +125,8 @@ def _by_parts(kind: Any) -> Convert | None:
 
 def _dataclass(kind: Any, value: Any) -> Any:
     # The fields are resolved for each value, because the class may refer to itself.
-    hints, given = get_type_hints(kind), msgspec.convert(value, dict)
+    hints = get_type_hints(kind)
+    given = msgspec.convert(value, dict)
     names = [field.name for field in dataclasses.fields(kind) if field.init and field.name in given]
     return kind(**{name: (converter_of(hints[name]) or _same)(given[name]) for name in names})
 

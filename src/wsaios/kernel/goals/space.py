@@ -56,7 +56,8 @@ class Range(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def within(self, low: float | None, high: float | None) -> "Range | None":
         """Return the part of the range between two bounds, or None if it is empty. A bound of None is open."""
-        low, high = max(self.low, -math.inf if low is None else low), min(self.high, math.inf if high is None else high)
+        low = max(self.low, -math.inf if low is None else low)
+        high = min(self.high, math.inf if high is None else high)
         if low > high:
             return None
         if step := self.step or int(self.integer):
@@ -135,7 +136,8 @@ def strategy_of(given: Mapping[str, Any], where: str) -> Strategy:
     Raises:
         InvalidInput: names the invalid part.
     """
-    actions, workflow = given.get("actions", []), given.get("workflow", "")
+    actions = given.get("actions", [])
+    workflow = given.get("workflow", "")
     if not isinstance(actions, list) or not all(isinstance(each, str) and each for each in actions):
         raise InvalidInput(f"{where}, actions", f"must be a list of handler names, not {actions!r:.80}")
     if not isinstance(workflow, str) or bool(actions) == bool(workflow):

@@ -191,7 +191,8 @@ class Changes:
         """Return the new changes as (component, key, value), for the commit being built."""
         if not self._fresh:
             return []
-        fresh, self._fresh = self._fresh, []
+        fresh = self._fresh
+        self._fresh = []
         self._drafted.extend(fresh)
         return [(change.component, change.key, change.value) for change, _ in fresh]
 

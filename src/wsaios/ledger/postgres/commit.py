@@ -84,7 +84,8 @@ class CommitWriter:
         check_row_count(self._ledger, write, await self._session.change(write.name, write.parameters))
 
     async def _purge(self, ranges: Sequence[tuple[int, int]], limit: int) -> int:
-        firsts, lasts = [first for first, _ in ranges], [last for _, last in ranges]
+        firsts = [first for first, _ in ranges]
+        lasts = [last for _, last in ranges]
         chosen = await self._session.rows("purge_choose", firsts=firsts, lasts=lasts, limit=limit)
         if not chosen:
             return 0

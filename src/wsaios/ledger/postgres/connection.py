@@ -102,7 +102,8 @@ class SharedConnection:
         """Close the connection. Safe to call twice."""
         self._closed = True
         async with self._lock:
-            session, self._session = self._session, None
+            session = self._session
+            self._session = None
             if session is not None:
                 await session.close()
 
@@ -146,7 +147,8 @@ class SharedConnection:
 
     def _lose(self, session: Session) -> None:
         if self._session is session:
-            self._session, self.doubtful = None, True
+            self._session = None
+            self.doubtful = True
             # If every statement got its response, the session can have no further effect.
             if not self._idle:
                 self._lost.append((session.pid, self._since))

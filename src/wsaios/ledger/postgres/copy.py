@@ -100,7 +100,8 @@ class PostgresCopyEndpoint:
 
     def close(self) -> None:
         """Give up ownership and close the connection. Safe to call twice."""
-        session, self._opened = self._opened, None
+        session = self._opened
+        self._opened = None
         if session is not None:
             self._bridge.run(self._leave(session))
         self._bridge.close()

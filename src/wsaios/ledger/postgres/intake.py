@@ -30,7 +30,8 @@ def tasks_of(record: IntakeRecord) -> list[tuple[int, IntakeTask]]:
     if record.kind == IntakeKind.TASKS:
         return list(zip(ids, _CALLS.decode(record.body), strict=True))
     part = _ROWS.decode(record.body)
-    task, given = part.like.task, part.like.given
+    task = part.like.task
+    given = part.like.given
     calls = [IntakeTask(msgspec.structs.replace(task, payload=payload), given) for payload in part.rows]
     return list(zip(ids, calls, strict=True))
 
@@ -119,9 +120,12 @@ async def batches_in(session: Session, limit: int) -> list[Batch]:
 
 
 def _view(record: IntakeRecord, number: int, left: IntakeTask) -> TaskView:
-    new, at_us, state = left.task, record.at_us, State.PENDING
+    new = left.task
+    at_us = record.at_us
+    state = State.PENDING
     shard = Shard(0, new.lane, new.tenant, new.handler, record.batch, new.concurrency_key, grade_of(new.priority))
     body = Body(at_us, new.priority, deadline_us=new.deadline_us, options=new.options, traceparent=new.traceparent)
-    body.reason, body.history = NOT_ADMITTED, [(state, at_us, 1, NOT_ADMITTED)]
+    body.reason = NOT_ADMITTED
+    body.history = [(state, at_us, 1, NOT_ADMITTED)]
     task = Task(number, 0, state, 1, 0, left.due_us(at_us), new.expires_us, body)
     return TaskView(shard, live=task, payload=Payload(number, new.codec, new.payload))

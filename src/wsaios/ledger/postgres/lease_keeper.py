@@ -31,7 +31,8 @@ class LeaseKeeper:
 
         If the work took long, `renew` stores the lease in the owner row before the second session stops advertising it.
         """
-        loop, tasks = asyncio.get_running_loop(), []
+        loop = asyncio.get_running_loop()
+        tasks = []
 
         def begin() -> None:
             tasks.append(loop.create_task(self._advertise(session), name="wsaios-lease-keeper"))
@@ -48,11 +49,13 @@ class LeaseKeeper:
                 await cancel_and_wait(task)
 
     async def _advertise(self, session: Session) -> None:
-        other, traffic = None, session.watchdog.traffic()
+        other = None
+        traffic = session.watchdog.traffic()
         try:
             while True:
                 await asyncio.sleep(self._lease_s / _POLLS_PER_LEASE)
-                before, traffic = traffic, session.watchdog.traffic()
+                before = traffic
+                traffic = session.watchdog.traffic()
                 if traffic != before:
                     with suppress(*DRIVER_ERRORS):
                         if other is None or other.closed():

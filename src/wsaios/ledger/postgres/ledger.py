@@ -191,10 +191,12 @@ class PostgresLedger:
     def close(self) -> None:
         """Close the ledger and the reader returned by `reads`, and release the lock. Safe to call twice."""
         with self._mutex:
-            reader, self._reader = self._reader, None
+            reader = self._reader
+            self._reader = None
             if reader is not None:
                 reader.close()
-            owned, self._owned = self._owned, None
+            owned = self._owned
+            self._owned = None
             if owned is not None:
                 self._bridge.run(self._leave(owned))
             self._bridge.close()
@@ -216,7 +218,8 @@ class PostgresLedger:
             raise
 
     async def _write(self, owned: _OwnerSession, batch: PreparedCommit) -> Committed:
-        purged, began_s = 0, time.monotonic()
+        purged = 0
+        began_s = time.monotonic()
         if batch.families:
             purged = await owned.writer.write(batch)
             self._renewed_s = began_s
@@ -278,7 +281,8 @@ class PostgresLedger:
             raise
 
     async def _begin_again(self, holder: Holder) -> RecoveryState:
-        owned, self._owned = self._owned, None
+        owned = self._owned
+        self._owned = None
         if owned is not None and owned.healthy:
             session = owned.session
         else:
@@ -336,7 +340,9 @@ class PostgresLedger:
         owned = _OwnerSession(self.name, session, self._failpoint, self._lease_us)
         owned.writer.checkpoints = await session.value("checkpoints_any")
         self._tokens = self._tokens[-1:]
-        self._owned, self._epoch, self._renewed_s = owned, epoch, began_s
+        self._owned = owned
+        self._epoch = epoch
+        self._renewed_s = began_s
         return state
 
     async def _check(self, *, half: bool) -> list[str]:

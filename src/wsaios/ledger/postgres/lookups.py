@@ -108,7 +108,8 @@ class PostgresLookups:
 
     @answer.register
     async def _(self, query: IdempotencyOf) -> Answer:
-        tenants, keys = [pair[0].encode() for pair in query.pairs], [pair[1].encode() for pair in query.pairs]
+        tenants = [pair[0].encode() for pair in query.pairs]
+        keys = [pair[1].encode() for pair in query.pairs]
         rows = await self._session.rows("keys_of", tenants=tenants, keys=keys, now_us=query.now_us)
         return Answer(keys=records.keys_of(rows))
 
@@ -176,7 +177,8 @@ class PostgresLookups:
 
     @answer.register
     async def _(self, query: EntriesOfRequests) -> Answer:
-        digests, occurrences = [each[0] for each in query.requests], [each[1] for each in query.requests]
+        digests = [each[0] for each in query.requests]
+        occurrences = [each[1] for each in query.requests]
         return await self._entries("answers_of_requests", digests=digests, occurrences=occurrences)
 
     @answer.register

@@ -73,7 +73,8 @@ async def claim_of(session: Session) -> OwnerClaim:
         raise LedgerBroken(session.ledger, "the owner row is missing; restore the ledger from a backup")
     ((_, named, kind, host, pid, boot_id, started, who, since_us, left_us, clean),) = found
     holder = Holder(kind, who, host, pid, boot_id, started, since_us)
-    gone, late = holder.gone(), left_us is not None and left_us < 0
+    gone = holder.gone()
+    late = left_us is not None and left_us < 0
     locked = await session.value("lock_holder") if gone or late else None
     if late and not gone and locked is not None and await _as_login(session, "session_busy", locked):
         # The owner is not hung: it is waiting for a lock, a slow disk or a slow network, and a successor would wait
@@ -113,7 +114,8 @@ class LockAcquirer:
             LedgerOwned: an owner holds the ledger, or a client holds it for longer than `wait_s`.
             LedgerUnavailable: the session of an owner whose lease has expired cannot be terminated.
         """
-        began, until_s = time.monotonic(), 0.0
+        began = time.monotonic()
+        until_s = 0.0
         while True:
             locked = await self._session.value("lock_take", schema=self._schema)
             claim = await self.claim()

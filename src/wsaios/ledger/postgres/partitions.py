@@ -116,7 +116,8 @@ class Partitions:
             The number of tasks dropped, and the id below which tasks may be pruned row by row.
         """
         clock_us = await self._session.value("clock_of")
-        removed, self.unfinished = 0, False
+        removed = 0
+        self.unfinished = False
         for day in await make_ahead(self._session, clock_us):
             if start_us(day + 1) <= before_us:
                 removed += await self._drop_day(epoch, day, before_us, incremental=incremental)
@@ -137,14 +138,17 @@ class Partitions:
         if self._retry_us.get(day, before_us) > before_us:
             return 0
         if await self._session.value("day_over", day=day, before_us=before_us):
-            count, self._count = self._count, None
+            count = self._count
+            self._count = None
             if count is None or count.day != day:
                 count = _Count(day, before_us)
             while await self._count_chunk(epoch, count):
                 if incremental:
-                    self._count, self.unfinished = count, True
+                    self._count = count
+                    self.unfinished = True
                     return 0
-            shards, counts = list(count.shards), list(count.shards.values())
+            shards = list(count.shards)
+            counts = list(count.shards.values())
             if await self._run_in_transaction(
                 epoch, "day_drop", day=day, before_us=count.before_us, shards=shards, counts=counts
             ):

@@ -105,7 +105,8 @@ class PostgresReads:
         """Close the connection. Safe to call twice."""
         with self._mutex:
             self._closed = True
-            session, self._session = self._session, None
+            session = self._session
+            self._session = None
             if session is not None:
                 self._bridge.run(session.close())
             self._bridge.close()

@@ -68,7 +68,8 @@ def runs_of(rows: Rows) -> list[Run]:
     """Decode rows into workflow runs."""
     found = [Run(*row[:11]) for row in rows]
     for run, row in zip(found, rows, strict=True):
-        run.failure, run.callback = _failure(row[11]), row[12]
+        run.failure = _failure(row[11])
+        run.callback = row[12]
     return found
 
 

@@ -45,7 +45,8 @@ async def version_of(session: Session, ledger: str, schema: str) -> int:
         if any_table:
             raise LedgerBroken(ledger, f"schema {schema!r} has tables of another program; choose another with ?schema=")
         return 0
-    known, version = len(migrations("postgres")), int(await session.value("schema_version"))
+    known = len(migrations("postgres"))
+    version = int(await session.value("schema_version"))
     if version > known:
         raise LedgerTooNew(ledger, version, known)
     return version
@@ -99,8 +100,11 @@ async def require(session: Session, ledger: str, schema: str) -> None:
         LedgerBroken, LedgerTooNew: see `version_of`.
         LedgerUnavailable: the schema is missing, older or renamed; only an owner may fix that.
     """
-    known, version = len(migrations("postgres")), await version_of(session, ledger, schema)
-    usable, until_s, pending = oldest_usable("postgres", known), time.monotonic() + _UPGRADE_WAIT_S, True
+    known = len(migrations("postgres"))
+    version = await version_of(session, ledger, schema)
+    usable = oldest_usable("postgres", known)
+    until_s = time.monotonic() + _UPGRADE_WAIT_S
+    pending = True
     while version < usable and pending and time.monotonic() < until_s:
         if pending := await _is_upgrade_pending(session, version):
             await asyncio.sleep(_POLL_S)

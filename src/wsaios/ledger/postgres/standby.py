@@ -19,7 +19,9 @@ class PostgresWatch:
         self._connection = SharedConnection(url)
         self._lease_s = lease_s
         self._seen = False
-        self._polled_s, self._grace_until_s, self._lapsed = 0.0, 0.0, False
+        self._polled_s = 0.0
+        self._grace_until_s = 0.0
+        self._lapsed = False
 
     def begin(self) -> None:
         """Note that polling begins, so that the time before it does not count as a gap."""
@@ -66,5 +68,6 @@ class PostgresWatch:
         now_s = time.monotonic()
         if now_s - self._polled_s > _POLL_GAP_S and not self._lapsed:
             self._grace_until_s = now_s + self._lease_s
-        self._polled_s, self._lapsed = now_s, lapsed
+        self._polled_s = now_s
+        self._lapsed = lapsed
         return lapsed and now_s < self._grace_until_s

@@ -133,7 +133,9 @@ def _copy(source: apsw.Connection, partial: Path, fd: int, advance: Advance) -> 
     Unlike a copy of the pages, the file has nothing of deleted rows. It is also not in write-ahead mode, which is how
     `connect` recognizes a backup that was copied over a ledger.
     """
-    total, reported, synced = used_bytes(source), 0, 0
+    total = used_bytes(source)
+    reported = 0
+    synced = 0
 
     def report() -> bool:
         nonlocal reported, synced

@@ -180,7 +180,8 @@ class SqliteCopyEndpoint:
                 raise
 
     def _disconnect(self) -> None:
-        connection, self._opened = self._opened, None
+        connection = self._opened
+        self._opened = None
         if connection is not None:
             with suppress(apsw.Error):
                 connection.set_busy_timeout(0)

@@ -232,7 +232,8 @@ class SqliteLedger:
             for reader in list(self._readers):
                 reader.close()
             self._readers.clear()
-            session, self._session = self._session, None
+            session = self._session
+            self._session = None
             if session is not None:
                 # Best effort: the next owner completes whatever fails here.
                 with suppress(apsw.Error):

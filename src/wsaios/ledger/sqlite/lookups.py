@@ -64,7 +64,8 @@ def in_parts(read: Callable[[Sequence[int]], T], ids: Sequence[int]) -> list[T]:
     except apsw.TooBigError:
         if len(ids) == 1:
             raise
-    ordered, half = sorted(ids), len(ids) // 2
+    ordered = sorted(ids)
+    half = len(ids) // 2
     return in_parts(read, ordered[:half]) + in_parts(read, ordered[half:])
 
 
@@ -82,7 +83,8 @@ class SqliteLookups:
 
     def payloads(self, name: str, ids: Sequence[int]) -> dict[int, Payload]:
         """Return arguments, results or checkpoints by task id; `name` is the statement that selects them."""
-        found, sql = {}, self._sql[name]
+        found = {}
+        sql = self._sql[name]
         for sizes, data in in_parts(lambda some: self._cursor.execute(sql, {"ids": as_json(some)}).get, ids):
             offset = 0
             for task, codec, size in _SIZES.decode(sizes):

@@ -192,7 +192,8 @@ class SqliteReads:
     def close(self) -> None:
         """Release the connection. Safe to call twice."""
         with self._mutex:
-            connection, self._connection = self._connection, None
+            connection = self._connection
+            self._connection = None
             if connection is not None and self._path is not None:
                 connection.close(force=True)
 
@@ -231,7 +232,8 @@ class SqliteReads:
 
 def _with_results(outcomes: list[Outcome], data: bytes) -> list[tuple[Outcome, bytes]]:
     """Pair each outcome with its slice of the concatenated result bytes."""
-    found, place = [], 0
+    found = []
+    place = 0
     for outcome in outcomes:
         found.append((outcome, data[place : place + outcome.size] if outcome.size else b""))
         place += outcome.size

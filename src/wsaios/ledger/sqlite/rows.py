@@ -18,7 +18,8 @@ def _ids(name: str, ids: Iterable[int]) -> list[Write]:
 
 
 def _bytes(name: str, payloads: Sequence[Payload | StageAdvance]) -> list[Write]:
-    rows, offset = [], 0
+    rows = []
+    offset = 0
     for item in payloads:
         size = len(item.data)
         rows.append((item.id, item.codec, offset, size))
@@ -35,7 +36,8 @@ def _accepted(batch: Commit) -> list[Write]:
 
 
 def _passed(batch: Commit) -> list[Write]:
-    rows, grown = batch.passed, Counter([one.shard for one in batch.passed])
+    rows = batch.passed
+    grown = Counter([one.shard for one in batch.passed])
     grown.subtract([one.was for one in rows])
     return [
         *_rows("tasks_pass", [(one.id, one.stored_fence, one.was, one.shard) for one in rows], PASSED),
@@ -69,9 +71,12 @@ def _outcomes(outcomes: Sequence[Outcome], results: Sequence[Payload]) -> dict[s
     chunks: list[bytes] = []
     end = 0
     for o in outcomes:
-        offset, size, data = None, 0, found.get(o.id)
+        offset = None
+        size = 0
+        data = found.get(o.id)
         if data is not None:
-            offset, size = end, len(data)
+            offset = end
+            size = len(data)
             end += size
             chunks.append(data)
         rows.append(
@@ -95,7 +100,8 @@ def _outcomes(outcomes: Sequence[Outcome], results: Sequence[Payload]) -> dict[s
 
 
 def _definitions(batch: Commit) -> list[Write]:
-    rows, offset = [], 0
+    rows = []
+    offset = 0
     for each in batch.definitions:
         rows.append((each.version, each.name, each.created_us, offset, len(each.content)))
         offset += len(each.content)
@@ -117,7 +123,9 @@ def _facts(batch: Commit) -> list[Write]:
 
 def _records(batch: Commit) -> list[Write]:
     stored, deleted = record_changes(batch)
-    rows, values, offset = [], [each.value or b"" for each in stored], 0
+    rows = []
+    values = [each.value or b"" for each in stored]
+    offset = 0
     for each, value in zip(stored, values, strict=True):
         rows.append((each.collection, each.key, each.expires_us, offset, len(value)))
         offset += len(value)
@@ -128,9 +136,11 @@ def _records(batch: Commit) -> list[Write]:
 def _entries(batch: Commit) -> list[Write]:
     writes = []
     for name, entries in entry_changes(batch):
-        rows, offset = [], 0
+        rows = []
+        offset = 0
         for e in entries:
-            ended, size = e.completion and as_json(e.completion), len(e.data)
+            ended = e.completion and as_json(e.completion)
+            size = len(e.data)
             rows.append((e.batch, e.task, e.handler, e.digest, e.occurrence, e.token_limit, e.job, ended, offset, size))
             offset += size
         writes.append(Write(name, {"rows": as_json(rows), "data": _joined([each.data for each in entries])}))

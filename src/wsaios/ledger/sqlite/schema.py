@@ -26,7 +26,8 @@ def version_of(connection: apsw.Connection, ledger: str) -> int:
         LedgerBroken: the database belongs to another program.
         LedgerTooNew: a newer version wrote it.
     """
-    empty, known = connection.pragma("schema_version") == 0, len(migrations("sqlite"))
+    empty = connection.pragma("schema_version") == 0
+    known = len(migrations("sqlite"))
     marked = connection.pragma("application_id")
     if marked != APPLICATION_ID and not (empty and marked == 0):
         raise LedgerBroken(ledger, "it is a SQLite database of another program; choose another file")
@@ -75,7 +76,8 @@ def _is_upgrade_pending(ledger: str, path: Path, lock: Path) -> bool:
         if found in {0, len(migrations("sqlite"))}:
             return found == 0
         # An owner of an older release holds the lock too, but it has already recorded itself in the ledger.
-        holder, since_us = holder_of(lock), connection.execute(statements("sqlite", "recovery")["owner_since"]).get
+        holder = holder_of(lock)
+        since_us = connection.execute(statements("sqlite", "recovery")["owner_since"]).get
         return holder is None or holder.since_us > since_us
 
 

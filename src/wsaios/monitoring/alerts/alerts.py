@@ -76,7 +76,8 @@ class AlertLog:
 
     def saved(self) -> None:
         """Note that the changes are stored, and forget the alerts that cannot change again."""
-        self.changed, self.events = set(), []
+        self.changed = set()
+        self.events = []
         kept = {alert.id for alert in (*self.firing(), *self.acting())}
         self.alerts = {key: alert for key, alert in self.alerts.items() if key in kept}
 

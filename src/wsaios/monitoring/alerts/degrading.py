@@ -73,7 +73,8 @@ class Degrading:
 
     def wanted(self, config: AlertsConfig) -> Degradation | None:
         """Return what the core must do."""
-        degraded, options = self.degraded, config.degrade
+        degraded = self.degraded
+        options = config.degrade
         if degraded is None or options is None:
             return None
         until_us = int((degraded.since_s + options.max_hold_s) * 1e6)

@@ -88,7 +88,8 @@ class Scaling:
         for lane in self.scaled.keys() - pools.keys():
             self._scale_in(lane, 0, "scaling is no longer configured", sample.now_s)
         for lane, pool in pools.items():
-            load, options = sample.lanes.get(lane, LaneSample(0, 0)), config.scale.get(lane, ScaleConfig())
+            load = sample.lanes.get(lane, LaneSample(0, 0))
+            options = config.scale.get(lane, ScaleConfig())
             if (scaled := self.scaled.get(lane)) is not None:
                 # The settings may have changed, or the previous leader had others.
                 scaled.least = max(scaled.least, pool.least) if pool.shared else pool.least
@@ -140,7 +141,8 @@ class Scaling:
         size = max(size, scaled.least)
         if size < scaled.size:
             self._log.record(scaled.alert, "scale_in", f"lane:{lane}", _change(scaled.size, size), cause, now_s)
-            scaled.size, scaled.changed_s = size, now_s
+            scaled.size = size
+            scaled.changed_s = now_s
             self._demand.pop(lane, None)
 
 

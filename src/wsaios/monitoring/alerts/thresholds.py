@@ -60,7 +60,8 @@ class Thresholds(Source):
         config = self.config
         for lane, load in sample.lanes.items():
             for name in RULES:
-                rule, subject = config.rule(name, lane), f"lane:{lane}"
+                rule = config.rule(name, lane)
+                subject = f"lane:{lane}"
                 if not rule.enabled:
                     self._flags.pop((name, subject), None)
                     continue
@@ -77,7 +78,9 @@ class Thresholds(Source):
         """Yield the conditions that hold if the rows of all batches count. They fire no alert, but they add workers."""
         for lane, load in sample.lanes.items():
             for name in RULES:
-                rule, subject, value = self.config.rule(name, lane), f"lane:{lane}", _values(name, load)[0]
+                rule = self.config.rule(name, lane)
+                subject = f"lane:{lane}"
+                value = _values(name, load)[0]
                 wanted = rule.enabled and load.without_batches is not None and value > rule.above
                 if self._backlog[name, subject].update(sample.now_s, rule.for_s, self.config.clear_s, wanted=wanted):
                     message = _MESSAGES[name].format(value=value, lane=lane, above=rule.above)

@@ -35,9 +35,11 @@ class Failures:
     def failed(self, subject: str, cause: str, now_s: float) -> None:
         """Count a failure. `cause` is the kind of error: its message may hold a tenant's data."""
         row = self._rows.use(subject)
-        row.count, row.last_s = row.count + 1, now_s
+        row.count = row.count + 1
+        row.last_s = now_s
         if row.count >= self._config.count:
-            row.unreported, row.cause = row.count, cause[:_MAX_CAUSE]
+            row.unreported = row.count
+            row.cause = cause[:_MAX_CAUSE]
 
     def check(self, now_s: float) -> Iterator[Condition]:
         """Yield a condition for each subject that keeps failing."""

@@ -50,7 +50,8 @@ class LaneForecasts:
             # Steps keep their grid, or a season would drift.
             self._step_end_s += step_s * (1 + (now_s - self._step_end_s) // step_s)
             judged = [self._judge(*key, total / self._samples) for key, total in self._sums.items()]
-            self._found, self._samples = [each for each in judged if each is not None], 0
+            self._found = [each for each in judged if each is not None]
+            self._samples = 0
             self._sums.clear()
         if self._config.model == "lstm":
             self._keep_trained()
@@ -79,7 +80,9 @@ class LaneForecasts:
                 self._training = series, self._train(list(series.history), config.season)
                 series.untrained_steps = 0
         elif self._training[1].done():
-            (series, future), self._training, self._failed = self._training, None, []
+            (series, future) = self._training
+            self._training = None
+            self._failed = []
             if (error := future.exception()) is not None:
                 self._failed = [Condition("lstm_training", "", f"the LSTM could not be trained: {error}")]
                 return

@@ -50,7 +50,8 @@ class Lstm:
 
     def learn(self, value: float) -> None:
         """Advance the network's state by one step. Its weights do not change."""
-        weights, size = self._weights, len(self._hidden)
+        weights = self._weights
+        size = len(self._hidden)
         given = [*inputs_of((value - weights.mean) / weights.scale, self._step, weights.season), *self._hidden, 1.0]
         sums = [sum(map(mul, row, given)) for row in weights.gates]
         for unit in range(size):

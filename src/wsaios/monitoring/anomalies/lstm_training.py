@@ -31,7 +31,8 @@ def train(values: Sequence[float], season: int) -> Weights:
     windows = rows[:split].unfold(0, _WINDOW + 1, 1).transpose(1, 2)
     torch.set_num_threads(1)
     torch.manual_seed(0)
-    layer, output = torch.nn.LSTM(rows.shape[1], _HIDDEN, batch_first=True), torch.nn.Linear(_HIDDEN, 1)
+    layer = torch.nn.LSTM(rows.shape[1], _HIDDEN, batch_first=True)
+    output = torch.nn.Linear(_HIDDEN, 1)
     parameters = [*layer.parameters(), *output.parameters()]
     optimizer = torch.optim.Adam(parameters, _LEARNING_RATE)
 

@@ -17,6 +17,7 @@ class ProcessUsage:
 
     def measure(self) -> list[Usage]:
         """Return the share of one core that was used since the previous call, and the resident memory."""
-        (then_s, used_s), self._before = self._before, (time.monotonic(), time.process_time())
+        (then_s, used_s) = self._before
+        self._before = (time.monotonic(), time.process_time())
         cpu = (self._before[1] - used_s) / max(self._before[0] - then_s, 1e-6)
         return [Usage("cpu", "scheduler", cpu), Usage("memory", "scheduler", processes.resident_bytes() / _MIB, "MiB")]

@@ -54,7 +54,8 @@ def read_table(path: Path, time_column: str, value_column: str) -> Series:
         InputError: the file cannot be read, or a row is wrong.
     """
     name = str(path)
-    table, points = Table(path, name, wanted=(time_column, value_column)), []
+    table = Table(path, name, wanted=(time_column, value_column))
+    points = []
     day_first = cache(partial(_is_day_first, table, time_column))
     excel = cache(partial(_has_excel_days, table, time_column))
     for row in table.rows():
@@ -62,7 +63,8 @@ def read_table(path: Path, time_column: str, value_column: str) -> Series:
             if column not in row.values:
                 hint = "; name the columns with " + option("time_column") + " and " + option("value_column")
                 raise missing_column(row, column, name, hint)
-        when, cell = row.values[time_column], row.values[value_column]
+        when = row.values[time_column]
+        cell = row.values[value_column]
         try:
             at = _time(str(when).strip(), table, day_first, excel)
         except InputError:

@@ -83,7 +83,8 @@ class Residuals:
     def observe(self, value: float) -> Verdict:
         """Judge and learn the next value."""
         expected = self.forecaster.forecast()
-        residual, tolerance = value - expected, math.inf
+        residual = value - expected
+        tolerance = math.inf
         if self._deviation.count >= WARM_UP_STEPS:
             sigma = self._deviation.mean * _SIGMA_PER_MEAN_DEVIATION
             tolerance = max(self._sigmas * sigma, _MIN_SHARE * abs(expected), self._min_rise or 0.0)

@@ -60,7 +60,8 @@ def find_anomalies(series: Series, config: ForecastConfig) -> Findings:
         InvalidInput: the series is too short.
         MissingExtra: the LSTM needs torch.
     """
-    first, values = first_judged(config), series.values
+    first = first_judged(config)
+    values = series.values
     if len(values) <= first:
         raise InvalidInput(series.name, f"has {len(values):,} points, and the forecaster needs more than {first:,}")
     residuals = Residuals(_forecaster(values, config), config)
@@ -69,7 +70,8 @@ def find_anomalies(series: Series, config: ForecastConfig) -> Findings:
     for anomalous, group in groupby(range(first, len(values)), lambda index: verdicts[index].anomalous):
         if anomalous:
             steps = list(group)
-            start, end = steps[0], steps[-1] + 1
+            start = steps[0]
+            end = steps[-1] + 1
             resolved_at = series.times[end] if end < len(values) else None
             anomalies.append(Anomaly(series.times[start], resolved_at, values[start], verdicts[start].expected))
     return Findings(series.name, len(values), series.times[first], anomalies)

@@ -74,7 +74,8 @@ class Anomalies(Source):
     def _tasks_finished(self, finished: Sequence[Closed]) -> None:
         successes: Counter[str] = Counter()
         for closed in finished:
-            outcome, handler = closed.outcome, closed.handler
+            outcome = closed.outcome
+            handler = closed.handler
             if outcome.state in _FAILED:
                 cause = outcome.failure.kind if outcome.failure else "no cause"
                 self._failures.failed(f"handler:{handler}", cause, outcome.ended_us / 1e6)

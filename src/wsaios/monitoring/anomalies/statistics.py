@@ -30,7 +30,8 @@ class Baseline:
     def add(self, value: float) -> None:
         """Learn a value."""
         self.count += 1
-        weight, difference = 1 / min(self.count, self._memory), value - self.mean
+        weight = 1 / min(self.count, self._memory)
+        difference = value - self.mean
         self.mean += weight * difference
         self._variance = (1 - weight) * (self._variance + weight * difference * difference)
 
@@ -47,7 +48,8 @@ class Streak:
         """Add an observation, and return the flag."""
         self._against = 0 if on == self.on else self._against + 1
         if self._against >= self._length:
-            self.on, self._against = on, 0
+            self.on = on
+            self._against = 0
         return self.on
 
 

@@ -28,7 +28,8 @@ class Generator:
 
     async def run(self, steps: Sequence[Step], begun: Callable[[Step], None]) -> None:
         """Run the steps, whose users must not decrease, then wait for the requests in progress."""
-        start_s, users = 0.0, 0
+        start_s = 0.0
+        users = 0
         async with asyncio.TaskGroup() as group:
             for step in steps:
                 begun(step)

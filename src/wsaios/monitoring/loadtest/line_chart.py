@@ -85,8 +85,10 @@ def render_svg(
 def _chart(chart: Chart, left: int, top: int, width: int, marks: Sequence[Mark]) -> list[str]:
     xs = [_along(x, logarithmic=chart.logarithmic) for x, _ in chart.points]
     most = _round_up(max(y for _, y in chart.points) * _ABOVE)
-    x0, x1 = left + _LEFT, left + width - _RIGHT
-    y0, y1 = top + _HEIGHT - _BOTTOM, top + _TOP
+    x0 = left + _LEFT
+    x1 = left + width - _RIGHT
+    y0 = top + _HEIGHT - _BOTTOM
+    y1 = top + _TOP
     first, last = chart.x_range or (min(xs), max(xs))
     span = last - first or 1.0
     at = [

@@ -37,13 +37,16 @@ async def run(test: LoadTest, key: str, begun: Callable[[Step], None]) -> Report
     async with _session(key, test.connections) as load, _session(key, 1) as control:
         target = Target(load, test.url, test.request, test.timeout_s)
         await target.check()
-        tally, observer = Tally(test.steps), Observer(control, test.url, test.timeout_s)
-        started_at, started_s = datetime.now(UTC), time.perf_counter()
+        tally = Tally(test.steps)
+        observer = Observer(control, test.url, test.timeout_s)
+        started_at = datetime.now(UTC)
+        started_s = time.perf_counter()
 
         def clock() -> float:
             return time.perf_counter() - started_s
 
-        watching, interrupted = asyncio.create_task(observer.watch(clock)), False
+        watching = asyncio.create_task(observer.watch(clock))
+        interrupted = False
         try:
             await Generator(target.send, tally, clock, test.think_s).run(test.steps, begun)
             await asyncio.sleep(test.watch_s)

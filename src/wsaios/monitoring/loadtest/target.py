@@ -45,14 +45,18 @@ class _Refused(Exception):
     """The server answered with an error. `cause` is short enough to count by, and `detail` is for the user."""
 
     def __init__(self, status: int, body: bytes) -> None:
-        name, self.detail = "", "the answer is not from `wsaios serve`"
+        name = ""
+        self.detail = "the answer is not from `wsaios serve`"
         with suppress(msgspec.DecodeError, AttributeError, LookupError, TypeError):
             found = msgspec.json.decode(body)
             if "error" in found:
-                name, self.detail = found["error"]["code"] or "", found["error"]["message"]
+                name = found["error"]["code"] or ""
+                self.detail = found["error"]["message"]
             else:
-                name, self.detail = found["type"].rpartition(":")[2], found["detail"]
-        self.status, self.cause = status, f"{status} {name}".strip()
+                name = found["type"].rpartition(":")[2]
+                self.detail = found["detail"]
+        self.status = status
+        self.cause = f"{status} {name}".strip()
         super().__init__(self.cause)
 
 

@@ -92,8 +92,10 @@ class Counts:
     def _used(self, key: str, subtotal: Subtotal) -> None:
         """Add the growth of a subtotal. The core overwrites it with its running sum, until it opens another key."""
         if subtotal.day != self._day:
-            self._subtotals, self._day = {}, subtotal.day
-        group, now = (subtotal.tenant, subtotal.handler), subtotal.spend
+            self._subtotals = {}
+            self._day = subtotal.day
+        group = (subtotal.tenant, subtotal.handler)
+        now = subtotal.spend
         known_key, before = self._subtotals.get(group, (key, NOTHING))
         before = before if known_key == key else NOTHING
         self._subtotals[group] = key, now

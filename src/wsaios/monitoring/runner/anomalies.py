@@ -32,7 +32,8 @@ class AnomalyWatch(Source):
         """Use these settings. If they differ from the previous ones, the detectors learn anew."""
         if config == self._config:
             return
-        self._config, self._detectors = config, None
+        self._config = config
+        self._detectors = None
         self.reads_finished = self.reads_running = False
         if config is not None and config.enabled:
             self._detectors = Anomalies(config, self._runs, self._usage, train_in_child)
@@ -57,7 +58,8 @@ class AnomalyWatch(Source):
         return () if core is None else core.runs.unfinished()
 
     def _usage(self) -> list[Usage]:
-        measured, source = self._process.measure(), self._wiring.service.workers.source
+        measured = self._process.measure()
+        source = self._wiring.service.workers.source
         for worker in () if source is None else source.workers().items:
             if worker.state != "stopped":
                 subject = f"worker:{worker.id}"

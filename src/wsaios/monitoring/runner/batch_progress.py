@@ -15,12 +15,14 @@ class BatchProgress:
 
         A batch waits its turn if one that makes progress has the same handler, or fills the same lane.
         """
-        executor, seen = core.executor, {}
+        executor = core.executor
+        seen = {}
         places: dict[int, set[tuple[str, str]]] = {}
         for shard in core.table.shards.values():
             if (batch := core.table.batches.get(shard.batch)) is None:
                 continue
-            ended, lane = sum(batch.ended.values()), lane_of(shard, executor.handlers)
+            ended = sum(batch.ended.values())
+            lane = lane_of(shard, executor.handlers)
             before = self._seen.get(batch.id)
             # A batch that is paused, or still being uploaded, is not expected to finish rows.
             window = executor.windows.get(shard.id)

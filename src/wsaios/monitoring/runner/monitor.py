@@ -121,7 +121,9 @@ class Monitor:
 
     async def end(self) -> None:
         """Stop running. Alerts and actions stay stored for the next leader."""
-        task, self._task, self._term = self._task, None, None
+        task = self._task
+        self._task = None
+        self._term = None
         self._leading = self._sampler.active = False
         self._use_fallbacks({}, now=False)
         if task is not None:
@@ -151,7 +153,8 @@ class Monitor:
 
     async def _run(self) -> None:
         while True:
-            begun_s, core = time.monotonic(), self._wiring.loop.core
+            begun_s = time.monotonic()
+            core = self._wiring.loop.core
             pause_s = self.config.interval_s
             try:
                 if core is not None and self._wiring.loop.running():
@@ -159,7 +162,8 @@ class Monitor:
                     pause_s = max(pause_s, min(_MAX_PAUSE_S, (time.monotonic() - begun_s) * _PAUSE_FACTOR))
                     term = await self._step(core, sample)
                     if not self.config.enabled and not term.log.alerts:
-                        self._sampler.active, self._term = False, None
+                        self._sampler.active = False
+                        self._term = None
                         return
             except NotRunning:
                 pass

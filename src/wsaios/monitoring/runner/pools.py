@@ -69,7 +69,9 @@ class ProcessPool(Pool):
     def resize(self, workers: int, options: ScaleConfig) -> bool:
         """Change its slots and its maximum of processes. Surplus processes finish their calls."""
         del options
-        workers, spec, wiring = max(workers, self._least), self._spec, self._wiring
+        workers = max(workers, self._least)
+        spec = self._spec
+        wiring = self._wiring
         if workers != self._workers:
             self._workers = workers
             processes = replace(spec.processes, count=spec.processes.count and workers)
@@ -132,7 +134,8 @@ class HookPool(Pool):
 
     def size(self, options: ScaleConfig) -> PoolSize:
         """Return the number of active workers, and the bounds."""
-        remote, least = self._wiring.remote, 1 if options.least is None else options.least
+        remote = self._wiring.remote
+        least = 1 if options.least is None else options.least
         workers = [] if remote is None else remote.workers().items
         size = max(least, sum(each.lane == self._lane and each.state == "active" for each in workers))
         return PoolSize(size, least, options.most or size, shared=True)
@@ -160,7 +163,10 @@ class HookPool(Pool):
 
     async def release(self) -> None:
         """Stop a hook that is running, and forget what it was told. The workers stay as they are."""
-        call, self._call, self._told, self.failure = self._call, None, None, ""
+        call = self._call
+        self._call = None
+        self._told = None
+        self.failure = ""
         if call is not None:
             call.cancel()
             await asyncio.wait([call])
@@ -178,7 +184,8 @@ class HookPool(Pool):
             self.failure = f"it took over {HOOK_TIMEOUT_S:g} s" if timed_out else message_of(error) or repr(error)
             self._retry_s = time.monotonic() + options.cooldown_s
         else:
-            self._told, self.failure = workers, ""
+            self._told = workers
+            self.failure = ""
 
 
 def pools_of(wiring: Wiring, remote: Mapping[str, object], folder: Path) -> dict[str, Pool]:

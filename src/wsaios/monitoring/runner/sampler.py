@@ -46,7 +46,8 @@ class Sampler:
         """Start to collect, without what an earlier period as the leader left."""
         self._waits.clear()
         self._finished.clear()
-        self.active, self._ready_us = True, {}
+        self.active = True
+        self._ready_us = {}
 
     def committed(self, effects: Effects, seconds: float | None) -> None:
         """Record a commit."""
@@ -77,13 +78,15 @@ class Sampler:
         return lane, shard.grade > 0, shard.batch in self._healthy
 
     def _lanes(self, core: Core, queued: Counter[Queue], latency_s: dict[Queue, float]) -> dict[str, LaneSample]:
-        slots, lanes = core.executor.slots, {}
+        slots = core.executor.slots
+        lanes = {}
         running = Counter[tuple[str, bool]]()
         for ref in slots if self._healthy else ():
             if (reservation := slots.reservation(ref)) is not None:
                 running[reservation.lane, reservation.shard.batch in self._healthy] += 1
         for lane in core.executor.lanes:
-            size, busy = slots.slots(lane), slots.slots(lane) - slots.free(lane)
+            size = slots.slots(lane)
+            busy = slots.slots(lane) - slots.free(lane)
             others, rows = ([(lane, urgent, healthy) for urgent in (True, False)] for healthy in (False, True))
             lanes[lane] = _load(size, busy, others + rows, queued, latency_s)
             if running[lane, True] or any(queued[each] or each in latency_s for each in rows):
@@ -94,7 +97,8 @@ class Sampler:
 
     def _started(self, core: Core, effects: Effects) -> None:
         self._commits += 1
-        table, stride = core.table, len(effects.works) // _CALLS_PER_COMMIT or 1
+        table = core.table
+        stride = len(effects.works) // _CALLS_PER_COMMIT or 1
         for work in effects.works[self._commits % stride :: stride]:
             task = table.tasks.get(work.attempts[0].task)
             if task is not None and task.state == State.RUNNING and len(history := task.body.history) > 1:
@@ -104,7 +108,8 @@ class Sampler:
 
     async def _count(self, core: Core) -> Counter[Queue]:
         """Count the ready tasks that may start, and note which shards are paused or held."""
-        executor, now_us = core.executor, self._wiring.clock.now_us()
+        executor = core.executor
+        now_us = self._wiring.clock.now_us()
         queued: Counter[Queue] = Counter()
         in_ledger: dict[Queue, list[int]] = defaultdict(list)
         self._blocked_us = {shard: at_us for shard, at_us in self._blocked_us.items() if shard in executor.windows}
@@ -150,9 +155,11 @@ def _percentile(weighted: list[tuple[int, int]]) -> int:
 
 
 def _running(core: Core) -> list[RunningTask]:
-    slots, found = core.executor.slots, []
+    slots = core.executor.slots
+    found = []
     for number, fence in slots:
-        task, reservation = core.table.tasks.get(number), slots.reservation((number, fence))
+        task = core.table.tasks.get(number)
+        reservation = slots.reservation((number, fence))
         if task is not None and reservation is not None and (task.state, task.fence) == (State.RUNNING, fence):
             found.append(RunningTask(number, reservation.shard.handler, reservation.lane, task.body.history[-1][1]))
     return found

@@ -70,20 +70,23 @@ class Webhook:
 
     async def close(self) -> None:
         """Stop sending. What is left stays queued."""
-        sending, self._sending = self._sending, None
+        sending = self._sending
+        self._sending = None
         if sending is not None:
             sending.cancel()
             await asyncio.wait([sending])
 
     async def _send_all(self) -> None:
-        records, retry_s = self._wiring.service.records, FIRST_RETRY_S
+        records = self._wiring.service.records
+        retry_s = FIRST_RETRY_S
         while self._queued and (config := self.config) is not None:
             self._queued = False
             try:
                 for record in await records.scan(ALERTS, _OUTBOX, "", 1, descending=False):
                     await self._send(config, record)
                     await records.write([RecordChange(ALERTS, record.key, None)])
-                    self._queued, retry_s = True, FIRST_RETRY_S
+                    self._queued = True
+                    retry_s = FIRST_RETRY_S
             except WsaiosError as error:
                 reason = _without_path(error, config.url)
                 self._wiring.log.warning("an alert could not be sent yet", retry_s=retry_s, reason=reason)
@@ -94,7 +97,8 @@ class Webhook:
         """Post a notification. Give it up, and return, if another attempt would fail in the same way."""
         from wsaios.engines.http import CallRefused, HttpAction, StatusFailed  # noqa: PLC0415  # httpx is slow to import
 
-        wiring, message = self._wiring, record.key.removeprefix(_OUTBOX)
+        wiring = self._wiring
+        message = record.key.removeprefix(_OUTBOX)
         headers = signed(signing_keys(config), message, wiring.clock.now_us() // 1_000_000, record.value)
         private = ALL_HOSTS if config.allow_private else private_hosts(wiring.settings)
         try:

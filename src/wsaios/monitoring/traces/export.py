@@ -59,7 +59,8 @@ class Exporter(SpanProcessor):
 
     async def stop(self) -> None:
         """Send the remaining spans, but wait at most `FLUSH_S` for that."""
-        queue, self._queue = self._queue, None
+        queue = self._queue
+        self._queue = None
         if queue is None:
             return
         # A daemon, so that a collector that does not answer cannot delay the exit either.

@@ -22,10 +22,12 @@ def attempt_span(parent: TraceContext, task: int, fence: int) -> TraceContext:
 
 def task_spans(closed: Closed, parent: TraceContext) -> Iterator[Span]:
     """Yield the span of a task, and below it one for each wait and each attempt since it was submitted or replayed."""
-    outcome, history = closed.outcome, closed.outcome.body.history
+    outcome = closed.outcome
+    history = closed.outcome.body.history
     earlier = [at for at, entry in enumerate(history[:-1]) if entry[0] >= State.SUCCEEDED]
     history = history[earlier[-1] + 1 :] if earlier else history
-    own, state = parent.child(f"task {outcome.id} {outcome.fence}"), State(outcome.state)
+    own = parent.child(f"task {outcome.id} {outcome.fence}")
+    state = State(outcome.state)
     attributes: Attributes = {
         "wsaios.task.id": encode(outcome.id),
         "wsaios.handler": closed.handler,
@@ -40,7 +42,8 @@ def task_spans(closed: Closed, parent: TraceContext) -> Iterator[Span]:
     name = f"step {closed.step}" if closed.step else f"task {closed.handler}"
     yield Span(name, own, parent, start_us, outcome.ended_us, attributes, error)
     for at, (entry, following) in enumerate(pairwise(history)):
-        was, then = State(entry[0]), State(following[0])
+        was = State(entry[0])
+        then = State(following[0])
         if was == State.RUNNING:
             failure = _failure(following) if then == State.RETRYING else error if then in _FAILED else None
             context = attempt_span(parent, outcome.id, entry[2])

@@ -52,7 +52,8 @@ class Tracer:
 
     def dispatching(self, works: Sequence[Work]) -> None:
         """Replace the ``traceparent`` of each traced attempt with that of its own span."""
-        number, batch = 0, None
+        number = 0
+        batch = None
         for work in works:
             for attempt in work.attempts:
                 if not attempt.batch:
@@ -61,7 +62,8 @@ class Tracer:
                         _enter(attempt, parent)
                     continue
                 if attempt.batch != number:
-                    number, batch = attempt.batch, self._batch(attempt.batch, attempt.traceparent, ())
+                    number = attempt.batch
+                    batch = self._batch(attempt.batch, attempt.traceparent, ())
                 if batch is not None and attempt.task % batch.stride:
                     attempt.traceparent = batch.unsampled
                 elif batch is not None:
@@ -69,9 +71,11 @@ class Tracer:
 
     def committed(self, effects: Effects, seconds: float | None) -> None:  # noqa: ARG002  # part of `Recorder`
         """Emit the spans of the work that a commit finished."""
-        number, batch = 0, None
+        number = 0
+        batch = None
         for closed in effects.closed:
-            outcome, shard = closed.outcome, closed.shard
+            outcome = closed.outcome
+            shard = closed.shard
             if shard is None or not shard.batch:
                 parent = self._parent(outcome.id, outcome.body)
             else:
@@ -113,7 +117,8 @@ class Tracer:
             parent = self._start(number, batch.created_us, traceparent)
             self._batches[number] = None
             if parent is not None and parent.sampled:
-                span, stride = parent.child(f"batch {number}"), max(1, -(-batch.rows // MAX_ROWS))
+                span = parent.child(f"batch {number}")
+                stride = max(1, -(-batch.rows // MAX_ROWS))
                 self._batches[number] = _BatchTrace(parent, span, stride, span._replace(sampled=False).traceparent)
         return self._batches[number]
 
@@ -143,7 +148,9 @@ class Tracer:
             "wsaios.tenant": run.tenant,
             "wsaios.state": RunState(run.state).word,
         }
-        name, span, start_us = f"workflow {run.name}", parent.child(f"run {run.id}"), run.created_us
+        name = f"workflow {run.name}"
+        span = parent.child(f"run {run.id}")
+        start_us = run.created_us
         if run.tries:
             # The run's span was sent when it first ended. This one only marks the end of the retry.
             name, parent, span, start_us = "retry", span, parent.child(f"run {run.id} {run.tries}"), run.ended_us

@@ -37,7 +37,8 @@ class _Runner:
         self._folder = plugin.folder
         self._queue: deque[bytes] = deque()
         self._queue_size = queue_size
-        self._counts, self._log = counts, log
+        self._counts = counts
+        self._log = log
         self._log_after_s: dict[str, float] = {}
         counts.update({(plugin.name, hook.event, outcome): 0 for outcome in OUTCOMES})
 
@@ -101,7 +102,9 @@ class Hooks:
     ) -> None:
         """Create the queues. `tenant_of` returns the tenant of a shard."""
         self.counts: HookCounts = {}
-        self._clock, self._tenant_of, self._stop_s = clock, tenant_of, config.stop_s
+        self._clock = clock
+        self._tenant_of = tenant_of
+        self._stop_s = config.stop_s
         self._runners: dict[str, list[_Runner]] = {}
         for plugin in plugins:
             for hook in plugin.hooks:

@@ -136,7 +136,8 @@ async def _of_models(_: Caller, request: requests.GetRecords | requests.PutRecor
 
 async def _only_default(caller: Caller, request: Any) -> Any:
     if caller.confined:
-        name, tenant = request.__struct_config__.tag, caller.attempts[0].tenant
+        name = request.__struct_config__.tag
+        tenant = caller.attempts[0].tenant
         raise Forbidden(f"the operation {name!r} concerns all tenants, and this call is of the tenant {tenant!r}")
     return request
 

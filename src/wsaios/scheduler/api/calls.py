@@ -109,7 +109,8 @@ class CallDispatcher:
 
     async def _keep_subtask(self, key: Key, request: Request[Any], answer: Any) -> None:
         """Protect work that a call submitted with an idempotency key from pruning, while the call's task exists."""
-        durable, replay = self._service.durable, self._service.subtask_replay
+        durable = self._service.durable
+        replay = self._service.subtask_replay
         if isinstance(request, SubmitOne):
             await durable.keep(key[0], "task", request.options)
             await replay.after_submit(answer, request.options)
@@ -149,7 +150,8 @@ class CallDispatcher:
         core = self._loop.core
         if core is None or core.table.quotas is None or not caller.confined:
             return nullcontext()
-        quotas, tenant = core.table.quotas, caller.attempts[0].tenant
+        quotas = core.table.quotas
+        tenant = caller.attempts[0].tenant
         if isinstance(request, SubmitOne | RunStart):
             data = request.arguments if isinstance(request, SubmitOne) else request.input
             return quotas.storing(request.options.get("tenant") or tenant, len(data))

@@ -138,7 +138,8 @@ class Dispatcher:
 
     def __init__(self, service: Service, *, first_handle: int = 1) -> None:
         self._service = service
-        inspector, durable = service.inspector, service.durable
+        inspector = service.inspector
+        durable = service.durable
         self._feeds: dict[int, BatchFeed] = {}
         self._streams: dict[int, CompletionStream] = {}
         self._handles = count(first_handle)
@@ -371,7 +372,8 @@ class Dispatcher:
         return await results_page(self._service.waits, await self._service.batch(request.batch), request.after, limit)
 
     async def _batch_rows(self, request: BatchRowsOf) -> list[RowResult]:
-        service, limit = self._service, check_integer("limit", request.limit, 1, _MAX_LIST)
+        service = self._service
+        limit = check_integer("limit", request.limit, 1, _MAX_LIST)
         batch = await service.batch(request.batch)
         page = await results_page(service.waits, batch, request.after, limit)
         page = await with_inputs(service.inspector, batch, page, columns=request.arguments)
@@ -408,11 +410,9 @@ class Dispatcher:
         return receipt if request.receipt else None
 
     async def _run_start(self, request: RunStart) -> int:
-        service, arguments, sent = (
-            self._service.workflows,
-            arguments_of(request.input),
-            ClientToken(request.token, request.again),
-        )
+        service = self._service.workflows
+        arguments = arguments_of(request.input)
+        sent = ClientToken(request.token, request.again)
         if not request.definition:
             return await service.start_named(request.name, arguments, request.options, sent)
         plan = await asyncio.to_thread(service.check, request.definition)
@@ -462,7 +462,8 @@ class Dispatcher:
         for word in request.states:
             if word not in known:
                 raise InvalidInput("states", f"unknown batch state {word!r:.80}; the states are {', '.join(known)}")
-        tenant, handler = _filter("tenant", request.tenant), _filter("handler", request.handler)
+        tenant = _filter("tenant", request.tenant)
+        handler = _filter("handler", request.handler)
         where = BatchFilter(
             request.before or MAX_NUMBER, tenant, handler, tuple(map(known.__getitem__, request.states))
         )
@@ -470,7 +471,8 @@ class Dispatcher:
 
     async def _tasks(self, request: ListTasks) -> list[Status]:
         limit = check_integer("limit", request.limit, 1, _MAX_LIST)
-        tenant, handler = _filter("tenant", request.tenant), _filter("handler", request.handler)
+        tenant = _filter("tenant", request.tenant)
+        handler = _filter("handler", request.handler)
         where = TaskFilter(tuple(request.states), tenant, request.batch, handler, request.newest_first)
         return await self._service.inspector.tasks(where, request.after, limit)
 

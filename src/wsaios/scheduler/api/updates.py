@@ -54,12 +54,16 @@ async def updates(
     clock = asyncio.get_running_loop().time
     subscribed: ChangeFeed | None = None
     numbers: set[int] = set()
-    wanted, last, poll_s, yielded_s = {number}, None, _FIRST_POLL_S, clock()
+    wanted = {number}
+    last = None
+    poll_s = _FIRST_POLL_S
+    yielded_s = clock()
     try:
         while True:
             if subscribed is not None:
                 subscribed.unsubscribe(numbers, changed.set)
-            subscribed, numbers = feed(), wanted
+            subscribed = feed()
+            numbers = wanted
             if subscribed is not None:
                 subscribed.subscribe(numbers, changed.set)
             changed.clear()
@@ -107,7 +111,8 @@ async def _read(responder: Responder, kind: Kind, number: int) -> tuple[Update, 
     run = await responder.ask(requests.RunStatus(number))
     steps = await responder.ask(requests.RunSteps(number))
     counts: dict[str, int] = {}
-    done, numbers = 0.0, {number}
+    done = 0.0
+    numbers = {number}
     for step in steps:
         counts[step.state] = counts.get(step.state, 0) + 1
         if step.state in _STEP_ENDED:

@@ -109,7 +109,8 @@ class Core:
         self._control = TaskControl(table, opening.facts)
         self._cascades = Cascades(table, self.cycle, self._control.is_sweeping)
         self.reuse = Reuse(table, self.cycle, self._cascades.bypass, self._cascades.holds_looked_up)
-        table.cascade_rows, self._reports.record_in_index = self._cascades.rows, self.reuse.answered
+        table.cascade_rows = self._cascades.rows
+        self._reports.record_in_index = self.reuse.answered
         self.cycle.awaits_cascade, self.cycle.looked_up_rows = self._cascades.holds, self.reuse.rows_allowed
         self.functions = Functions(table, self._admission, self._batches, self._control, self._accounts.book)
         self._shard_cleanup = ShardCleanup(table)
@@ -124,11 +125,13 @@ class Core:
         self.triggers = TriggerManager(table, launcher, self._control, components)
         self._goal_loop: GoalLoop | None = None
         if components is not None:
-            workflows, state = PlanCache(table, self._catalog, rng), components.component_set.state
+            workflows = PlanCache(table, self._catalog, rng)
+            state = components.component_set.state
             plans = Plans(table, self._admission, self._control, self.runs, workflows, state)
             self._goal_loop = goals = GoalLoop(table, plans, components, self.triggers.events.emit)
             self._accounts.goal_stopped, book = goals.stop_at_budget, self._accounts.book
-            book.goal_budget, book.goal_charged = goals.budgets.budget_of, goals.budgets.charge
+            book.goal_budget = goals.budgets.budget_of
+            book.goal_charged = goals.budgets.charge
         if recover:
             self.triggers.events.listeners.append(self.runs.event_listener)
         else:
@@ -292,12 +295,14 @@ class Core:
     @property
     def size(self) -> int:
         """The approximate number of tasks in the commit under construction."""
-        effects, commit = self.table.effects, self.table.commit
+        effects = self.table.effects
+        commit = self.table.commit
         return len(effects.works) + len(commit.payloads) + len(commit.ended)
 
     def wake_us(self) -> int | None:
         """Return when to step again if no event arrives (µs UTC), or None to wait for an event."""
-        executor, active = self.executor, self.table.active
+        executor = self.executor
+        active = self.table.active
         first = self._goal_loop.next_us() if active.goals and self._goal_loop is not None else None
         own = (
             self.functions.watchers.next_us() if active.functions else None,
@@ -333,7 +338,10 @@ class Core:
         """
         if old.settled:
             # The start-up settings are already stored, and may have been changed since.
-            self.wanted, self.wanted_limits, self.wanted_triggers, self._settled = None, [], (), True
+            self.wanted = None
+            self.wanted_limits = []
+            self.wanted_triggers = ()
+            self._settled = True
         self.handover.take(old.handover, old.executor, [old.table.effects, *failed], unsent, reports)
         self._reports.sizes = self.handover.sizes
         self.executor.slots.inherit(old.executor.slots)
@@ -421,7 +429,8 @@ class Core:
         self.table.answers_applied()
 
     def _recover(self, opening: RecoveryState) -> None:
-        table, executor = self.table, self.executor
+        table = self.table
+        executor = self.executor
         executor.due.reset()
         executor.expiring.reset()
         for task in table.adopt(opening.running):
@@ -490,7 +499,8 @@ class Core:
 
     def _requeue_or_lose(self, task: Task, reason: str, *, ran: bool = True) -> None:
         """Requeue an interrupted task, or mark it lost if it ran and may run at most once."""
-        table, executor = self.table, self.executor
+        table = self.table
+        executor = self.executor
         shard = table.shards[task.shard]
         if ran and (task.body.flags & Flag.ONCE or executor.options(task, shard.handler).at_most_once):
             reason = f"{reason}, and it may run at most once"
@@ -546,7 +556,8 @@ class Core:
         free_keys(self.table)
 
     def _timers(self) -> None:
-        table, executor = self.table, self.executor
+        table = self.table
+        executor = self.executor
         self.degraded_mode.expire()
         for task in executor.due.due(table.now_us, _MAX_DUE_PER_STEP):
             task.due_us = None
@@ -563,7 +574,8 @@ class Core:
 
         Memory should hold only the next tasks to start, to become due and to expire.
         """
-        table, executor = self.table, self.executor
+        table = self.table
+        executor = self.executor
         touched = executor.touched()
         room = executor.room() if touched else 0
         for window in touched:
@@ -586,7 +598,8 @@ class Core:
         self._shard_cleanup.sweep()
 
     def _window_loaded(self, window: ShardWindow, limit: int, answer: Answer) -> None:
-        tasks, executor = answer.tasks, self.executor
+        tasks = answer.tasks
+        executor = self.executor
         if executor.windows.get(window.shard.id) is not window:
             return
         bound = (tasks[-1].key, tasks[-1].id) if len(tasks) >= limit else None
@@ -604,7 +617,8 @@ class Core:
         executor.awake(window)
 
     def _timers_loaded(self, timer: TimerWindow, answer: Answer) -> None:
-        tasks, bound = answer.tasks, None
+        tasks = answer.tasks
+        bound = None
         if len(tasks) >= timer.refill:
             last = tasks[-1]
             bound = (last.due_us if timer is self.executor.due else last.expires_us) or 0, last.id

@@ -44,14 +44,16 @@ class DegradedMode:
         self._catalog = catalog
         found: object = next((value for component, key, value in facts if (component, key) == _FACT), {})
         stored = msgspec.convert(found, _Stored, strict=False)
-        self.wanted, self._routes = stored.wanted, stored.routes
+        self.wanted = stored.wanted
+        self._routes = stored.routes
         self.until_us: int | None = None
         self._hold(stored.wanted)
         catalog.listeners.append(self._routed)
 
     def change(self, event: Degrade) -> None:
         """Enter, change or leave degraded mode."""
-        table, wanted = self._table, event.wanted
+        table = self._table
+        wanted = event.wanted
         if wanted is None:
             for name, route in list(self._routes.items()):
                 self._catalog.route(Route(None, name, route))
@@ -79,7 +81,8 @@ class DegradedMode:
         bulk = risky = ""
         if wanted is not None:
             reason = f"{HELD} until {moment(wanted.until_us):%H:%M:%S} UTC at the latest, because {wanted.cause}"
-            bulk, risky = reason if wanted.bulk else "", reason if wanted.risky else ""
+            bulk = reason if wanted.bulk else ""
+            risky = reason if wanted.risky else ""
         self.until_us = None if wanted is None else wanted.until_us
         self._cycle.bulk_held = bulk
         self._cycle.wake("degraded")

@@ -79,7 +79,8 @@ class GoalLoop:
         while busy:
             self._plans.advance()
             changes += self._take_changes()
-            due, self._to_review = self._to_review, {}
+            due = self._to_review
+            self._to_review = {}
             for goal in due:
                 self._review(goal)
             if self._options_changed:
@@ -130,7 +131,8 @@ class GoalLoop:
 
     def _index(self) -> None:
         """Index the goals by the first segment of the state keys that they read, and load their workflows."""
-        self._options_changed, self._readers = False, {}
+        self._options_changed = False
+        self._readers = {}
         for goal, tracked in self._tracked.items():
             for root in {path[0] if path else "" for path in tracked.metric.paths}:
                 self._readers.setdefault(root, []).append(goal)
@@ -143,7 +145,8 @@ class GoalLoop:
 
     def _review(self, key: str) -> None:
         """Bring a goal's plan and state up to date, and queue the goal if its next cycle is due."""
-        goal, now_us = self._goals.find(key), self._table.now_us
+        goal = self._goals.find(key)
+        now_us = self._table.now_us
         self._stalled.pop(key, None)
         if goal is None or (goal.done and key not in self._tracked and key not in self._plans.of):
             return
@@ -156,7 +159,8 @@ class GoalLoop:
             # The end of the cycle may have changed the goal's reason.
             tracked.goal = self._goals.find(key) or goal
             self._update_state(tracked)
-        state, idle = tracked.goal.state, key not in self._plans.of
+        state = tracked.goal.state
+        idle = key not in self._plans.of
         if idle and state != "active":
             tracked.question = None
             self._shares.release(key)
@@ -197,7 +201,8 @@ class GoalLoop:
             if not self._decisions.searches(tracked):
                 return tracked
             if progress.cycles > progress.since:
-                low, high = cycle_key(goal.id, progress.since + 1), cycle_key(goal.id, progress.cycles + 1)
+                low = cycle_key(goal.id, progress.since + 1)
+                high = cycle_key(goal.id, progress.cycles + 1)
                 query = RecordsBetween(CYCLES, low, high, WINDOW, descending=True, now_us=self._table.now_us)
                 self._table.ask(query, partial(self._cycles_loaded, tracked))
                 tracked.loaded = False
@@ -217,7 +222,9 @@ class GoalLoop:
 
     def _review_plan(self, tracked: TrackedGoal, plan: GoalPlan) -> int | None:
         """Time out or finish a plan if it is due. Otherwise return when to review it again, if there is such a time."""
-        now_us, timeout_s, cycle = self._table.now_us, tracked.timeout_s, plan.cycle
+        now_us = self._table.now_us
+        timeout_s = tracked.timeout_s
+        cycle = plan.cycle
         if not plan.ended_us:
             spec = self._table.executor.handlers.get(plan.actions[0]) if plan.actions else None
             tracked.lane = "" if spec is None else spec.lane
@@ -237,13 +244,16 @@ class GoalLoop:
             )
             if tracked.metric.paths and value == cycle.before and now_us < until_us and tracked.goal.state == "active":
                 return until_us
-            cycle.value, cycle.error = value, error
+            cycle.value = value
+            cycle.error = error
             tracked.progress.inputs = inputs if tracked.metric.paths else {}
         self._finish(tracked, plan)
         return None
 
     def _finish(self, tracked: TrackedGoal, plan: GoalPlan) -> None:
-        goal, cycle, now_us = tracked.goal, plan.cycle, self._table.now_us
+        goal = tracked.goal
+        cycle = plan.cycle
+        now_us = self._table.now_us
         cycle.ended_us = now_us
         self._plans.remove(plan)
         if not self._decisions.searches(tracked) and plan.actions:
@@ -257,9 +267,11 @@ class GoalLoop:
             )
 
     def _decide(self, tracked: TrackedGoal, suggestion: Suggestion | None = None) -> None:
-        key, tracked.question = tracked.goal.id, None
+        key = tracked.goal.id
+        tracked.question = None
         if suggestion is not None and not suggestion.strategy:
-            reason, tracked.due_us = suggestion.why, self._table.now_us + _SAMPLER_RETRY_US
+            reason = suggestion.why
+            tracked.due_us = self._table.now_us + _SAMPLER_RETRY_US
             if reason != tracked.goal.reason:
                 self._table.warn("a goal cannot choose a setting", goal=tracked.goal.desc, reason=reason)
             self._to_review[key] = None
@@ -290,7 +302,8 @@ class GoalLoop:
 
     def _has_room(self, lane: str, admitted: Collection[str]) -> bool:
         """Return whether a lane has a slot for one more goal, besides the goals in `admitted`."""
-        table, slots = self._table, self._table.executor.slots
+        table = self._table
+        slots = self._table.executor.slots
         if lane not in table.executor.lanes or len(admitted) < slots.slots(lane):
             return True
         plans = [self._plans.of[key] for key in admitted if key in self._plans.of]

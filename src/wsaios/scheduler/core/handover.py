@@ -82,8 +82,10 @@ class Handover:
 
     def settle(self, table: TaskTable) -> None:
         """Cancel obsolete attempts and requeue suspended calls. Call this once the running tasks are loaded."""
-        executor, effects = table.executor, table.effects
-        adopted, self._adopted = self._adopted, []
+        executor = table.executor
+        effects = table.effects
+        adopted = self._adopted
+        self._adopted = []
         for lane, refs in adopted:
             first = table.tasks[refs[0][0]]
             shard = table.shards[first.shard]
@@ -91,7 +93,8 @@ class Handover:
             options = executor.options(first, shard.handler)
             executor.slots.take(lane, shard if spec is None else keyed(shard, spec), refs, options, table.now_us)
         for ref in [*executor.slots]:
-            task, reservation = table.tasks.get(ref[0]), executor.slots.reservation(ref)
+            task = table.tasks.get(ref[0])
+            reservation = executor.slots.reservation(ref)
             if task is None or task.state != State.RUNNING or task.fence != ref[1]:
                 effects.cancels.append(AttemptRef(*ref))
                 if reservation is not None and reservation.away & SUSPENDED and not table.served(ref):
@@ -102,7 +105,9 @@ class Handover:
             yields, preemption = self.calls
             executor.yields.inherit(yields)
             executor.preemption.inherit(preemption)
-        self.alive, self.resumed, self.calls = set(), [], None
+        self.alive = set()
+        self.resumed = []
+        self.calls = None
 
     def landed(self) -> None:
         """Forget the attempts that never ran, now that a durable commit has recorded them."""

@@ -129,7 +129,8 @@ class CelExpression:
             ExpressionFailed: a name or key is missing, types do not match, the cost could be too high, or the value is
                 not valid JSON.
         """
-        language, read = self._language, weigh(self.references, context)
+        language = self._language
+        read = weigh(self.references, context)
         language.spent += reading(read)
         language.spent += admit(self.source, self._scan, read, context, language.max_steps)
         try:

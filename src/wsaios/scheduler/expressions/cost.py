@@ -157,7 +157,9 @@ class Cost:
 
     def __init__(self, scan: Scan, read: Read, context: Mapping[str, JsonValue]) -> None:
         commas = scan.commas + sum(each.commas for each in scan.macros)
-        self._macros, self._read, self._context = scan.macros, read, context
+        self._macros = scan.macros
+        self._read = read
+        self._context = context
         self._width, self._inside = (max(each, commas + 1) * grown(scan) for each in (read.longest, read.inside))
         self.steps = 0
         # Literals in the source count as values even if nothing is read.
@@ -234,7 +236,8 @@ def _compiling(pattern: str) -> int:
 def _nesting(macros: list[Macro], number: int) -> int:
     depth = 0
     while number >= 0:
-        depth, number = depth + 1, macros[number].outer
+        depth = depth + 1
+        number = macros[number].outer
     return depth
 
 

@@ -29,10 +29,12 @@ class Picking:
         """Rewrite `whole`. `charge` is called with the number of elements that an ``in`` test searches."""
         self.source = source = whole.source
         self.references = whole.references
-        self._whole, self._charge = whole, charge
+        self._whole = whole
+        self._charge = charge
         self._lookups: dict[str, Lookup] = {}
         mark = next(unused(source))
-        rest, at = "", 0
+        rest = ""
+        at = 0
         for number, pick in enumerate(picks):
             name = f"{mark}{number}"
             keys = (key if isinstance(key, str) else compiled(source[slice(*key)].strip()) for key in pick.keys)

@@ -46,9 +46,13 @@ class Piecewise:
         max_steps: int,
     ) -> None:
         """Wrap `whole`. All chunks of one evaluation together may add `max_steps` to the counter `spent`."""
-        self.source, self.references = whole.source, whole.references
-        self._whole, self._pipes, self._compiled = whole, pipes, compiled
-        self._spent, self._max_steps = spent, max_steps
+        self.source = whole.source
+        self.references = whole.references
+        self._whole = whole
+        self._pipes = pipes
+        self._compiled = compiled
+        self._spent = spent
+        self._max_steps = max_steps
 
     def evaluate(self, context: Mapping[str, JsonValue]) -> JsonValue:
         """Evaluate the expression.
@@ -65,15 +69,19 @@ class Piecewise:
         return self._in_pieces(long, dict(context))
 
     def _in_pieces(self, long: Mapping[Pipeline, list[JsonValue]], values: dict[str, JsonValue]) -> JsonValue:
-        source, until = self.source, self._spent() + self._max_steps
-        rest, at, failures = "", 0, []
+        source = self.source
+        until = self._spent() + self._max_steps
+        rest = ""
+        at = 0
+        failures = []
         for (pipe, rows), name in zip(long.items(), unused(source), strict=False):
             try:
                 values[name] = self._through(pipe, name, rows, dict(values), until)
             except ExpressionFailed as error:
                 # The pipeline may be in a branch that is not evaluated.
                 failures.append(error)
-            rest, at = f"{rest}{source[at : pipe.over.position]}{name}", pipe.end
+            rest = f"{rest}{source[at : pipe.over.position]}{name}"
+            at = pipe.end
         try:
             return self._compiled((rest + source[at:]).strip()).evaluate(values)
         except ExpressionFailed as error:
@@ -82,7 +90,8 @@ class Piecewise:
     def _through(
         self, pipe: Pipeline, name: str, rows: list[JsonValue], values: dict[str, JsonValue], until: int
     ) -> JsonValue:
-        each, made = self._compiled(name + self.source[pipe.start : pipe.end]), list[JsonValue]()
+        each = self._compiled(name + self.source[pipe.start : pipe.end])
+        made = list[JsonValue]()
         for first in range(0, len(rows), _PIECE):
             if self._spent() > until:
                 raise too_long(self.source, len(rows))

@@ -187,7 +187,8 @@ class _Scanner:
 
     def _name(self, text: str) -> None:
         position = self._tokens[self._at][2]
-        calls, follows = self._peek(1) == "(", self._peek(-1) == "."
+        calls = self._peek(1) == "("
+        follows = self._peek(-1) == "."
         if calls and follows and text in MACROS:
             self._begin_macro(text)
         elif calls:
@@ -224,7 +225,10 @@ class _Scanner:
 
     def _sought(self, reference: Reference) -> None:
         """Record a pick if the value is only the right operand of ``in``."""
-        tokens, end, at, depth = self._tokens, self._end, self._at - 2, 0
+        tokens = self._tokens
+        end = self._end
+        at = self._at - 2
+        depth = 0
         if tokens[end][1] not in _AROUND and tokens[end][1] not in ")]}":
             return
         while at >= 0 and (depth or (tokens[at][1] not in _AROUND and tokens[at][1] not in "([{")):
@@ -233,13 +237,16 @@ class _Scanner:
             if not depth and tokens[at][1] in _COMPARED:
                 return
             at -= 1
-        start, last = tokens[at + 1][2], tokens[end - 1]
+        start = tokens[at + 1][2]
+        last = tokens[end - 1]
         pick = Pick(reference.path, start, last[2] + len(last[1]), [(start, tokens[self._at - 1][2])], sought=True)
         self._add(pick)
 
     def _size(self, reference: Reference) -> None:
         """Record a pick if only the size of the value is read."""
-        tokens, first, last = self._tokens, self._at, self._end
+        tokens = self._tokens
+        first = self._at
+        last = self._end
         if [self._peek(-2), self._peek(-1), tokens[last][1]] == ["size", "(", ")"] and self._peek(-3) != ".":
             first -= 2
         elif [text for _, text, _ in tokens[last : last + 4]] == [".", "size", "(", ")"]:
@@ -253,7 +260,8 @@ class _Scanner:
         path: list[str] = []
         at = self._at + 1
         while True:
-            sign, (kind, text, _) = self._tokens[at][1], self._tokens[min(at + 1, len(self._tokens) - 1)]
+            sign = self._tokens[at][1]
+            (kind, text, _) = self._tokens[min(at + 1, len(self._tokens) - 1)]
             after = self._tokens[min(at + 2, len(self._tokens) - 1)][1]
             if sign == "." and kind == "name" and after != "(":
                 path.append(text)
@@ -285,7 +293,8 @@ class _Scanner:
         number = len(self._scan.macros) - 1
         self._at += 1
         self._open(number, self._root)
-        variable, after = self._tokens[self._at + 1], self._peek(2)
+        variable = self._tokens[self._at + 1]
+        after = self._peek(2)
         if variable[0] == "name" and after == ",":
             macro.variable = variable[1]
             self._at += 1
@@ -349,7 +358,8 @@ class _Scanner:
             return
         frame = self._frames.pop()
         ended = self._inside
-        self._inside, self._root = frame.macro, frame.root
+        self._inside = frame.macro
+        self._root = frame.root
         if frame.pick is not None:
             self._picked(frame.pick, frame.start)
         if text == ")" and ended != frame.macro:

@@ -44,22 +44,27 @@ def standardized(source: str) -> tuple[str, Functions]:
     tokens = tokens_of(source)
     texts = [text for _, text, _ in tokens]
     partner = _partners(tokens)
-    before, written = [""] * len(texts), list(texts)
+    before = [""] * len(texts)
+    written = list(texts)
     needed: Functions = {}
     for at, name in enumerate(texts[:-1]):
         if name not in _FUNCTIONS or texts[at + 1] != "(":
             continue
-        is_method, end = at > 0 and texts[at - 1] == ".", partner[at + 1]
+        is_method = at > 0 and texts[at - 1] == "."
+        end = partner[at + 1]
         if name == "size" and is_method and end == at + 2:
             before[_start_of_receiver(tokens, partner, at - 1)] += "["
             written[at - 1 : end + 1] = _SIZE, "", "", ""
         elif name == "size" and not is_method and _has_one_argument(texts, partner, at + 1):
-            written[at], written[at + 1], written[end] = "[", "", _SIZE
+            written[at] = "["
+            written[at + 1] = ""
+            written[end] = _SIZE
         elif name in _PARTS or name == "bool":
             written[at] = PREFIX + name
         elif name != "size" and not is_method and _has_one_argument(texts, partner, at + 1):
             # The library converts what the Python function leaves unchanged, and reports what does not fit.
-            written[at + 1], written[end] = f"({PREFIX}{name}(", "))"
+            written[at + 1] = f"({PREFIX}{name}("
+            written[end] = "))"
         else:
             continue
         needed[PREFIX + name] = _FUNCTIONS[name]
@@ -68,7 +73,8 @@ def standardized(source: str) -> tuple[str, Functions]:
 
 def _partners(tokens: list[Token]) -> dict[int, int]:
     """Map the index of each bracket to that of its counterpart."""
-    partner, opened = {}, []
+    partner = {}
+    opened = []
     for at, (_, text, _) in enumerate(tokens):
         if text in {"(", "[", "{"}:
             opened.append(at)

@@ -26,7 +26,8 @@ class CallThread:
     def start(self) -> None:
         """Start the thread. Its calls run after those that were queued before an earlier `stop`."""
         self.stop()
-        self._loop, self._stopped = asyncio.get_running_loop(), False
+        self._loop = asyncio.get_running_loop()
+        self._stopped = False
         self._jobs = SimpleQueue()
         self._thread = threading.Thread(target=_run, args=(self._jobs, self._thread), name=self._name, daemon=True)
         self._thread.start()
@@ -52,9 +53,11 @@ def _run(jobs: "SimpleQueue[Job | None]", previous: threading.Thread | None) -> 
     while (job := jobs.get()) is not None:
         future, function, arguments = job
         try:
-            value, error = function(*arguments), None
+            value = function(*arguments)
+            error = None
         except BaseException as caught:  # noqa: BLE001  # passed to the caller through the future
-            value, error = None, caught
+            value = None
+            error = caught
         # If the event loop is closed, the remaining calls must still run: they may release the ledger.
         with suppress(RuntimeError):
             future.get_loop().call_soon_threadsafe(_settle, future, value, error)

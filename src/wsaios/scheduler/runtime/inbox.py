@@ -47,7 +47,8 @@ class Inbox:
 
     def take(self) -> list[Event]:
         """Remove and return all events."""
-        events, self._events = self._events, []
+        events = self._events
+        self._events = []
         return events
 
     def take_some(self, pending: PendingCommit, running: int, backlog: Callable[[], bool]) -> list[Event]:

@@ -27,7 +27,8 @@ class LedgerJobs:
 
     async def do(self) -> None:
         """Run all queued calls."""
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for done, function, arguments in waiting:
             try:
                 value = await self._thread.call(function, *arguments)
@@ -40,7 +41,8 @@ class LedgerJobs:
 
     def refuse(self, error: Exception) -> None:
         """Fail all queued calls with `error`, without running them."""
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for done, _, _ in waiting:
             if not done.done():
                 done.set_exception(error)

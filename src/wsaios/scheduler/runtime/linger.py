@@ -39,7 +39,9 @@ class Linger:
 
     def end(self) -> None:
         """End the current delay."""
-        timer, self._timer, self._expired = self._timer, None, False
+        timer = self._timer
+        self._timer = None
+        self._expired = False
         if timer is not None:
             timer.cancel()
 

@@ -128,7 +128,8 @@ class Loop:
             self._thread.stop()
             raise
         self._forget()
-        self._stopping, self.ended = False, None
+        self._stopping = False
+        self.ended = None
         self._recovery.succeeded()
         # An event stays bound to the first event loop that waited for it.
         self._over = asyncio.Event()
@@ -239,7 +240,8 @@ class Loop:
         return opening
 
     def _wake(self) -> None:
-        waker, self._waker = self._waker, None
+        waker = self._waker
+        self._waker = None
         if waker is not None and not waker.done():
             waker.set_result(None)
 
@@ -323,7 +325,8 @@ class Loop:
         Raises:
             Fenced, Exception: the commit failed, its result is unknown, or the lease was lost.
         """
-        lost, self._lost = self._lost, None
+        lost = self._lost
+        self._lost = None
         if lost is not None:
             raise lost
         pending = self._pipeline.completed()
@@ -388,7 +391,8 @@ class Loop:
         return self.core is not None and self.core.drafting
 
     def _take(self) -> None:
-        core, pending = self.core, self._next
+        core = self.core
+        pending = self._next
         assert core is not None
         events = (
             [] if self._skips_inbox() else self._inbox.take_some(pending, core.executor.slots.taken(), core.backlog)
@@ -398,7 +402,9 @@ class Loop:
         rows, size = self._inbox.take_counts()
         pending.rows += rows
         pending.size_bytes += size
-        answers, self._answers, self._again = self._answers, [], False
+        answers = self._answers
+        self._answers = []
+        self._again = False
         now_us = self._clock.now_us()
         for answer in answers[:-1]:
             core.take((), now_us, answer)
@@ -419,11 +425,13 @@ class Loop:
 
     def _send_commit(self) -> None:
         """Send the commit that the core has built. If it has nothing to write or query, only its effects are queued."""
-        core, pending = self.core, self._next
+        core = self.core
+        pending = self._next
         assert core is not None
         pending.effects = effects = core.finish()
         self._wake_us = effects.wake_us
-        commit, write = effects.commit, None
+        commit = effects.commit
+        write = None
         if commit.writes() or commit.questions or commit.fetch:
             write = self._ledger.prepare(commit)
         core.handed(effects)
@@ -533,7 +541,8 @@ class Loop:
         Callers that were waiting for a reply receive Unacknowledged.
         """
         self._log.error("the core is being rebuilt from the ledger", reason=f"{type(error).__name__}: {error}")
-        core, self.core = self.core, None
+        core = self.core
+        self.core = None
         reason = Unacknowledged(str(error))
         events = [event for pending in lost for event in pending.events]
         self._refuse(events, reason)
@@ -558,7 +567,11 @@ class Loop:
 
     def _forget(self) -> None:
         """Discard the state that belonged to the previous core."""
-        self._unsent, self._answers, self._again, self._wake_us, self._lost = [], [], True, None, None
+        self._unsent = []
+        self._answers = []
+        self._again = True
+        self._wake_us = None
+        self._lost = None
         self._pipeline, self._next = CommitPipeline(self._ledger.name, self._thread, self._wake), PendingCommit()
 
     def _refuse(self, events: Sequence[Event], error: WsaiosError) -> None:
@@ -590,7 +603,8 @@ class Loop:
         self._refuse_all(error if isinstance(error, WsaiosError) else self.not_running())
 
     def _wake_room_waiters(self) -> None:
-        waiting, self._room = self._room, []
+        waiting = self._room
+        self._room = []
         for future in waiting:
             if not future.done():
                 future.set_result(None)
@@ -619,7 +633,8 @@ class Loop:
 
 def _fill(works: list[Work], committed: Committed) -> None:
     """Fill in the arguments and checkpoints that the commit fetched from the ledger for these attempts."""
-    payloads, saved = committed.payloads, committed.saved
+    payloads = committed.payloads
+    saved = committed.saved
     for work in works:
         for attempt in work.attempts:
             if attempt.codec == _FETCH:
@@ -628,7 +643,8 @@ def _fill(works: list[Work], committed: Committed) -> None:
                     # The cancelled task has been deleted, so its clean-up fails for lack of arguments.
                     continue
                 payload = payloads[number]
-                attempt.codec, attempt.payload = payload.codec, payload.data
+                attempt.codec = payload.codec
+                attempt.payload = payload.data
                 if saved and (kept := saved.get(number)) is not None:
                     attempt.saved = kept.data
 

@@ -75,7 +75,9 @@ class ProviderLane:
             # A batch has ended while its jobs are open, for example because a client cancelled it while no scheduler
             # was running. There may be no runner yet, so create one, which cancels those jobs when it stops.
             self._started()
-        runner, self._runner, self._stopping = self._runner, None, True
+        runner = self._runner
+        self._runner = None
+        self._stopping = True
         try:
             if runner is not None:
                 await runner.stop(self.grace_s)

@@ -62,7 +62,8 @@ class Pruning:
 
     async def stop(self) -> None:
         """Stop pruning, and leave the remaining rows for a later round."""
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         if task is not None:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
@@ -102,7 +103,8 @@ class Pruning:
             self.not_erased = "" if is_erased else "another program is reading the ledger"
 
     async def _round(self, before_us: int, blobs_before_us: int, pause_s: float) -> int:
-        total, deleted = 0, _ROWS
+        total = 0
+        deleted = _ROWS
         while deleted >= _ROWS and self._loop.running():
             deleted = await self._loop.run_between_steps(self._prune, before_us)
             total += deleted

@@ -33,7 +33,8 @@ class BlobSweep:
 
     def step(self, epoch: int, now_us: int) -> bool:
         """Do a small part of the pass as the ledger's owner, and return whether more remains. Blocks."""
-        self._epoch, self._now_us = epoch, now_us
+        self._epoch = epoch
+        self._now_us = now_us
         return next(self._steps, False)
 
     def _sweep(self) -> Iterator[bool]:

@@ -46,7 +46,8 @@ class StepSweep:
 
     def step(self, epoch: int, now_us: int) -> bool:
         """Do a small part of the pass as the ledger's owner, and return whether more remains. Blocks."""
-        self._epoch, self._now_us = epoch, now_us
+        self._epoch = epoch
+        self._now_us = now_us
         return next(self._steps, False)
 
     def _sweep(self) -> Iterator[bool]:
@@ -121,7 +122,8 @@ class StepSweep:
 
         A child's idempotency key gets its usual expiry back, unless another parent still protects the child.
         """
-        going, keys = {record.key for record in records}, {}
+        going = {record.key for record in records}
+        keys = {}
         for record in records:
             if record.value:
                 row = msgspec.json.decode(record.value, type=IdempotencyRow)
@@ -135,7 +137,8 @@ class StepSweep:
         return tasks - {task.id for task in answer.tasks} - {outcome.id for outcome in answer.outcomes}
 
     def _pages(self, collection: str, prefix: str) -> Iterator[list[Record]]:
-        low, high = prefix, end_of(prefix)
+        low = prefix
+        high = end_of(prefix)
         while page := self._ask(RecordsBetween(collection, low, high, _PAGE, descending=False, now_us=0)).records:
             yield page
             if len(page) < _PAGE:

@@ -24,10 +24,12 @@ def render_calls(
             except InvalidInput as error:
                 if error.code == UNREADABLE:
                     # It says nothing about the other rows, so it must not count towards stopping the batch.
-                    failure, cause = Failure("InputError", error.reason), Cause.NONE
+                    failure = Failure("InputError", error.reason)
+                    cause = Cause.NONE
                 else:
                     message = f"no request could be made for {work.handler}: {error}"
-                    failure, cause = Failure("InvalidInput", message), Cause.REQUEST
+                    failure = Failure("InvalidInput", message)
+                    cause = Cause.REQUEST
                 failed.append(Ended(attempt.task, attempt.fence, Verdict.GIVEN_UP, failure=failure, cause=cause))
         work.attempts = complete
     return [work for work in works if work.attempts], failed
@@ -35,7 +37,8 @@ def render_calls(
 
 def _render(attempt: Attempt, definition: BatchDefinition, handler: str, specs: Mapping[str, HandlerSpec]) -> None:
     if attempt.codec == Codec.RAW:
-        spec, expensive = specs.get(handler), specs.get(definition.expensive_handler)
+        spec = specs.get(handler)
+        expensive = specs.get(definition.expensive_handler)
         attempt.payload = render_payload(definition, attempt.payload, handler, spec, expensive)
         attempt.codec = Codec.JSON.value
     elif handler in definition.then_prompts:

@@ -23,7 +23,8 @@ class StateWatchers:
 
     def take(self) -> list[Call]:
         """Remove and return the calls that the latest step scheduled."""
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         return waiting
 
     def deliver(self, calls: list[Call]) -> None:

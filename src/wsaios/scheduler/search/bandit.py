@@ -16,7 +16,8 @@ _BINS: Final = 8
 def thompson(question: Question, rng: random.Random) -> tuple[str, dict[str, Any]]:
     """Choose a strategy, then each of its parameters on its own. A range is divided into at most 8 arms."""
     rewards = [each.reward for each in question.estimates]
-    prior, deviation = fmean(rewards), pstdev(rewards) or 1.0
+    prior = fmean(rewards)
+    deviation = pstdev(rewards) or 1.0
 
     def draw(arm: Sequence[Estimate]) -> float:
         # The prior counts as one trial.

@@ -67,7 +67,8 @@ class Search:
         return next(((dict(each.params), each.value) for each in self._estimates() if each.value is not None), None)
 
     def _estimates(self) -> list[Estimate]:
-        key, trials = self._strategy.key, self._trials
+        key = self._strategy.key
+        trials = self._trials
         good = [value for _, value in trials if value is not None] or [0.0]
         failed = min(good) - (max(good) - min(good) or 1.0)
         numbers: dict[bytes, list[int]] = {}

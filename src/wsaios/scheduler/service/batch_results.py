@@ -48,7 +48,9 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
     window = list(_window(batch, after, limit))
     rows = {number: row for row, number in enumerate(chain(*(each.span(0, each.length) for each in window)), after + 1)}
     found: dict[int, RowResult] = {}
-    size_bytes, stages, cheap_model = 0, handlers_of(batch), definition_of(batch.meta).cheap_model
+    size_bytes = 0
+    stages = handlers_of(batch)
+    cheap_model = definition_of(batch.meta).cheap_model
     async for outcome, result in waits.outcomes([(part.first, part.length) for part in window]):
         found[outcome.id] = _row_result(rows[outcome.id], outcome, result, stages, cheap_model)
         size_bytes += len(result) + len(outcome.body.thinking)
@@ -60,12 +62,14 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
 
 
 def _row_result(row: int, outcome: Outcome, result: bytes, stages: Sequence[str], cheap_model: str | None) -> RowResult:
-    body, name = outcome.body, encode(outcome.id)
+    body = outcome.body
+    name = encode(outcome.id)
     if outcome.state != State.SUCCEEDED:
         failure = outcome.failure or Failure("", body.reason or "")
         stage = stages[-1 - len(body.then)] if len(stages) > 1 else ""
         return RowResult(row, name, State(outcome.state).word, result, failure, thinking=body.thinking, handler=stage)
-    spend, model = body.spend or NOTHING, ""
+    spend = body.spend or NOTHING
+    model = ""
     if cheap_model is not None:
         model = cheap_model if is_kept(body.cascade) else stages[0].removeprefix(MODEL)
     warning = CUT_PROMPT if spend.cut_prompts else ""
@@ -99,7 +103,8 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
         raise NotPossible("add the input's columns to", encode(batch.id, "batch"), "a batch with stages", hint)
     if not columns and definition.id_column is None and definition.prompt is None:
         return page
-    rows, size_bytes = [], 0
+    rows = []
+    size_bytes = 0
     for first in range(0, len(page), _ARGUMENTS_PER_QUERY):
         part = {decode(row.id): row for row in page[first : first + _ARGUMENTS_PER_QUERY]}
         payloads = await inspector.payloads(list(part))

@@ -101,7 +101,8 @@ class BatchRunService:
             UnknownBatch: no accepted batch has this key.
             InvalidInput: an option is invalid or could have no effect.
         """
-        batch, control = await self._newest(key), self._control
+        batch = await self._newest(key)
+        control = self._control
         if batch is None or batch.state != BatchState.SEALED:
             raise UnknownBatch(key)
         if numbered := _NUMBERED.fullmatch(key):
@@ -126,13 +127,15 @@ class BatchRunService:
         """Return how far a batch has got; with `explain`, also what its rows wait for. Raises `UnknownBatch`."""
         view = await self._inspector.batch(number)
         below = (await self._inspector.accounts.statement(view.id)).below
-        spent, core = below + await batch_spend(self._records, number), self._loop.core
+        spent = below + await batch_spend(self._records, number)
+        core = self._loop.core
         if core is None:
             return BatchProgress(view, spent)
         fault = core.cycle.breakers.holding(number)
         outage = str(fault.failure) if fault is not None and fault.cause == Cause.OUTAGE else None
         if not explain:
-            waits, awaits_others = self._loop.provider_lane.waits(number), number in core.reuse.awaited.batches
+            waits = self._loop.provider_lane.waits(number)
+            awaits_others = number in core.reuse.awaited.batches
             return BatchProgress(view, spent, outage, waits_for_provider=waits, awaits_others=awaits_others)
         shards = core.table.shards
         rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == number]

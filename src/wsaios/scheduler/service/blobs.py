@@ -87,7 +87,8 @@ class BlobService(BlobReader):
         """
         if not _NAME.fullmatch(name):
             raise InvalidInput("name", f"must be SHA256:SIZE, not {name!r:.80}")
-        key, size_bytes = tenant_key(check_name("tenant", tenant), name), blobs.size_of(name)
+        key = tenant_key(check_name("tenant", tenant), name)
+        size_bytes = blobs.size_of(name)
         if size_bytes > self._limit_bytes:
             raise InvalidInput("arguments", blobs.too_large(size_bytes, self._limit_bytes))
         if data and (offset % PART_BYTES or len(data) != min(PART_BYTES, size_bytes - offset)):

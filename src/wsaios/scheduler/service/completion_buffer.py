@@ -29,7 +29,8 @@ class CompletionBuffer:
 
     def must_read_ledger(self) -> bool:
         """Return whether the caller must read from the ledger, and clear that flag."""
-        missed, self._missed = self._missed, False
+        missed = self._missed
+        self._missed = False
         return missed
 
     def take(self) -> Iterator[tuple[int, int]]:

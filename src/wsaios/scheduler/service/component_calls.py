@@ -72,7 +72,8 @@ def _changes(log: Sequence[tuple[Any, int]], inside: Sequence[str]) -> list[Stat
     changes: list[StateChange] = []
     for stored, at_us in log:
         fact = StoredValue(None, 0) if stored is None else StoredValue(**stored)
-        value, version = fact.value, fact.version
+        value = fact.value
+        version = fact.version
         for part in inside:
             value, version = (value[part], version) if isinstance(value, dict) and part in value else (None, 0)
         last_value, last_version = (changes[-1].value, changes[-1].version) if changes else (None, 0)

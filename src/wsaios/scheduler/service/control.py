@@ -53,7 +53,8 @@ class ControlService:
         Raises:
             UnknownTask, UnknownBatch, UnknownRun, UnknownLane, NotPossible: nothing changed.
         """
-        checked_reason, newest = reason_of(reason), None
+        checked_reason = reason_of(reason)
+        newest = None
         if scope.kind == "run" and verb == "replay":
             newest = await self._workflows.prepare_replay(scope.number, latest=latest)
         in_intake = 0 if self.act_on_intake is None else await self.act_on_intake(verb, scope, checked_reason)

@@ -141,11 +141,13 @@ class DurableService:
         Raises:
             InvalidInput, UnknownTask, NotPossible: nothing was delivered.
         """
-        name, encoded = check_name("event", event), _WRITER.write(data, "data")
+        name = check_name("event", event)
+        encoded = _WRITER.write(data, "data")
         if isinstance(encoded, Failure):
             raise InvalidInput("data", encoded.message)
         tenant = "" if since is None else (await self._inspector.view(task)).shard.tenant
-        key, sender = key and check_name("idempotency_key", key), storable(sender)[:NAME_LENGTH]
+        key = key and check_name("idempotency_key", key)
+        sender = storable(sender)[:NAME_LENGTH]
         receipt: SignalReceipt = await self._post(
             lambda token: ev.DeliverSignal(token, task, name, encoded, *sent, since, tenant, key, sender),
             1,
@@ -161,7 +163,8 @@ class DurableService:
         """
         view = await self._inspector.view(task)
         found: list[tuple[int, TaskStep]] = []
-        after, room = "", _SHOWN_BYTES
+        after = ""
+        room = _SHOWN_BYTES
         while view.row.body.durable and (
             page := await self._records.scan(STEPS, prefix_of(task), after, _PAGE, descending=False)
         ):
@@ -199,7 +202,8 @@ class DurableService:
         parent = core.table.tasks.get(task)
         if parent is None or parent.fence != fence:
             return None
-        tenant, given = core.table.shards[parent.shard].tenant, {k: v for k, v in options.items() if v is not None}
+        tenant = core.table.shards[parent.shard].tenant
+        given = {k: v for k, v in options.items() if v is not None}
         for option, reason in _REFUSED.items():
             if option in given and (option, given[option]) != ("tenant", tenant):
                 raise InvalidInput(option, f"not an option of a child: {reason}")

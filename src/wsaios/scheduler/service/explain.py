@@ -83,8 +83,11 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     own = executor.windows.get(view.shard.id)
     if own is None:
         return []
-    limiters, key, handler = executor.slots.limiters, own.shard.concurrency_key, own.shard.handler
-    options, found = executor.options(task, handler), []
+    limiters = executor.slots.limiters
+    key = own.shard.concurrency_key
+    handler = own.shard.handler
+    options = executor.options(task, handler)
+    found = []
     names = [limiter.name for limiter in limiters.of(own.shard, own.lane)]
     if not (names or key):
         return []
@@ -138,7 +141,8 @@ def describe_slots(core: Core, lane: str, grade: int) -> str:
 
 def describe_lane(core: Core, lane: str, grade: int) -> str:
     """Name a lane, and mention its slots that are reserved for higher priority classes or held by overdue calls."""
-    reserved, overdue = _reserved_slots(core, lane, grade), _overdue_calls(core, lane)
+    reserved = _reserved_slots(core, lane, grade)
+    overdue = _overdue_calls(core, lane)
     detail = f"lane {lane!r}"
     if reserved is None and len(overdue) >= core.executor.slots.slots(lane):
         return f"{detail}, where calls that outlived their attempts hold all slots: {_names(overdue.values())}"
@@ -157,7 +161,8 @@ def starts_in_s(core: Core, lane: str, grade: int, ahead: int, sort_key: SortKey
     slots = core.executor.slots
     reserved = sum(slots.reserved.get(lane, ())[grade + 1 :])
     overdue = _overdue_calls(core, lane)
-    mean_us, usable = core.executor.lane_us(lane), slots.slots(lane) - reserved - len(overdue)
+    mean_us = core.executor.lane_us(lane)
+    usable = slots.slots(lane) - reserved - len(overdue)
     if mean_us is None or usable <= 0:
         return None
     reservations = {
@@ -244,7 +249,8 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
 
 
 def _suspected(core: Core, task: Task) -> str:
-    first, trial = core.cycle.first, f"{TRIAL_US // 1_000_000} s"
+    first = core.cycle.first
+    trial = f"{TRIAL_US // 1_000_000} s"
     alone_us = core.cycle.quarantine.alone_us(task) if first in {0, task.id} else None
     if alone_us is not None:
         until = f"{moment(alone_us):%H:%M:%S} UTC"
@@ -270,7 +276,8 @@ def absent(core: Core, handler: str, lane: str) -> Blocker | None:
 
 def missing_handlers_and_lanes(core: Core) -> list[Blocker]:
     """Describe the missing handlers and lanes that ready tasks are waiting for."""
-    executor, found = core.executor, set()
+    executor = core.executor
+    found = set()
     for window in executor.windows.values():
         if window.parked in {"handler", "lane"} and window.place() is not None:
             handler = window.shard.handler
@@ -296,7 +303,8 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | Non
     if window is None:
         return None
     if window.parked == "key":
-        key, slots = window.shard.concurrency_key, core.executor.slots
+        key = window.shard.concurrency_key
+        slots = core.executor.slots
         holders = [
             ref[0] for ref in slots if (reservation := slots.reservation(ref)) is not None and reservation.key == key
         ]
@@ -346,9 +354,12 @@ def _names(numbers: Collection[int]) -> str:
 
 def _overdue_calls(core: Core, lane: str) -> dict[int, int]:
     """Return the tasks whose attempts have ended but whose calls still hold slots, by `id()` of the reservation."""
-    slots, tasks, found = core.executor.slots, core.table.tasks, {}
+    slots = core.executor.slots
+    tasks = core.table.tasks
+    found = {}
     for number, fence in slots:
-        reservation, task = slots.reservation((number, fence)), tasks.get(number)
+        reservation = slots.reservation((number, fence))
+        task = tasks.get(number)
         over = task is None or task.state != State.RUNNING or task.fence != fence
         if reservation is not None and reservation.lane == lane and over and not reservation.away:
             found[id(reservation)] = number

@@ -14,9 +14,11 @@ def waits_of(core: Core | None, task: Task) -> Blocker | None:
     """Return what a durable function waits for, suspended or not; None for other tasks."""
     durable = task.body.durable
     if durable is not None and task.state == State.PENDING and durable.waits:
-        waits, detail = durable.waits, durable.waiting
+        waits = durable.waits
+        detail = durable.waiting
     elif core is not None and task.state == State.RUNNING and (watchers := core.functions.watchers.of(task.id)):
-        waits, detail = [each.requests[0].wait for each in watchers.values()], describe(list(watchers.values()))
+        waits = [each.requests[0].wait for each in watchers.values()]
+        detail = describe(list(watchers.values()))
     else:
         return None
     kinds = {wait.kind for wait in waits}
@@ -32,7 +34,8 @@ def waits_of(core: Core | None, task: Task) -> Blocker | None:
 
 def stop_near(core: Core, task: Task) -> str:
     """Return why a task's run, or a run or batch that the task has started, has paused by itself; else ""."""
-    accounts, name = core.runs.accounts, encode(task.id)
+    accounts = core.runs.accounts
+    name = encode(task.id)
     for run in accounts.stopped:
         terms = accounts.by_run[run]
         if task.body.step is not None and task.body.step[0] == run:

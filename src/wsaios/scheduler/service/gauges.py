@@ -41,14 +41,16 @@ class GaugeReader:
         if (self._counting is None or self._counting.done()) and time.monotonic() >= self._fresh_until_s:
             self._counting = asyncio.create_task(self._count(core))
             await asyncio.wait([self._counting], timeout=_WAIT_S)
-        executor, slots = core.executor, core.executor.slots
+        executor = core.executor
+        slots = core.executor.slots
         lanes = {name: LaneLoad(slots.slots(name), slots.slots(name) - slots.free(name)) for name in executor.lanes}
         found = await self._workers.list()
         workers = {lane: [each for each in found.items if each.lane == lane] for lane in found.dropped}
         return Gauges(leader=True, lanes=lanes, queued=self._queued, workers=workers, handlers=list(executor.handlers))
 
     async def _count(self, core: Core) -> None:
-        begun_s, lanes = time.monotonic(), core.executor.lanes
+        begun_s = time.monotonic()
+        lanes = core.executor.lanes
         shards: dict[str, list[int]] = defaultdict(list)
         for number, window in core.executor.windows.items():
             if window.parked != "seal" and (len(window) or not window.complete):

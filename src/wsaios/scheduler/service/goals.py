@@ -34,10 +34,8 @@ class GoalService:
         """Add or update a goal; see `GoalQueue.add`."""
         if repeated := options.keys() & {"self", "desc", "priority", "cadence_s", "tenant"}:
             raise InvalidInput(f"goal {min(repeated)}", "is not an option")
-        priority, tenant = (
-            DEFAULT_PRIORITY if priority is None else priority,
-            DEFAULT_TENANT if tenant is None else tenant,
-        )
+        priority = DEFAULT_PRIORITY if priority is None else priority
+        tenant = DEFAULT_TENANT if tenant is None else tenant
         goal = self._goals().add(desc, priority, cadence_s=cadence_s, tenant=tenant, **options)
         return await self._committed(goal)
 

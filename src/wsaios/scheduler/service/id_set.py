@@ -41,7 +41,8 @@ class IdSet:
         row = self.place_of(number)
         if row is None:
             return False
-        byte, bit = row >> 3, 1 << (row & 7)
+        byte = row >> 3
+        bit = 1 << (row & 7)
         if self._seen[byte] & bit:
             return False
         self._seen[byte] |= bit

@@ -99,7 +99,8 @@ class Inspector:
         return shown_arguments(arguments) if view.shard.handler.startswith(MODEL) else arguments
 
     async def _arguments(self, view: TaskView) -> bytes:
-        shard, payload = view.shard, view.payload
+        shard = view.shard
+        payload = view.payload
         durable = view.row.body.durable
         erased = durable is not None and durable.parent and view.row.state == State.SUCCEEDED
         if erased or view.row.body.flags & Flag.TRANSIENT:
@@ -109,7 +110,8 @@ class Inspector:
             payload = Payload(payload.id, payload.codec, data)
         if payload is None or payload.codec != Codec.RAW or not shard.batch:
             return arguments_json(payload)
-        batch, core = await self._read(self._reads.batch, shard.batch), self._core()
+        batch = await self._read(self._reads.batch, shard.batch)
+        core = self._core()
         spec = None if core is None else core.executor.handlers.get(shard.handler)
         return (
             NOT_KEPT if batch is None else rendered_json(definition_of(batch.meta), payload.data, shard.handler, spec)
@@ -121,9 +123,11 @@ class Inspector:
 
     async def status_of(self, view: TaskView) -> Status:
         """Build a task's status from its ledger record."""
-        shard, record = view.shard, view.row
+        shard = view.shard
+        record = view.row
         body = record.body
-        state, staged = State(record.state), await self._staged(view)
+        state = State(record.state)
+        staged = await self._staged(view)
         core = self._core()
         note = core.table.notes.get(record.id) if core is not None else None
         outcome = view.outcome
@@ -179,7 +183,8 @@ class Inspector:
         for part in view.spilled:
             entries.extend(msgspec.json.decode(part, type=list[Entry]))
         entries.extend(record.body.history)
-        was, lines = State.NEW, []
+        was = State.NEW
+        lines = []
         for state, at_us, fence, reason in entries:
             lines.append(Transition(was.word, State(state).word, moment(at_us), fence, reason))
             was = State(state)
@@ -229,17 +234,18 @@ class Inspector:
         kind, detail, cause, limit = (
             self._in_intake(task) or explain_steps.waits_of(self._core(), task) or await self._waits_for(view, task)
         )
-        core, lane, ahead, wait_s = self._core(), self._lane(view), None, None
+        core = self._core()
+        lane = self._lane(view)
+        ahead = None
+        wait_s = None
         if kind in {"slot", "order", "limit"}:
             if core is None or lane not in core.executor.lanes:
                 ahead, _ = await self._ahead(view, (task.key, task.id))
             else:
                 ahead, wait_s = await self._estimate_start(core, view, task, limited=kind == "limit")
                 if kind == "slot" and ahead:
-                    kind, detail = (
-                        "order",
-                        f"waits for its turn in {explain.describe_lane(core, lane, view.shard.grade)}",
-                    )
+                    kind = "order"
+                    detail = f"waits for its turn in {explain.describe_lane(core, lane, view.shard.grade)}"
         word = State.PENDING.word if kind == "seal" else State(task.state).word
         since = moment(task.body.history[-1][1])
         return Why(encode(task.id), word, kind, detail, since, ahead, wait_s, cause=cause, limit=limit)
@@ -248,7 +254,9 @@ class Inspector:
         self, core: Core, view: TaskView, task: Task, *, limited: bool
     ) -> tuple[int, float | None]:
         """Return the number of tasks ahead and the estimated wait in seconds: the maximum over lane, limits and key."""
-        lane, sort_key, now_us = self._lane(view), (task.key, task.id), self._clock.now_us()
+        lane = self._lane(view)
+        sort_key = (task.key, task.id)
+        now_us = self._clock.now_us()
         ahead, calls = await self._ahead(view, sort_key, *explain.competitors(core, lane))
         waits_s: list[float | None] = [explain.fills_for_s(core, view, now_us)]
         if not limited or core.executor.slots.room(lane, view.shard.grade) <= 0:
@@ -256,7 +264,8 @@ class Inspector:
         for each in explain.bottlenecks(core, view, task):
             there = await self._ahead(view, sort_key, each.windows)
             # The core kept running during the query, and a rate limiter's time must not go backwards.
-            ahead, wait_us = max(ahead, there[0]), each.wait_us(there, max(now_us, core.table.now_us))
+            ahead = max(ahead, there[0])
+            wait_us = each.wait_us(there, max(now_us, core.table.now_us))
             waits_s.append(None if wait_us is None else wait_us / 1e6)
         known = [wait_s for wait_s in waits_s if wait_s is not None]
         # A task that waits although there is capacity is yielding to a more urgent one, for an unknown time.
@@ -279,7 +288,8 @@ class Inspector:
 
     def batches_waiting_for(self, view: BatchView) -> list[str]:
         """Return the ids of the batches whose rows wait for answers that a provider owes to this one."""
-        core, tokens = self._core(), {each.token for each in view.provider_batches}
+        core = self._core()
+        tokens = {each.token for each in view.provider_batches}
         others = () if core is None else core.table.batches.values()
         return [encode(each.id, "batch") for each in others if tokens.intersection(each.meta.get(AWAITED_JOBS, ()))]
 
@@ -304,7 +314,8 @@ class Inspector:
             ranges = [IdRange(*each) for each in batch.ranges] if batch is not None else []
             if not ranges:
                 return []
-            low, high = max(low, min(each.first for each in ranges)), min(high, max(each.last for each in ranges))
+            low = max(low, min(each.first for each in ranges))
+            high = min(high, max(each.last for each in ranges))
         views: list[TaskView] = []
         while len(views) < limit and low <= high:
             cursor = high + 1 if where.newest_first else low - 1
@@ -362,7 +373,8 @@ class Inspector:
         return Blocker("intake", NOT_ADMITTED)
 
     async def _waits_for(self, view: TaskView, task: Task) -> Blocker:
-        state, body = State(task.state), task.body
+        state = State(task.state)
+        body = task.body
         if state == State.RUNNING:
             return self._runs(body.attempts)
         if state == State.PAUSED:
@@ -400,14 +412,17 @@ class Inspector:
         suspended: Sequence[tuple[explain.SortKey, str]] = (),
     ) -> tuple[int, int]:
         """Count the tasks ahead of a sort key in its own shard, `windows` and `suspended`; return (tasks, calls)."""
-        core, lane, own = self._core(), self._lane(view), view.shard
+        core = self._core()
+        lane = self._lane(view)
+        own = view.shard
         fair = core is not None and core.executor.ordering.fair is not None
         alike = [window.shard for window in windows if not fair or window.shard.tenant == own.tenant]
         found = sum(at < sort_key for at, tenant in suspended if not fair or tenant == own.tenant)
         together = 0
         for size, shards in explain.by_batch_size(core, own, *alike).items():
             rows_ahead = await self._count(Rows(shards, sort_key, max(0, AHEAD_COUNTED - found)))
-            found, together = found + rows_ahead, together + rows_ahead - rows_ahead // size
+            found = found + rows_ahead
+            together = together + rows_ahead - rows_ahead // size
         if core is not None and fair:
             others = Counter(tenant for _, tenant in suspended if tenant != own.tenant)
             known, asked = core.executor.forecast.others_before(lane, own, sort_key, found, windows, others)
@@ -430,7 +445,8 @@ class Inspector:
 
     async def _row_of(self, number: int, batch_number: int) -> int | None:
         """Return the 1-based row number of a task in its batch."""
-        batch, core = self._sealed, self._core()
+        batch = self._sealed
+        core = self._core()
         if batch is None or batch.id != batch_number:
             known = core.table.batches.get(batch_number) if core is not None else None
             batch = known or await self._read(self._reads.batch, batch_number)

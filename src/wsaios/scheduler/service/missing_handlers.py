@@ -18,7 +18,8 @@ class MissingHandlerLog:
     """
 
     def __init__(self, loop: Loop, log: Log) -> None:
-        self._loop, self._log = loop, log
+        self._loop = loop
+        self._log = log
         self._timer: asyncio.TimerHandle | None = None
         self._seen: set[Blocker] = set()
         self._logged: set[Blocker] = set()

@@ -47,7 +47,8 @@ class RecordService:
 
     async def scan(self, collection: str, prefix: str, after: str, limit: int, *, descending: bool) -> list[Record]:
         """Return up to `limit` records whose key starts with `prefix` and follows `after`, in key order or reversed."""
-        low, high = prefix, prefix + _LAST_CHARACTER
+        low = prefix
+        high = prefix + _LAST_CHARACTER
         if after and descending:
             high = min(high, after)
         elif after:

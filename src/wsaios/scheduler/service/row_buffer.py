@@ -78,8 +78,10 @@ class RowBuffer:
 
     def take(self) -> tuple[list[bytes], int]:
         """Remove and return the collected rows and their size in bytes."""
-        rows, size_bytes = self.rows, self._size_bytes
-        self.rows, self._size_bytes = [], 0
+        rows = self.rows
+        size_bytes = self._size_bytes
+        self.rows = []
+        self._size_bytes = 0
         return rows, size_bytes
 
 

@@ -61,7 +61,9 @@ def step_view(step: Step, rows: list[StepRow], tasks: Mapping[int, Task | Outcom
     spans = [_span(tasks[row.task]) for row in rows if row.task in tasks]
     began = min((first for first, _, _ in spans if first), default=None)
     ends = [last for _, last, _ in spans]
-    state, failure, count = state_of(head), head.failure, None
+    state = state_of(head)
+    failure = head.failure
+    count = None
     if head.state == StepState.LIST:
         count = len(msgspec.json.decode(head.data or "{}")["items"])
         done = [state_of(row) for row in items if state_of(row) >= _ENDED]

@@ -181,8 +181,10 @@ class SubmitService:
         return await self._accept(new, sent)
 
     def _accept(self, new: NewTask, sent: ClientToken) -> "asyncio.Future[list[int]]":
-        loop, size = self._loop, len(new.payload)
-        rows, held = loop.pending_rows + self._keyed_rows, loop.pending_bytes + self._keyed_bytes
+        loop = self._loop
+        size = len(new.payload)
+        rows = loop.pending_rows + self._keyed_rows
+        held = loop.pending_bytes + self._keyed_bytes
         if rows >= self._limits.pending_rows or (
             held + size > self._limits.pending_bytes and (held or not new.transient)
         ):
@@ -223,7 +225,8 @@ class SubmitService:
             InvalidInput: a call is invalid; the error gives its 1-based position.
             QueueFull, Unacknowledged: see `submit`.
         """
-        tasks, options = [], await self._accounts.resolved(options or {})
+        tasks = []
+        options = await self._accounts.resolved(options or {})
         for position, (handler, arguments) in enumerate(calls, start=1):
             try:
                 tasks.append(self._calls.build(handler, arguments, options, self._spec(handler), self._clock.now_us()))
@@ -276,12 +279,14 @@ class SubmitService:
         if params := own.get("params"):
             self.check_params(template.handler, params)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
-        definition, check = definition_of(kept), None
+        definition = definition_of(kept)
+        check = None
         if (definition.renders or template.then or definition.provider_batch) and not checked:
             handlers = [template.handler, *(stage.handler for stage in template.then)]
             check = RowCheck(definition, handlers, self._spec, self._limits.bytes_for(template.handler))
         if definition.renders:
-            template.codec, spec = Codec.RAW.value, None
+            template.codec = Codec.RAW.value
+            spec = None
         calls = self._large.builder if template.handler.startswith(MODEL) else self._calls
         if template.idempotency_key:
             gathered = KeyedRowBuffer(calls, spec, check, template.digest + identity_of(own))
@@ -296,7 +301,9 @@ class SubmitService:
 
     async def _submit_once(self, batch: Batch, template: NewTask, rows: Rows, gathered: KeyedRowBuffer) -> Batch:
         """Accept a batch unless its idempotency key has one."""
-        key, tenant, window_us = template.idempotency_key, template.tenant, template.idempotency_window_us
+        key = template.idempotency_key
+        tenant = template.tenant
+        window_us = template.idempotency_window_us
         found: Batch | None = await self._staged(self._post(lambda token: FindKeyedBatch(token, tenant, key)), 0)
         if found is None:
 
@@ -313,7 +320,8 @@ class SubmitService:
         return found
 
     async def _rejoin(self, batch: Batch, options: dict[str, Any], *, restricted: bool) -> None:
-        definition, stop = definition_of(batch.meta), stop_of(batch.meta)
+        definition = definition_of(batch.meta)
+        stop = stop_of(batch.meta)
         for name, value in operator_caps(batch.meta).items() if restricted else ():
             if options.get(name, value) != value:
                 state = "capped by an operator at " + option(name, value)
@@ -366,7 +374,8 @@ class SubmitService:
         sent: "deque[asyncio.Future[Any]]",
     ) -> None:
         """Post a chunk without awaiting its commit, so that the next rows are read and encoded in the meantime."""
-        loop, limits = self._loop, self._limits
+        loop = self._loop
+        limits = self._limits
         while len(sent) >= _CHUNKS_SENT:
             await self._staged(sent.popleft(), rows)
         while loop.pending_rows and (

@@ -127,7 +127,8 @@ class VersionService:
                 if run.name == workflow_name:
                     return await self._plan(run.version)
         known = await self.published(workflow_name)
-        numbers, shares = list(known.route), list(known.route.values())
+        numbers = list(known.route)
+        shares = list(known.route.values())
         # Seed with the idempotency key, so that concurrent requests with the same key get the same version.
         rng = random.Random("\0".join(key) if new.idempotency_key else None)  # noqa: S311  # not for security
         (number,) = rng.choices(numbers, shares)

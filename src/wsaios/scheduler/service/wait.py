@@ -163,7 +163,9 @@ class WaitService:
             UnknownTask: a task does not exist or was pruned. Only the first unfinished task of each range is checked.
         """
         parts = [IdRange(*part) for part in ranges]
-        ids, buffer, has_read = IdSet(ranges), CompletionBuffer(), False
+        ids = IdSet(ranges)
+        buffer = CompletionBuffer()
+        has_read = False
         stop = self._loop.waiters.listen(lambda closed: buffer.add(closed, ids))
         try:
             while ids.left or buffer.more():
@@ -257,7 +259,8 @@ def unpack(outcome: Outcome, result: bytes) -> Any:
     """
     if outcome.state == State.SUCCEEDED:
         return msgspec.json.decode(result)
-    state, failure = State(outcome.state), outcome.failure
+    state = State(outcome.state)
+    failure = outcome.failure
     if failure is None:
         raise TaskFailed(encode(outcome.id), state.word, "", outcome.body.reason or "")
     raise TaskFailed(encode(outcome.id), state.word, failure.kind, failure.message, failure.traceback)

@@ -141,7 +141,8 @@ class WorkflowService:
             with suppress(UnknownRun):
                 # If its parent was cancelled a moment ago, it is still being cancelled.
                 await self.ended(number)
-                run, rows = await self._run(number), [row async for row in self._rows(number)]
+                run = await self._run(number)
+                rows = [row async for row in self._rows(number)]
                 before = NewRun(await self.plan(run.version), run.input)
                 if run.name != new.plan.name:
                     return []

@@ -23,7 +23,8 @@ def copy(source: str, target: str, listener: CopyListener, failpoint: Failpoint 
     ends = _endpoint(ledger_url(source), nothing), _endpoint(ledger_url(target), failpoint)
     if _identity(source) == _identity(target):
         raise InvalidInput("TO", f"{ends[1].name} is FROM itself; name another ledger")
-    first, second = locate(source).path, locate(target).path
+    first = locate(source).path
+    second = locate(target).path
     if first is not None and second is not None and files_of(first) & files_of(second):
         raise InvalidInput(
             "TO", f"{first.name} and {second.name} would share a file, such as a journal; name another ledger"

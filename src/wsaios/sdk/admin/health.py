@@ -121,7 +121,8 @@ def examine(ledger: str | None) -> Health:
 def _examine_remote(url: str, name: str) -> Health:
     """Examine a PostgreSQL ledger. The server's disk cannot be checked from here."""
     wrong: list[Problem] = []
-    overview, holder = _read_overview(url, wrong), None
+    overview = _read_overview(url, wrong)
+    holder = None
     if overview is not None:
         holder = remote_holder(url)
         _check_work(overview, holder, wrong)
@@ -191,7 +192,8 @@ def _try_models(wrong: list[Problem]) -> dict[str, str]:
 
 
 def _check_work(overview: Overview, holder: Holder | None, wrong: list[Problem]) -> None:
-    tasks, runs = sum(overview.live.values()), sum(overview.runs.values())
+    tasks = sum(overview.live.values())
+    runs = sum(overview.runs.values())
     if holder is None and tasks + runs:
         waiting = " and ".join(amount(count, noun) for count, noun in ((tasks, "task"), (runs, "run")) if count)
         what = f"{waiting} {'has' if tasks + runs == 1 else 'have'} not ended and no scheduler runs"

@@ -78,7 +78,8 @@ def repair_clock(ledger: str | None) -> tuple[int, int]:
         NotPossible: a scheduler is running.
         LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read or written.
     """
-    url, clock = ledger_url(ledger), SystemClock()
+    url = ledger_url(ledger)
+    clock = SystemClock()
     location = locate(url)
     if not location.remote:
         require_file(location)
@@ -136,7 +137,9 @@ def prune(ledger: str | None, older_than_days: float | None) -> int:
     location = locate(url)
     if not location.remote:
         require_file(location)
-    clock, removed, more = SystemClock(), 0, True
+    clock = SystemClock()
+    removed = 0
+    more = True
     while more:
         try:
             deleted, more = _prune_briefly(url, clock, age_s)
@@ -198,7 +201,8 @@ def _prune_briefly(url: str, clock: SystemClock, age_s: float | None) -> tuple[i
                 break
         if deleted >= _ROWS:
             return removed, True
-        steps, blobs = StepSweep(store), BlobSweep(store, clock.now_us() - retention_us)
+        steps = StepSweep(store)
+        blobs = BlobSweep(store, clock.now_us() - retention_us)
         while steps.step(opening.epoch, clock.now_us()) or blobs.step(opening.epoch, clock.now_us()):
             store.renew()
         # The children of the deleted tasks can go now.

@@ -62,7 +62,8 @@ class Decision:
         self._tolerance = tolerance
         self._confidence = confidence
         error = (1 - confidence) / (candidates - 1)
-        self._to_drop, self._to_pass = 1 - error * _ERROR_FOR_DROPPING, 1 - error * (1 - _ERROR_FOR_DROPPING)
+        self._to_drop = 1 - error * _ERROR_FOR_DROPPING
+        self._to_pass = 1 - error * (1 - _ERROR_FOR_DROPPING)
         self._costs: Sequence[float] = [0.0] * candidates
         self.correct: list[list[bool]] = [[] for _ in range(candidates)]
         self.remaining = list(range(candidates))
@@ -119,7 +120,8 @@ class Decision:
 
         Returns None if a million would not be enough.
         """
-        pairs, rows = self._pairs(at), len(self.correct[at])
+        pairs = self._pairs(at)
+        rows = len(self.correct[at])
 
         def passes_with(more: int) -> bool:
             scaled = [Pair(*(count * (rows + more) / rows for count in pair)) for pair in pairs]

@@ -20,7 +20,8 @@ from wsaios.tables.output.layout import INPUT_PREFIX, free_names
 
 def result_of(rounds: Rounds) -> Comparison:
     """Return what the finished rounds show."""
-    schedule, decision = rounds.schedule, rounds.schedule.decision
+    schedule = rounds.schedule
+    decision = rounds.schedule.decision
     names = [each.name for each in rounds.candidates]
     found = [_candidate(rounds, at) for at in range(len(names))]
     agreement = []
@@ -41,7 +42,8 @@ def result_of(rounds: Rounds) -> Comparison:
     )
     if not rounds.expected:
         return result
-    leader, chosen = decision.leader, decision.recommended if schedule.has_checked_labels else None
+    leader = decision.leader
+    chosen = decision.recommended if schedule.has_checked_labels else None
     result = replace(result, leader=found[leader], supported_tolerance=decision.supported_tolerance(leader))
     result = replace(result, missed_labels=_missed_labels(rounds, chosen), rare_labels=_rare_labels(rounds, leader))
     if chosen is None and decision.is_final and not rounds.reached_cap:
@@ -54,7 +56,8 @@ def result_of(rounds: Rounds) -> Comparison:
 
 
 def _missed_labels(rounds: Rounds, chosen: int | None) -> list[MissedLabel]:
-    names, schedule = [each.name for each in rounds.candidates], rounds.schedule
+    names = [each.name for each in rounds.candidates]
+    schedule = rounds.schedule
     others = [at for at in range(len(names)) if at != chosen]
     return [
         MissedLabel(names[each.candidate], each.label, each.rows, each.found, names[each.better], each.found_by_better)
@@ -70,11 +73,13 @@ def _rare_labels(rounds: Rounds, leader: int) -> dict[str, int]:
 
 def side_by_side(rounds: Rounds) -> tuple[list[str], list[dict[str, Any]]]:
     """Return the columns and the rows. Rows on which candidates disagree come first, and then those that all missed."""
-    names, expected = [each.name for each in rounds.candidates], ["expected"] if rounds.expected else []
+    names = [each.name for each in rounds.candidates]
+    expected = ["expected"] if rounds.expected else []
     errors = [f"{name} error" for name, each in zip(names, rounds.answers, strict=True) if each.errors]
     own = ["row", "agree", *expected, *names, *errors]
     inputs = free_names(dict.fromkeys(name for row in rounds.inputs.values() for name in row), own, INPUT_PREFIX)
-    lines, is_jsonl = {}, writer_for(Path(rounds.options.out or "")) is None
+    lines = {}
+    is_jsonl = writer_for(Path(rounds.options.out or "")) is None
     shown = (lambda value: value) if is_jsonl else rounds.answers[0].grader.shown
     for row in rounds.schedule.asked:
         asked = {name: each for name, each in zip(names, rounds.answers, strict=True) if row in each.values}
@@ -93,8 +98,10 @@ def _agree(one: Answers, other: Answers, row: int) -> bool:
 
 
 def _candidate(rounds: Rounds, at: int) -> CandidateResult:
-    candidate, answers = rounds.candidates[at], rounds.answers[at]
-    score, recalls = Score(answers.grader), []
+    candidate = rounds.candidates[at]
+    answers = rounds.answers[at]
+    score = Score(answers.grader)
+    recalls = []
     for row in rounds.schedule.order[: len(rounds.schedule.decision.correct[at])]:
         score.add(rounds.expected[row], answers.values[row], failed=row in answers.errors)
     for label, found in rounds.schedule.labels.found[at].items():

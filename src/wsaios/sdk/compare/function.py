@@ -61,7 +61,8 @@ def run_comparison(data: Any, options: Mapping[str, Any], spelling: Spelling) ->
     for name in TableOptions.__struct_fields__:
         if source is None and options.get(name) is not None:
             raise no_effect(name, "applies only to a file")
-    rounds, notes = Rounds(candidates, own, frame_of(data) if source is None else None), _Notes(spelling)
+    rounds = Rounds(candidates, own, frame_of(data) if source is None else None)
+    notes = _Notes(spelling)
 
     async def work() -> None:
         await rounds.check(notes.note)

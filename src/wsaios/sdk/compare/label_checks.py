@@ -97,13 +97,16 @@ class LabelChecks:
             for other, theirs in enumerate(self.found):
                 for label, own in self.found[at].items() if other != at else ():
                     pairs = Counter((own[row], theirs[label][row]) for row in own.keys() & theirs[label].keys())
-                    losses, both, wins = pairs[False, True], pairs[True, True], pairs[True, False]
+                    losses = pairs[False, True]
+                    both = pairs[True, True]
+                    wins = pairs[True, False]
                     lead = (losses - wins) / max(1, pairs.total())
                     if lead > self._tolerance and (other in accurate or lead >= self._false_lead(other, at, label)):
                         yield Miss(at, label, other, pairs.total(), both + wins, both + losses, sign_test(losses, wins))
 
     def _false_lead(self, first: int, second: int, label: str) -> float:
         """Return by how much the first candidate's false positive rate exceeds the second's, on their common rows."""
-        one, other = self._given[first], self._given[second]
+        one = self._given[first]
+        other = self._given[second]
         rows = [row for row in one.keys() & other.keys() if label not in self._expected.get(row, ())]
         return sum((label in one[row]) - (label in other[row]) for row in rows) / max(1, len(rows))

@@ -71,7 +71,8 @@ def parse_comparison(source: Named, options: Mapping[str, Any]) -> tuple[Compare
     sampling |= {name: given[name] for name in _ONLY_COMPARING if name in given}
     candidates = []
     for model, (place, prompt) in product(models, enumerate(prompts, 1)):
-        name, full = model["model"] + (f", prompt {place}" if len(prompts) > 1 else ""), model | prompt | shared
+        name = model["model"] + (f", prompt {place}" if len(prompts) > 1 else "")
+        full = model | prompt | shared
         candidates.append(Candidate(name, full, parse(source, full | sampling)))
     return own, candidates
 

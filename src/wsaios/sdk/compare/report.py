@@ -11,7 +11,10 @@ from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
 from wsaios.sdk.compare.result import ComparisonResult
 
-_LEFT, _RIGHT, _TOP, _BOTTOM = 60, 560, 20, 280
+_LEFT = 60
+_RIGHT = 560
+_TOP = 20
+_BOTTOM = 280
 _TICKS: Final = 4
 _CONFUSIONS: Final = 15
 _CELL: Final = 'style="text-align:left;white-space:pre-wrap;padding:.3em .8em;border-bottom:1px solid #8884"'
@@ -86,7 +89,8 @@ def _plot(result: ComparisonResult) -> Iterator[str]:
 
     yield '<svg viewBox="0 0 860 330" role="img" aria-label="Accuracy against cost" font-size="13" fill="currentColor">'
     for step in range(_TICKS + 1):
-        share, x = lowest + (1 - lowest) * step / _TICKS, _LEFT + (_RIGHT - _LEFT) * step // _TICKS
+        share = lowest + (1 - lowest) * step / _TICKS
+        x = _LEFT + (_RIGHT - _LEFT) * step // _TICKS
         yield f'<path d="M{_LEFT} {height(share)}H850" stroke="#8884"/>'
         yield f'<text x="{_LEFT - 12}" y="{height(share) + 4}" text-anchor="end">{share:.0%}</text>'
         yield f'<text x="{x}" y="{_BOTTOM + 20}" text-anchor="middle">{format_cost(most * step / _TICKS)}</text>'
@@ -95,7 +99,8 @@ def _plot(result: ComparisonResult) -> Iterator[str]:
         yield f'<text x="{_RIGHT + 80}" y="{_BOTTOM + 20}" text-anchor="middle">unknown</text>'
     label_y = 0
     for each, score in sorted(graded, key=lambda pair: -pair[1].share):
-        cost, y = each.projected_cost, height(score.share)
+        cost = each.projected_cost
+        y = height(score.share)
         x = _RIGHT + 80 if cost is None else round(_LEFT + cost / most * (_RIGHT - _LEFT))
         colour = "#059669" if each is result.recommended else "#6b7280" if each.dropped else "#2563eb"
         label_y = max(y + 4, label_y + 14)  # no two names share a line

@@ -110,8 +110,10 @@ class Rounds:
                     raise InvalidInput(option("model"), f"{candidate.name} is an embedding model, and gives no answers")
                 self._keep_inputs(plan)
                 self.answers.append(Answers(trial.grader or Grader(""), _method_of(plan)))
-                self.input_rows, self.expected = trial.rows, trial.expected
-        sample, options = len(self.inputs), self.options
+                self.input_rows = trial.rows
+                self.expected = trial.expected
+        sample = len(self.inputs)
+        options = self.options
         order = random_order(self.input_rows, len(self.expected) or sample, self.expected)
         labels = {row: self.answers[0].labels(self.expected.get(row)) for row in order}
         self.schedule = Schedule(len(self.candidates), labels, sample, options.tolerance, options.confidence)
@@ -135,7 +137,8 @@ class Rounds:
             BatchStopped: a provider is down or refuses the calls, or `max_cost` is too low for the first round.
         """
         for asked, end in self.schedule.rounds(self._costs if self.expected else None):
-            done, found = self.schedule.done, {}
+            done = self.schedule.done
+            found = {}
             for at, rows in asked.items():
                 if not rows:
                     continue
@@ -170,7 +173,9 @@ class Rounds:
 
     async def _ask(self, at: int, rows: list[int], end: int | None, listener: SilentProgress) -> Results | None:
         """Return a candidate's results for the rows of one round, or None if `max_cost` is reached."""
-        candidate, cap, results = self.candidates[at], self.request.max_cost, Results()
+        candidate = self.candidates[at]
+        cap = self.request.max_cost
+        results = Results()
         left = None if cap is None else round(cap - self.spent.nanocost / BILLION, 9)
         if left is not None and left <= 0:
             return None
@@ -228,5 +233,6 @@ def _restricted(sample: BatchPlan, rows: list[int], max_cost: float | None) -> B
     """Return the plan for only these rows of a sample."""
     sample.table.only = rows
     key = hashlib.sha256(f"compare/{sample.key}/{rows}".encode()).hexdigest()
-    request, checked = replace(sample.request, max_cost=max_cost), replace(sample.checked, rows=len(rows))
+    request = replace(sample.request, max_cost=max_cost)
+    checked = replace(sample.checked, rows=len(rows))
     return replace(sample, request=request, checked=checked, key=key)

@@ -80,7 +80,8 @@ class Schedule:
 
     def _label_rows(self) -> dict[int, list[int]]:
         """Return the rows that the labels still need, as far as the sample has room for them."""
-        taken, rows = set(self.asked), dict[int, set[int]]()
+        taken = set(self.asked)
+        rows = dict[int, set[int]]()
         for at, row in self.labels.wanted(self.decision.remaining):
             if row not in self.correct[at] and (row in taken or len(taken) < self._sample):
                 taken.add(row)

@@ -78,7 +78,8 @@ def _call(number: int, action: Any) -> tuple[str, dict[str, Any]]:
     where = f"action {number}"
     if not isinstance(action, Mapping) or not set(action) <= _FIELDS:
         raise InvalidInput(where, f"must be a mapping with {', '.join(sorted(_FIELDS))}, not {action!r:.80}")
-    target, params = action.get("target"), action.get("params", {})
+    target = action.get("target")
+    params = action.get("params", {})
     if not isinstance(target, str) or not target:
         raise InvalidInput(f"{where}, target", "must name a handler, or an address for type api")
     if not isinstance(params, Mapping):

@@ -138,7 +138,8 @@ class Folder:
 
     def _report_folder(self, flaw: str) -> list[WatchedFile]:
         """Report a problem with the folder itself, unless it was also the last one reported."""
-        reported, self._flaw = self._flaw, flaw
+        reported = self._flaw
+        self._flaw = flaw
         return [WatchedFile(str(self._folder), flaw=flaw)] if flaw and flaw != reported else []
 
     def _forget_deleted(self, gone: Iterable[str]) -> list[WatchedFile]:
@@ -175,7 +176,8 @@ class Folder:
         fresh = not number
         if fresh:
             number = await self._publisher.publish(plan, note=f"from {file}", who=user())
-        self._last_valid[file], self._versions[plan.name] = (plan.name, number), plan.version
+        self._last_valid[file] = (plan.name, number)
+        self._versions[plan.name] = plan.version
         return WatchedFile(file, plan.name, number, fresh)
 
     async def _number(self, plan: WorkflowPlan) -> int:
@@ -221,8 +223,10 @@ class FolderWatch:
 
     async def close(self) -> None:
         """Stop watching."""
-        change, self._change = self._change, None
-        changes, self._changes = self._changes, None
+        change = self._change
+        self._change = None
+        changes = self._changes
+        self._changes = None
         if change is not None:
             change.cancel()
             await asyncio.gather(change, return_exceptions=True)
@@ -247,7 +251,8 @@ class FolderWatch:
         """Return whether a change was reported, and watch for the next one unless the folder was deleted."""
         if self._change is None or not self._change.done():
             return False
-        change, self._change = self._change, None
+        change = self._change
+        self._change = None
         try:
             gone = any(Path(path) == self._folder.absolute() for _, path in change.result())
         except (OSError, RuntimeError) as error:
@@ -276,7 +281,8 @@ class FolderWatcher:
 
     async def close(self) -> None:
         """Stop watching all folders."""
-        tasks, self._tasks = self._tasks, []
+        tasks = self._tasks
+        self._tasks = []
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)

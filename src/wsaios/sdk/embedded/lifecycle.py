@@ -78,10 +78,8 @@ class LifecycleMixin(ABC):
         signals = Signals(stop_requested.set)
         signals.listen()
         self._runs.add(stop_requested)
-        serving, stopping = (
-            asyncio.ensure_future(self._serve(stop_requested)),
-            asyncio.ensure_future(stop_requested.wait()),
-        )
+        serving = asyncio.ensure_future(self._serve(stop_requested))
+        stopping = asyncio.ensure_future(stop_requested.wait())
         try:
             await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
             if serving.done():
@@ -166,7 +164,9 @@ class LifecycleMixin(ABC):
 
     async def _exit_block(self) -> None:
         # From here on, a SIGTERM must not interrupt the stop.
-        signals, self._signals, self._block_task = self._signals, None, None
+        signals = self._signals
+        self._signals = None
+        self._block_task = None
         try:
             await self._shut_down(signalled=signals is not None and signals.received)
             if signals is not None and signals.received:

@@ -45,7 +45,8 @@ class Ownership:
         self._resolver = resolver
         self._declarations = declarations
         self._server = server_for(url, wiring)
-        self._owner_retention_s, self._shorter_polls = math.inf, 0
+        self._owner_retention_s = math.inf
+        self._shorter_polls = 0
 
     async def take(self) -> None:
         """Acquire the ledger and start running work; may be called again after `lose` or `end`.
@@ -57,7 +58,8 @@ class Ownership:
         self._resolver.open()
         lifecycle = self._wiring.lifecycle
         # No task starts before everything is loaded. On PostgreSQL, the server decides when that is.
-        waits_for_server, lifecycle.waits = lifecycle.waits, True
+        waits_for_server = lifecycle.waits
+        lifecycle.waits = True
         try:
             opening = await self._wiring.start(self._wiring.settings.who, self._declarations.specs())
         finally:

@@ -129,7 +129,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         chosen = chosen_settings(settings, lanes, limits, grace_s, policy, fair_share)
         configured = read_config(config, Path.cwd())
         chosen = msgspec.structs.replace(chosen, lanes=local_lanes(configured.lanes, chosen.lanes))
-        log, local = StderrLog(), {} if chosen.only_client else lanes_of(chosen)
+        log = StderrLog()
+        local = {} if chosen.only_client else lanes_of(chosen)
         self._registry = registry = Registry(configured, local, log, traces=trace_exporter(configured.traces, log))
         self._wiring = wiring = Wiring(
             self.url,
@@ -171,7 +172,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
 
     def _register_configured(self, settings: Settings, config: Config) -> None:
         """Register the built-in handlers and the configured models, and prepare to follow changes to them."""
-        registry, wiring = self._registry, self._wiring
+        registry = self._registry
+        wiring = self._wiring
         registry.connect(wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
         wiring.follow_workers(registry.take_offer)
         wiring.service.submissions.check_params = registry.check_params
@@ -320,7 +322,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         if self._stopping is not None:
             if not self._stopping.done():
                 raise restart_error("being stopped")
-            self._stopping, self.standby, self._stopped_by_handler = None, None, False
+            self._stopping = None
+            self.standby = None
+            self._stopped_by_handler = False
             self._wiring.lifecycle.drained = self._startup.ending()
         await self._replace_earlier()
         self._ever_started = True
@@ -339,7 +343,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             # A retry may happen on another event loop.
             self.home.unbind()
             raise
-        self.standby, self._started = standby, True
+        self.standby = standby
+        self._started = True
         if self._membership is not None:
             self._membership.join()
         self._plugins.start()
@@ -524,7 +529,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             IdempotencyConflict: the key belongs to a batch with other rows.
         """
         options = self._subtasks.options(with_json_schema(options))
-        meta, traced, rows = {"name": name} if name else {}, continued(options), self._subtasks.rows(options, rows)
+        meta = {"name": name} if name else {}
+        traced = continued(options)
+        rows = self._subtasks.rows(options, rows)
         batch = await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta)
         await self._keep_with_caller("batch", options)
         await self._service.subtask_replay.after_submit(batch, options)
@@ -624,7 +631,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             InvalidInput: an input is missing, undeclared or of the wrong type.
             UnknownHandler: lists every handler that the workflow calls and that cannot be found.
         """
-        called, workflows = name_in(definition), self._service.workflows
+        called = name_in(definition)
+        workflows = self._service.workflows
         options = self._subtasks.options(options, input)
         if called:
             number = await workflows.start_named(called, input, continued(options))

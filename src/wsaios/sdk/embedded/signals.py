@@ -42,7 +42,8 @@ class Signals:
 
     def close(self) -> None:
         """Unregister; the last listener of a signal restores its previous handler."""
-        keys, self._keys = self._keys, []
+        keys = self._keys
+        self._keys = []
         for key in keys:
             _LISTENERS[key].remove(self)
             if not _LISTENERS[key]:

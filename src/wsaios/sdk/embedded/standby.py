@@ -137,7 +137,8 @@ class Standby:
             if not isinstance(ended, Fenced):
                 self._ended.set_result(ended)
                 return
-            self.waiting, self._latest_us = True, None
+            self.waiting = True
+            self._latest_us = None
             try:
                 await _run_to_completion(self._ownership.lose())
             except Exception as error:  # noqa: BLE001  # it must be able to take over even if cleanup failed
@@ -168,11 +169,13 @@ class Standby:
                 # Another standby acquired the ledger first.
                 pass
             except LedgerUnavailable:
-                self.reaches_ledger, pause_s = False, _UNAVAILABLE_RETRY_S
+                self.reaches_ledger = False
+                pause_s = _UNAVAILABLE_RETRY_S
             except Exception as error:  # noqa: BLE001  # only this loop retries
                 reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
                 self._log.error("a scheduler on standby cannot take over", reason=reason, again_in_s=_ERROR_RETRY_S)
-                self.reaches_ledger, pause_s = False, _ERROR_RETRY_S
+                self.reaches_ledger = False
+                pause_s = _ERROR_RETRY_S
             await asyncio.sleep(pause_s)
 
     async def _take_over(self) -> None:
@@ -181,7 +184,8 @@ class Standby:
             await _run_to_completion(self._ownership.take())
         finally:
             self.taking_over = False
-        self.waiting, self.reaches_ledger = False, True
+        self.waiting = False
+        self.reaches_ledger = True
 
     async def _announce(self) -> None:
         """Announce this standby, so that clients that find no owner wait for it.
@@ -194,7 +198,9 @@ class Standby:
     async def _follow(self) -> None:
         """Load the owner's latest facts, so that `state` and the other components lag by about a second."""
         self._ownership.coalesce_changes()
-        began_s, latest_us, changed = time.monotonic(), self._latest_us, []
+        began_s = time.monotonic()
+        latest_us = self._latest_us
+        changed = []
         if latest_us is None:
             ((latest_us,),) = await self._ledger.rows("facts_latest")
         else:

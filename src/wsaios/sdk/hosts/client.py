@@ -47,7 +47,8 @@ class ClientHost(SharedHost):
         self._free_number = 0
         while (found := await super().ask(BatchLookUp(_numbered(key, self._free_number)))) is not None:
             if newest is None or found.batch.id > newest.batch.id:
-                newest, self._newest_number = found, self._free_number
+                newest = found
+                self._newest_number = self._free_number
             self._free_number += 1
         return newest
 

@@ -41,7 +41,9 @@ class CommandClientHost(ClientHost, CommandHost):
         self._connect = connect
         self._client = connect(url)
         super().__init__(self._client.operations, self._client.upload)
-        self.url, self.holder, self._has_grace = url, holder, has_grace
+        self.url = url
+        self.holder = holder
+        self._has_grace = has_grace
 
     async def planning(self, request: BatchRequest) -> tuple[BatchRequest, Supplied]:
         """Return what `stand_ins` does, for the options of the command."""

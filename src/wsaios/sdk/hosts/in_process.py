@@ -93,7 +93,8 @@ class InProcessHost(SharedHost):
         meta: dict[str, Any],
     ) -> Batch:
         await self._add_handlers()
-        options, key = self._subtasks.options(options), batch_key_of(self._tenant, key) if self._tenant else key
+        options = self._subtasks.options(options)
+        key = batch_key_of(self._tenant, key) if self._tenant else key
         counted = self._subtasks.rows(options, rows)
         return await self._submissions.submit_many(handler, counted, options, keep=True, key=key, meta=meta)
 
@@ -108,7 +109,8 @@ class InProcessHost(SharedHost):
 
     def _is_added(self, name: str) -> bool:
         """Return whether the registry's handler of this name is still the one that `map` added."""
-        handler, added = self._registry.handlers.get(name), self._added.handlers.get(name)
+        handler = self._registry.handlers.get(name)
+        added = self._added.handlers.get(name)
         return handler is not None and added is not None and handler.function is added[0]
 
     def _config(self) -> Config:
@@ -127,11 +129,13 @@ class InProcessHost(SharedHost):
                 await model.pool.load()
 
     def _add(self, name: str) -> None:
-        plan, registry = self._plan, self._registry
+        plan = self._plan
+        registry = self._registry
         (handler,) = (each for each in plan.registry.handlers if each.name == name)
         size = plan.registry.specs[name].batch_size
         lane = self._row_options.get("lane") if name == plan.request.callee else None
-        function, options = handler.function, handler_options(plan, name)
+        function = handler.function
+        options = handler_options(plan, name)
         # A local model's revision changes with its weights.
         source: object = function
         if isinstance(function, ServedModel):

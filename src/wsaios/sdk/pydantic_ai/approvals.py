@@ -37,7 +37,8 @@ class Approvals(AbstractCapability[AgentDepsT]):
         return requests.build_results(approvals=dict(zip(ids, decisions, strict=True)))
 
     async def _decision(self, call: ToolCallPart, turn: int) -> bool | ToolDenied:
-        scope, text = current_scope("Approvals"), call.args_as_json_str()
+        scope = current_scope("Approvals")
+        text = call.args_as_json_str()
         event = f"approve-{digest(scope.prefix, turn, call.tool_call_id, call.tool_name, text)}"
         shown = (
             f"{text[:_SHOWN_CHARS]}… ({len(text):,} characters)" if len(text) > _SHOWN_CHARS else call.args_as_dict()

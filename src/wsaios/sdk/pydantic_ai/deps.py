@@ -50,5 +50,6 @@ def _parts(value: Any) -> list[object]:
 
 @cache
 def _is_own(module: str) -> bool:
-    package, path = module.partition(".")[0], getattr(sys.modules.get(module), "__file__", None) or ""
+    package = module.partition(".")[0]
+    path = getattr(sys.modules.get(module), "__file__", None) or ""
     return package != "wsaios" and package not in sys.stdlib_module_names and "-packages" not in path

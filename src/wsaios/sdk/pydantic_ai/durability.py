@@ -133,7 +133,8 @@ class _Signals(ExternalEventWaiter):
         self._step = step
 
     async def wait(self, name: str, *, ask: Callable[[str], Awaitable[Any]], timeout: timedelta | None) -> Any:  # noqa: ASYNC109  # the library's signature
-        context, step = _scope().context, f"{self._step}:{name}"
+        context = _scope().context
+        step = f"{self._step}:{name}"
         event = f"answer-{digest(context.key(step))}"
 
         async def asked() -> Any:

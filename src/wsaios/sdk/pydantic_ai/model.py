@@ -68,7 +68,8 @@ class _ChildTasks(AsyncOpenAI):
     async def request(self, cast_to: Any, options: Any, **_: Any) -> Any:
         if cast_to is not ChatCompletion:
             raise UserError(f"ScheduledModel answers only chat requests, not {options.url}")
-        scope, body = current_scope("ScheduledModel"), {**options.json_data, **(options.extra_json or {})}
+        scope = current_scope("ScheduledModel")
+        body = {**options.json_data, **(options.extra_json or {})}
         model = options.json_data["model"]
         if not INSIDE.get():
             scope.warn(f"an agent without Durability() asks the model {model!r} inside durable()")

@@ -102,12 +102,15 @@ async def _tool_step(name: str, body: Body, run: RunContext[Any], *, gets_run: b
 
     async def watched() -> Any:
         # With a copy, the usage of the tools that run beside this one is not counted as its own.
-        shared, before, deps = run.usage, copy(run.usage), snapshot(run.deps)
+        shared = run.usage
+        before = copy(run.usage)
+        deps = snapshot(run.deps)
         run.usage = own = copy(shared) if gets_run else shared
         try:
             result = await body()
         finally:
-            run.usage, used = shared, own - before
+            run.usage = shared
+            used = own - before
             if gets_run:
                 shared.incr(used)
         if used != RunUsage():
@@ -117,7 +120,8 @@ async def _tool_step(name: str, body: Body, run: RunContext[Any], *, gets_run: b
         return result
 
     stored_name, executed, result = await _step(name, watched)
-    usage, changed_deps = result.pop(_USAGE, None), result.pop(_CHANGED_DEPS, False)
+    usage = result.pop(_USAGE, None)
+    changed_deps = result.pop(_CHANGED_DEPS, False)
     if changed_deps and not executed:
         message = (
             f"the step {stored_name!r} changed the agent's deps, which are not stored, so the change was lost when the "
@@ -135,7 +139,8 @@ async def _tool_step(name: str, body: Body, run: RunContext[Any], *, gets_run: b
 
 async def _step(name: str, body: Body) -> tuple[str, bool, Any]:
     """Run a step. Return its stored name, whether it ran now, and its result."""
-    scope, executed = current_scope("Durability"), False
+    scope = current_scope("Durability")
+    executed = False
     stored_name = scope.journal.stored_name(name)
 
     async def run() -> Any:

@@ -70,7 +70,8 @@ class Follower:
         """Read the sources and call `step`, twice a second and at SIGHUP, until `close`."""
         if self._task is not None:
             return
-        loop, hangup = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        hangup = asyncio.Event()
         # Only the main thread can handle signals, and a program's own handler stays.
         with suppress(RuntimeError, ValueError):
             if signals.RELOAD and signals.is_default(signals.RELOAD, or_ignored=True):
@@ -80,7 +81,8 @@ class Follower:
 
     async def close(self) -> None:
         """Stop watching."""
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         if task is not None:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
@@ -100,7 +102,8 @@ class Follower:
 
     def choose(self) -> None:
         """Put the configuration that wins into force. Only the first call falls back to others if it is rejected."""
-        changes, tried = self._ranked(), self._tried
+        changes = self._ranked()
+        tried = self._tried
         if (changes[:1], self.file.document) == tried:
             return
         self._tried = changes[:1], self.file.document
@@ -125,7 +128,9 @@ class Follower:
         """
         with self._entering(change) as config:
             changed = changed_keys(split(self.config.document)[0], split(config.document)[0])
-        before, self.config, self.change = self._waiting, config, change
+        before = self._waiting
+        self.config = config
+        self.change = change
         self._waiting = waiting = self.needs_restart()
         if changed:
             self._log.warning("the configuration changed", source=change.source, keys=_listed(changed))
@@ -135,7 +140,8 @@ class Follower:
 
     def needs_restart(self) -> list[str]:
         """Return the paths of the keys that were asked for but cannot change while the node runs."""
-        running, wanted = self._fixed, split(self.change.document)[1]
+        running = self._fixed
+        wanted = split(self.change.document)[1]
         edited = changed_keys(running, split(self.file.document)[1])
         # Each node takes these tables from its own file, so other sources may leave them out.
         asked = changed_keys(redacted({name: running.get(name, {}) for name in wanted}), redacted(wanted))
@@ -155,7 +161,9 @@ class Follower:
             self._logged.pop(message, None)
 
     def _ranked(self) -> list[Change]:
-        key, stored, own = self.key, self.stored, self.file.change()
+        key = self.key
+        stored = self.stored
+        own = self.file.change()
         changes = [own]
         if stored is not None:
             if stored.source == "etcd":

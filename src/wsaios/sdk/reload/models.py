@@ -33,7 +33,8 @@ class ModelChanges:
     @contextmanager
     def part(self, old: Config, new: Config) -> Iterator[None]:
         """Build the new models, and use them after the block; see `Part`."""
-        registry, models = self._registry, self._registry.models
+        registry = self._registry
+        models = self._registry.models
         settings = {name: self._checked(name, old, new) for name in new.models if self._wanted(MODEL + name)}
         built = [
             models.build(name, config)
@@ -54,7 +55,8 @@ class ModelChanges:
         registry.refresh_models()
 
     def _checked(self, name: str, old: Config, new: Config) -> ModelConfig:
-        path, registry = key_path("models", name), self._registry
+        path = key_path("models", name)
+        registry = self._registry
         handler = check_name(path, MODEL + name)
         if name not in old.models and handler in registry.specs and handler in registry.handlers:
             raise InvalidInput(path, "a model of this name is already declared in code, or built in")
@@ -65,7 +67,8 @@ class ModelChanges:
 
     def _remove(self, name: str) -> None:
         """Refuse new tasks, and keep the waiting ones until the model is declared again."""
-        handler, registry = MODEL + name, self._registry
+        handler = MODEL + name
+        registry = self._registry
         registry.models.retire(name)
         spec = registry.specs[handler]
         registry.handlers.put_back(handler, None)

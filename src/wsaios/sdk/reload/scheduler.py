@@ -146,9 +146,12 @@ class SchedulerConfig:
 
     async def _store(self) -> ConfigVersion:
         """Bring the ledger up to date with what is in force. If this fails, it can be repeated."""
-        follower, service = self.follower, self._wiring.service
+        follower = self.follower
+        service = self._wiring.service
         await self._send(self._wiring.settings)
-        stored, change, file_digest = follower.stored, follower.change, digest(follower.file.document)
+        stored = follower.stored
+        change = follower.change
+        file_digest = digest(follower.file.document)
         document = msgspec.json.decode(msgspec.json.encode(redacted(change.document)))
         if stored is not None and stored.document == document and "etcd" not in {stored.source} ^ {change.source}:
             # An edit that was rejected must still count as the later change at the next start.
@@ -184,7 +187,8 @@ class SchedulerConfig:
 
     async def _send(self, wanted: Settings) -> None:
         """Send only what differs, so that values set by command stay until the configuration changes them."""
-        sent, service = self._sent, self._wiring.service.settings
+        sent = self._sent
+        service = self._wiring.service.settings
         if sent is None:
             raise self._wiring.loop.not_running()
         self._wiring.loop.post(SetQuotas(wanted.quotas))

@@ -76,7 +76,8 @@ class ConfigFile:
         if not at_once and self.document and not document:
             raise InputError(name, "", "it is empty; to use it all the same, send SIGHUP")
         if at_once or same_s >= SETTLE_REMOVAL_S or flattened(self.document).keys() <= flattened(document).keys():
-            self.document, self._settled = document, True
+            self.document = document
+            self._settled = True
 
 
 class ConfigKey:
@@ -102,7 +103,8 @@ class ConfigKey:
         values, _ = await self._client().values(self.name)
         # A value that was read before this node's own write would undo it.
         if writes == self._writes:
-            self.change, self.known = self._decoded(values[0]) if values else None, True
+            self.change = self._decoded(values[0]) if values else None
+            self.known = True
 
     async def write(self, change: Change) -> None:
         """Replace the value. Raises `ClusterUnavailable`."""
@@ -111,7 +113,8 @@ class ConfigKey:
 
     async def close(self) -> None:
         """Close the connections."""
-        etcd, self._etcd = self._etcd, None
+        etcd = self._etcd
+        self._etcd = None
         if etcd is not None:
             await etcd.close()
 

@@ -47,7 +47,8 @@ def with_update(own: Document, update: ModelUpdate, served: Collection[str], *, 
     """
     models = dict(own.get("models", {}))
     for name in update.models.keys() & set(served):
-        before, gone = models.get(name, {}), update.removed.get(name, ())
+        before = models.get(name, {})
+        gone = update.removed.get(name, ())
         models[name] = after = {key: value for key, value in before.items() if key not in gone} | update.models[name]
         # A model from the Hugging Face Hub may bring code of its own.
         guarded = _NEED_SIGNATURE | ({"model"} if after.get("backend") == TRANSFORMERS else set())
@@ -67,9 +68,11 @@ class WorkerConfig:
     """
 
     def __init__(self, config: Config, registry: Registry, handlers: Collection[str], *, signed: bool) -> None:
-        self.version, self.error = 0, ""
+        self.version = 0
+        self.error = ""
         served = {name.removeprefix(MODEL) for name in handlers if name.startswith(MODEL)}
-        self._configured, self._in_code = served & config.models.keys(), served - config.models.keys()
+        self._configured = served & config.models.keys()
+        self._in_code = served - config.models.keys()
         self._signed = signed
         self._follower = Follower(config, StderrLog())
         self._follower.parts.append(
@@ -98,7 +101,8 @@ class WorkerConfig:
         self._choose()
 
     def _choose(self) -> None:
-        follower, update = self._follower, self._update
+        follower = self._follower
+        update = self._update
         if follower.key is not None:
             # The worker reads the same change from etcd itself.
             follower.choose()
@@ -106,7 +110,8 @@ class WorkerConfig:
                 update.version if redacted(follower.change.document).get("models", {}) == update.models else 0
             )
         elif not update.version and not self.version:
-            self._tried, self.error = None, ""
+            self._tried = None
+            self.error = ""
             follower.choose()
         elif self._tried != (tried := (update, follower.file.document)):
             self._tried = tried
@@ -116,7 +121,8 @@ class WorkerConfig:
                 except Exception as error:
                     self.error = str(error)
                     raise
-                self.version, self.error = update.version, ""
+                self.version = update.version
+                self.error = ""
 
     def _change(self, update: ModelUpdate) -> Change:
         own = self._follower.file.change()

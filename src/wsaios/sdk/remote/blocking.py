@@ -66,7 +66,8 @@ class LoopThread:
         Raises:
             InvalidInput: the iteration is continued in a forked process.
         """
-        end, current = object(), self._current
+        end = object()
+        current = self._current
         try:
             while (item := self.run(_next(items, end))) is not end:
                 yield item
@@ -80,8 +81,10 @@ class LoopThread:
         """Await `last` on the loop, then stop the loop. Safe to call twice."""
         current = self._current
         with current.lock:
-            stopped, self._stopped = self._stopped, True
-            loop, thread = current.loop, current.thread
+            stopped = self._stopped
+            self._stopped = True
+            loop = current.loop
+            thread = current.thread
         if stopped or loop is None or thread is None:
             return
         try:

@@ -106,7 +106,8 @@ class AsyncClient(Operations):
 
     @property
     def _transport(self) -> Transport:
-        process, loop = os.getpid(), asyncio.get_running_loop()
+        process = os.getpid()
+        loop = asyncio.get_running_loop()
         if self._loops.setdefault(process, loop) is not loop:
             hint = "create one in each asyncio.run(…), or use wsaios.Client, which any thread can share"
             raise NotPossible("use", "this client", "in use on another event loop", hint)

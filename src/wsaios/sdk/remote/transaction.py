@@ -156,7 +156,8 @@ def _version() -> int:
 
 
 def _is_async(connection: Any) -> bool:
-    asyncpg, psycopg = sys.modules.get("asyncpg"), sys.modules.get("psycopg")
+    asyncpg = sys.modules.get("asyncpg")
+    psycopg = sys.modules.get("psycopg")
     return (asyncpg is not None and isinstance(connection, asyncpg.Connection)) or (
         psycopg is not None and isinstance(connection, psycopg.AsyncConnection)
     )
@@ -168,7 +169,8 @@ async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any
     If the query did not attempt the submission, only the version column is set.
     """
     # The connection's driver is already imported; the other one may not be installed.
-    asyncpg, psycopg = sys.modules.get("asyncpg"), sys.modules.get("psycopg")
+    asyncpg = sys.modules.get("asyncpg")
+    psycopg = sys.modules.get("psycopg")
     if asyncpg is not None and isinstance(connection, asyncpg.Connection):
         if not connection.is_in_transaction():
             raise InvalidInput("connection", _NO_TRANSACTION)

@@ -67,6 +67,7 @@ class AuditLog:
 
     async def entries(self, tenant: str = "", before: str = "", limit: int = 100) -> list[AuditEntry]:
         """Return up to `limit` entries of a tenant (empty: of all), newest first and older than the id `before`."""
-        prefix, limit = f"{tenant or _ALL}/", check_integer("limit", limit, 1, 1000)
+        prefix = f"{tenant or _ALL}/"
+        limit = check_integer("limit", limit, 1, 1000)
         page = await self._records.scan(prefix, before and prefix + before, limit, descending=True)
         return [msgspec.json.decode(record.value, type=AuditEntry) for record in page]

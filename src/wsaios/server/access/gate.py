@@ -91,16 +91,19 @@ class Access:
             return self.identify(certificate)
         if not credential:
             raise Unauthenticated("no credential; send an API key or a JWT as `Authorization: Bearer …`")
-        now_s, known = time.monotonic(), self._verified.get(credential)
+        now_s = time.monotonic()
+        known = self._verified.get(credential)
         if known is not None and now_s < known[1]:
             return known[0]
         given = credential.encode(errors="surrogatepass")
         if self._admin_key and hmac.compare_digest(given, self._admin_key):
             return _ENVIRONMENT_ADMIN
         if self._jwt is None or KEY.fullmatch(credential) or len(credential) > _MAX_CREDENTIAL_CHARS:
-            (identity, expires_s), cache_s = await self.keys.verify(credential), CACHE_S
+            (identity, expires_s) = await self.keys.verify(credential)
+            cache_s = CACHE_S
         else:
-            (identity, expires_s), cache_s = await self._jwt.verify(credential), _JWT_CACHE_S
+            (identity, expires_s) = await self._jwt.verify(credential)
+            cache_s = _JWT_CACHE_S
         if len(self._verified) >= _MAX_CACHED:
             self._verified.clear()
         self._verified[credential] = identity, now_s + min(cache_s, expires_s - time.time())
@@ -115,7 +118,8 @@ class Access:
         limit = self.quotas.of(identity.tenant).request_limit or self._config.request_limit
         if limit is None:
             return
-        subject, rate = f"{identity.tenant}/{identity.subject}", self._rates[limit]
+        subject = f"{identity.tenant}/{identity.subject}"
+        rate = self._rates[limit]
         redis = self._redis
         wait_s = self._local.hit(subject, rate, time.monotonic()) if redis is None else await redis.hit(subject, rate)
         if wait_s:

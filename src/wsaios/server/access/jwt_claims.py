@@ -19,7 +19,8 @@ def identity_of(claims: Mapping[str, Any], config: JwtConfig) -> Identity:
     tenant = _claim(claims, config.tenant_claim)
     if tenant is None and (tenant := config.default_tenant) is None:
         raise InvalidInput(config.tenant_claim, "this claim is missing")
-    given, known = _claim(claims, config.role_claim), config.roles or _OWN_ROLES
+    given = _claim(claims, config.role_claim)
+    known = config.roles or _OWN_ROLES
     names = given if isinstance(given, list) else [given]
     roles = [role_of(known[name]) for name in names if isinstance(name, str) and name in known]
     if not roles:

@@ -92,5 +92,6 @@ class JwtVerifier:
             keys.sort(key=lambda key: key.algorithm_name == algorithm)
             only: dict[str | None, Any] = {None: keys[0].key} if len(keys) == 1 else {}
             self._keys = {**only, **{key.key_id: key.key for key in keys}}
-            self._fetched_s, self._fault = time.monotonic(), ""
+            self._fetched_s = time.monotonic()
+            self._fault = ""
         self._tried_s = time.monotonic()

@@ -66,7 +66,8 @@ class Keys:
         Raises:
             InvalidInput: the tenant, the name or the lifetime is invalid.
         """
-        now, public = datetime.now(UTC), secrets.token_hex(6)
+        now = datetime.now(UTC)
+        public = secrets.token_hex(6)
         expires_at = None if expires_in_s is None else now + timedelta(seconds=seconds("expires", expires_in_s, 0.001))
         key = ApiKey(
             f"key_{public}", check_tenant(tenant), role.word, name and check_name("name", name), now, expires_at

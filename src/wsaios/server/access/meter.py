@@ -37,7 +37,8 @@ class Meter:
         self._tenant = tenant
         self._most = most
         self._measure = measure
-        self._measured, self._retry_after_s = 0.0, 1.0
+        self._measured = 0.0
+        self._retry_after_s = 1.0
         self._stale_s = self._next_s = -math.inf
         self._lock = asyncio.Lock()
 
@@ -92,7 +93,9 @@ class Meter:
         return time.monotonic() >= (self._next_s if self.exceeds(amount) else self._stale_s)
 
     async def _refresh(self) -> None:
-        began_s, added, pending = time.monotonic(), self.added, self.pending
+        began_s = time.monotonic()
+        added = self.added
+        pending = self.pending
         found, self._retry_after_s = await self._measure()
         self.added -= added
         self.wanted = self.wanted and self.added > 0

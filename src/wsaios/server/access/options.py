@@ -29,10 +29,12 @@ def run_options(caller: Caller, options: Mapping[str, Any]) -> dict[str, Any]:
     Raises:
         Forbidden: they name another tenant, or the priority is too high.
     """
-    found, asked = dict(options), options.get("tenant")
+    found = dict(options)
+    asked = options.get("tenant")
     tenant = caller.identity.tenant if asked is None else caller.tenant_filter(check_name("tenant", asked))
     found["tenant"] = tenant
-    highest, priority = caller.max_priority_of(tenant), options.get("priority")
+    highest = caller.max_priority_of(tenant)
+    priority = options.get("priority")
     if highest is not None:
         if isinstance(priority, int) and priority > highest:
             raise Forbidden(f"priority {priority} is above {highest}, the highest for the tenant {tenant!r}")

@@ -152,9 +152,11 @@ class Quotas:
 
     async def stored_bytes(self, tenant: str) -> int:
         """Measure the bytes that count towards a tenant's quota. This scans its tasks."""
-        size_bytes, after = (await self._ask(OverviewOf(tenant))).size_bytes, ""
+        size_bytes = (await self._ask(OverviewOf(tenant))).size_bytes
+        after = ""
         while page := await Records(self._ask, STORED).scan(tenant_key(tenant), after, _PAGE):
-            size_bytes, after = size_bytes + sum(int(record.value) for record in page), page[-1].key
+            size_bytes = size_bytes + sum(int(record.value) for record in page)
+            after = page[-1].key
         return size_bytes
 
     def _meters_of(self, tenant: str) -> dict[str, Meter]:

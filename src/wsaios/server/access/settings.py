@@ -17,7 +17,8 @@ async def order_by(caller: Caller, request: requests.OrderBy) -> Ordering:
     """Change the ordering as a global admin, or read it without the weights of other tenants."""
     if changes_order(request):
         caller.require_global()
-    found, tenant = await caller.forward(request), caller.identity.tenant
+    found = await caller.forward(request)
+    tenant = caller.identity.tenant
     if caller.is_global or found.fair is None:
         return found
     weights = {name: weight for name, weight in found.fair.weights.items() if name == tenant}

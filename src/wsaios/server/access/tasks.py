@@ -75,7 +75,8 @@ async def open_batch(caller: Caller, request: requests.BatchOpen) -> int:
     restricted = caller.identity.role < Role.OPERATOR
     meta = request.meta | {OPERATOR_CAPS: list(caps)} if caps and not restricted else request.meta
     checked = replace(request, options=options, meta=meta, key=caller.token(request.key), restricted=restricted)
-    tenant, (rows, size_bytes) = options["tenant"], caller.expected
+    tenant = options["tenant"]
+    (rows, size_bytes) = caller.expected
     caller.expect_upload(0, 0)
     caller.quotas.check_batch(tenant, rows)
     reservation = caller.quotas.reservation(tenant)
@@ -168,7 +169,8 @@ async def resume_batch(caller: Caller, request: requests.BatchResume) -> Batch:
     found = await find_batch(caller, requests.BatchFind(request.key))
     if found is None:
         raise UnknownBatch(request.key)
-    before, was_stopped = definition_of(found.meta), STOP in found.meta
+    before = definition_of(found.meta)
+    was_stopped = STOP in found.meta
     scoped = replace(request, key=caller.token(request.key), restricted=caller.identity.role < Role.OPERATOR)
     if found.ended.get(State.CANCELLED):  # such rows may run again, which counts like a replay
         batch = await caller.quotas.charge(found.tenant, 1, 0, caller.forward, scoped)
@@ -220,7 +222,8 @@ async def open_stream(caller: Caller, request: requests.FollowOpen) -> int:
 async def _within_one_batch(caller: Caller, ids: IdRange) -> bool:
     if ids.last > requests.MAX_NUMBER:
         return False
-    first, last = await caller.status("task", ids.first), await caller.status("task", ids.last)
+    first = await caller.status("task", ids.first)
+    last = await caller.status("task", ids.last)
     return bool(first.row and last.row and first.batch == last.batch and last.row - first.row == ids.length - 1)
 
 

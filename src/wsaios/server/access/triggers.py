@@ -21,7 +21,8 @@ MAX_TRIGGER_BYTES: Final = 32 << 20
 
 async def declare(caller: Caller, request: requests.DeclareTrigger) -> TriggerView:
     """Declare a trigger that receives only the tenant's events, and whose target is never imported."""
-    spec, start = request.spec, request.spec.start
+    spec = request.spec
+    start = request.spec.start
     if isinstance(spec.when, OnChange):
         # All tenants share the state store.
         caller.require_global()

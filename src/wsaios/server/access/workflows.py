@@ -73,7 +73,8 @@ def _restricted(caller: Caller, content: bytes) -> bytes:
         definition = msgspec.json.decode(content, type=dict[str, Any])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise InvalidInput("definition", f"must be a JSON object: {error}") from None
-    name, steps = definition.get("name"), definition.get("steps")
+    name = definition.get("name")
+    steps = definition.get("steps")
     if isinstance(name, str):
         if ":" in name and not caller.is_global:
             raise InvalidInput("name", f"must not contain a colon: {name!r:.80}")
@@ -90,7 +91,9 @@ def _check_step(caller: Caller, step: dict[str, Any]) -> None:
     child = step.get("workflow")
     if isinstance(child, str) and ":" in child and not caller.is_global:
         raise UnknownWorkflow(child[:200])
-    model, then, priority = step.get("model"), step.get("then"), step.get("priority")
+    model = step.get("model")
+    then = step.get("then")
+    priority = step.get("priority")
     names = [step.get("handler"), isinstance(model, str) and MODEL + model, *(then if isinstance(then, list) else ())]
     if isinstance(cheap := step.get("cheap_model"), str):
         names.append(MODEL + cheap.removeprefix(MODEL))
@@ -162,7 +165,8 @@ async def run_end(caller: Caller, request: requests.RunEnd) -> RunView:
 
 async def runs(caller: Caller, request: requests.ListRuns) -> list[RunView]:
     """List the tenant's runs."""
-    tenant, name = caller.tenant_filter(request.tenant), request.workflow
+    tenant = caller.tenant_filter(request.tenant)
+    name = request.workflow
     found: list[RunView] = []
     # The tenant's own workflow and a shared one can have the same name.
     for workflow in {name, name and caller.prefix + name}:

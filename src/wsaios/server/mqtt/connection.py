@@ -58,7 +58,8 @@ class _Client(Client):
         try:
             return super()._handle_publish()
         except Exception as error:  # noqa: BLE001  # paho's errors have no common base
-            packet, has_number = self._in_packet["packet"], self._in_packet["command"] & 0b110
+            packet = self._in_packet["packet"]
+            has_number = self._in_packet["command"] & 0b110
             end = 2 + int.from_bytes(packet[:2])
             number = int.from_bytes(packet[end : end + 2]) if has_number else 0
             self.skipped(Message(packet[2:end].decode(errors="replace"), b"", number, unreadable=repr(error)))

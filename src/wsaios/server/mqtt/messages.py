@@ -66,7 +66,8 @@ def request_of(message: Message, prefix: str, catalog: Catalog) -> Submission:
 
 
 def _event(name: str, body: dict[str, Any]) -> requests.EmitEvent:
-    data, key = body.pop("data", None), body.pop("idempotency_key", None)
+    data = body.pop("data", None)
+    key = body.pop("idempotency_key", None)
     if body:
         raise InvalidInput(min(body)[:100], "is not a field of an event, which has data and idempotency_key")
     if key is None:

@@ -76,13 +76,15 @@ class Subscriber:
                 await self._replies.close()
 
     async def _run(self) -> None:
-        wait_s, logged = _FIRST_RETRY_S, None
+        wait_s = _FIRST_RETRY_S
+        logged = None
         while not self._stopping.is_set():
             reason = await self._serve() if self._backend.leads() else None
             if reason is None:
                 wait_s = _FIRST_RETRY_S
             elif self._connection is not None and self._connection.subscribed.is_set():
-                wait_s, logged = _FIRST_RETRY_S, None
+                wait_s = _FIRST_RETRY_S
+                logged = None
             if reason not in {None, logged}:
                 self._backend.log.warning("no connection to the MQTT broker; trying again", reason=reason)
                 logged = reason
@@ -174,7 +176,8 @@ class Subscriber:
 
         async def ask() -> int:
             nonlocal request
-            sent, request = request, replace(request, again=True)
+            sent = request
+            request = replace(request, again=True)
             return await self._guard.ask(sent)
 
         return messages.Accepted(request, await self._retried(ask))

@@ -98,7 +98,8 @@ class Activity:
         return series
 
     async def _run(self) -> None:
-        pause_s, previous_s = INTERVAL_S, 0.0
+        pause_s = INTERVAL_S
+        previous_s = 0.0
         while True:
             await asyncio.sleep(pause_s)
             began_s = time.monotonic()
@@ -109,11 +110,13 @@ class Activity:
             previous_s = took_s
 
     async def _measure(self, tenant: str, series: _Series) -> ActivitySample:
-        overview, at_s = await self._ask(OverviewOf(tenant, sized=False)), self._now_s()
+        overview = await self._ask(OverviewOf(tenant, sized=False))
+        at_s = self._now_s()
         running = overview.live.get("running", 0)
         waiting = sum(overview.live.values()) - running
         counted = overview.ended.get("succeeded", 0), sum(overview.ended.get(each, 0) for each in _UNSUCCESSFUL)
-        before, series.counted = series.counted, counted
+        before = series.counted
+        series.counted = counted
         if before is None or not series.samples or at_s <= (since_s := series.samples[-1].at_s):
             return ActivitySample(at_s, running, waiting)
         # Pruning and replays lower a count, and that interval has no rate.

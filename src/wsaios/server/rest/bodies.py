@@ -41,7 +41,8 @@ async def chunks(request: Request, limit_bytes: int) -> AsyncGenerator[bytes, No
     announced = request.headers.get("content-length", "")
     size_bytes = 0
     if not announced.isdecimal() or int(announced) <= limit_bytes:
-        stream, left_s = request.stream(), PATIENCE_S
+        stream = request.stream()
+        left_s = PATIENCE_S
         while size_bytes <= limit_bytes:
             began_s = time.monotonic()
             try:
@@ -75,7 +76,9 @@ class HeldBody:
     """Counts one body among those that a tenant has in memory, until `release`. `held` has the bytes by tenant."""
 
     def __init__(self, held: Counter[str], tenant: str) -> None:
-        self._held, self._tenant, self._size_bytes = held, tenant, 0
+        self._held = held
+        self._tenant = tenant
+        self._size_bytes = 0
 
     async def read(self, request: Request, limit_bytes: int) -> bytes:
         """Return the whole body; see `chunks`. Raise a 429 if the tenant's bodies are too large together."""

@@ -138,7 +138,8 @@ def _size_of(chunks: Iterator[list[bytes]]) -> tuple[int, int]:
 
 async def _pages(call: Call, opening: requests.FollowOpen) -> AsyncIterator[bytes]:
     """Yield a frame for each page of finished tasks, and an empty page whenever none has finished for a while."""
-    handle, last = 0, _done([])
+    handle = 0
+    last = _done([])
     try:
         handle = await call.guard.ask(opening)
         while (frame := await _within_idle_time(call, requests.FollowNext(handle, _PAGE))) != last:

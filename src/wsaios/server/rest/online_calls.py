@@ -55,7 +55,8 @@ class OnlineCalls:
         Raises:
             TaskFailed: the task did not succeed, or its answer did not arrive whole.
         """
-        queues, left = self._queues(), asyncio.get_running_loop().create_future()
+        queues = self._queues()
+        left = asyncio.get_running_loop().create_future()
         try:
             if queues is None:
                 number, _ = await asyncio.shield(self._start(caller, call, None, left))

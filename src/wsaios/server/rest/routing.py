@@ -201,7 +201,8 @@ class Endpoint:
         await response(scope, receive, send)
 
     async def _answer(self, request: Request, credentials: Credentials) -> Response:
-        operation, access = self.operation, self._gateway.access
+        operation = self.operation
+        access = self._gateway.access
         identity = await access.authenticate(*credentials)
         await access.throttle(identity)
         guard = access.guard(identity)
@@ -221,7 +222,8 @@ class Endpoint:
         try:
             if operation.body is not None:
                 limit_bytes = self._gateway.model_bytes if operation.model_request else operation.body_bytes
-                data, decode = await held.read(call.request, limit_bytes), operation.body.decode
+                data = await held.read(call.request, limit_bytes)
+                decode = operation.body.decode
                 small = len(data) <= bodies.SMALL_BYTES
                 arguments["body"] = decode(data) if small else await in_turn(("body", tenant), decode, data)
                 del data

@@ -25,7 +25,8 @@ async def rows_page(
         rows = await guard.ask(requests.BatchRowsOf(number, after, limit, inputs))
         return rows, rows[-1].row if rows else batch.rows
     wanted, examined = await (_failed if only == "failed" else _truncated)(guard, batch, after, limit)
-    rows, size_bytes = [], 0
+    rows = []
+    size_bytes = 0
     for row in wanted:
         for found in await guard.ask(requests.BatchRowsOf(number, row - 1, 1, inputs)):
             rows.append(found)
@@ -48,7 +49,8 @@ async def _failed(guard: Guard, batch: BatchView, after: int, limit: int) -> tup
 
 async def _truncated(guard: Guard, batch: BatchView, after: int, limit: int) -> tuple[list[int], int]:
     rows: list[int] = []
-    number, examined = decode(batch.id, "batch"), after
+    number = decode(batch.id, "batch")
+    examined = after
     while len(rows) < limit and examined < after + SCANNED_ROWS:
         if not (page := await guard.ask(requests.BatchResults(number, examined, _SCAN_PAGE))):
             return rows, batch.rows

@@ -31,7 +31,8 @@ def bounded_calls(calls: Iterable[T]) -> Iterator[T]:
     Raises:
         InvalidInput: together they are too large, or take too long to build and check.
     """
-    until_s, size_bytes = time.thread_time() + MAX_CPU_S, 0
+    until_s = time.thread_time() + MAX_CPU_S
+    size_bytes = 0
     for number, arguments in enumerate(paced(calls), 1):
         size_bytes += len(msgspec.json.encode(arguments))
         if size_bytes > MAX_ARGUMENT_BYTES:

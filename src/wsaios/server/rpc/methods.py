@@ -57,7 +57,8 @@ def _typed(text: str, declared: str | list[str] | None) -> Any:
 
 async def submit(call: Call, request: pb.SubmitRequest) -> pb.SubmitResponse:
     """Submit a task whose arguments fit the handler's schema."""
-    handler, arguments = check_name("handler", request.handler), request.arguments_json.encode() or b"{}"
+    handler = check_name("handler", request.handler)
+    arguments = request.arguments_json.encode() or b"{}"
     call.backend.catalog.check(handler, json_object(arguments, "arguments_json"))
     given = json_object(request.options_json.encode() or b"{}", "options_json")
     options = _keyed(call, {name: value for name, value in given.items() if value is not None})

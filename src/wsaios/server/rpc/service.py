@@ -74,7 +74,8 @@ class RpcServer:
 
 
 async def _call(backend: Backend, context: Any) -> Call:
-    identity, certificate = IDENTITY.get(), None
+    identity = IDENTITY.get()
+    certificate = None
     if identity is None:
         certificate = b"".join(context.auth_context().get("x509_pem_cert", ())).decode()
         identity = await backend.access.authenticate(None, certificate)
@@ -85,7 +86,8 @@ async def _call(backend: Backend, context: Any) -> Call:
 def _handler(backend: Backend, described: Any) -> Any:
     """Return grpcio's handler for a method. It takes and gives bytes."""
     role, function = METHODS[described.name]
-    request_type, streams = getattr(pb, described.input_type.name), described.client_streaming
+    request_type = getattr(pb, described.input_type.name)
+    streams = described.client_streaming
 
     async def answer(request: Any, context: Any) -> Any:
         try:

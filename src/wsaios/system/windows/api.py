@@ -17,7 +17,9 @@ def _check(result: Any, *_: Any) -> Any:
 def _declare(name: str, *arguments: Any, returns: Any = BOOL, library: str = "kernel32") -> Callable[..., Any]:
     """Return a function that raises `OSError` when it fails."""
     function = ctypes.WinDLL(library, use_last_error=True)[name]
-    function.argtypes, function.restype, function.errcheck = arguments, returns, _check
+    function.argtypes = arguments
+    function.restype = returns
+    function.errcheck = _check
     return function
 
 

@@ -17,9 +17,13 @@ from wsaios.system.windows.processes import user_id
 
 _READ_WRITE: Final = 0xC000_0000
 _SHARE_ALL: Final = 7
-_CREATE_NEW, _OPEN_EXISTING, _OPEN_ALWAYS = 1, 3, 4
-_NORMAL, _NO_FOLLOW = 0x80, 0x20_0000
-_FAIL_AT_ONCE, _EXCLUSIVE = 1, 2
+_CREATE_NEW = 1
+_OPEN_EXISTING = 3
+_OPEN_ALWAYS = 4
+_NORMAL = 0x80
+_NO_FOLLOW = 0x20_0000
+_FAIL_AT_ONCE = 1
+_EXCLUSIVE = 2
 _LOCK_VIOLATION: Final = 33
 _PAUSES_S: Final = (0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0)
 

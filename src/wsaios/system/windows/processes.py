@@ -16,10 +16,13 @@ from wsaios.system.windows import api
 
 KILLED: Final[int] = 137
 """The exit code of a killed process."""
-_QUERY_PROCESS, _ASSIGN_PROCESS = 0x1000, 0x101
+_QUERY_PROCESS = 0x1000
+_ASSIGN_PROCESS = 0x101
 _STILL_ACTIVE: Final = 259
-_QUERY_TOKEN, _TOKEN_USER = 8, 1
-_EXTENDED_LIMITS, _LIMIT_MEMORY = 9, 0x100
+_QUERY_TOKEN = 8
+_TOKEN_USER = 1
+_EXTENDED_LIMITS = 9
+_LIMIT_MEMORY = 0x100
 _WALL_PER_CPU_S: Final = 5
 
 
@@ -30,7 +33,8 @@ def boot_id() -> str:
 
 def started(pid: int) -> str:
     """Return a local process's start time, or an empty string if it is dead. It is ``"running"`` if that is hidden."""
-    code, times = DWORD(), [ctypes.c_uint64() for _ in range(4)]
+    code = DWORD()
+    times = [ctypes.c_uint64() for _ in range(4)]
     try:
         with _process(pid, _QUERY_PROCESS) as process:
             api.exit_code(process, ctypes.byref(code))
@@ -57,7 +61,9 @@ def parent_lives(parent: int) -> bool:
 @cache
 def user_id() -> str:
     """Return the security identifier of this process's user."""
-    token, user, text = HANDLE(), (LPVOID * 32)(), LPWSTR()
+    token = HANDLE()
+    user = (LPVOID * 32)()
+    text = LPWSTR()
     api.open_token(api.THIS_PROCESS, _QUERY_TOKEN, ctypes.byref(token))
     api.token_info(token, _TOKEN_USER, user, ctypes.sizeof(user), ctypes.byref(DWORD()))
     api.close_handle(token)
@@ -105,7 +111,8 @@ class Group:
 
     def kill(self) -> None:
         """Kill all of them."""
-        job, self._job = self._job, None
+        job = self._job
+        self._job = None
         if job is not None:
             api.terminate_job(job, KILLED)
             api.close_handle(job)

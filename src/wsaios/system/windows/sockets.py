@@ -63,7 +63,8 @@ class _Guard(asyncio.Protocol):
     """Hands a connection to the protocol from `admit` once the other end has sent the secret."""
 
     def __init__(self, secret: bytes, admit: Callable[[asyncio.Transport], asyncio.Protocol]) -> None:
-        self._secret, self._admit = secret, admit
+        self._secret = secret
+        self._admit = admit
         self._received = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -96,7 +97,8 @@ class _ClientGuard(_Guard):
 
     def __init__(self, address: _Address, protocol: asyncio.Protocol) -> None:
         super().__init__(address.owner_secret, lambda _: protocol)
-        self._address, self._protocol = address, protocol
+        self._address = address
+        self._protocol = protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -144,7 +146,8 @@ class SocketAddress:
 
     async def listen(self, session: Callable[[], asyncio.Protocol], backlog: int) -> asyncio.Server:
         """Start to accept this user's clients. Raises `LedgerUnavailable`."""
-        client_secret, owner_secret = secrets.token_bytes(_SECRET_BYTES), secrets.token_bytes(_SECRET_BYTES)
+        client_secret = secrets.token_bytes(_SECRET_BYTES)
+        owner_secret = secrets.token_bytes(_SECRET_BYTES)
 
         def admit(transport: asyncio.Transport) -> asyncio.Protocol:
             transport.write(owner_secret)
@@ -152,7 +155,8 @@ class SocketAddress:
             protocol.connection_made(transport)
             return protocol
 
-        bound, pid = None, os.getpid()
+        bound = None
+        pid = os.getpid()
         try:
             bound = listen_tcp(_HOST, 0, backlog)
             self._write(_Address(bound.getsockname()[1], pid, processes.started(pid), client_secret, owner_secret))

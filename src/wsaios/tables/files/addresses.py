@@ -37,7 +37,8 @@ def download(address: str, folder: Path) -> Path:
         InputError: nothing is there, access is denied, or the download fails. No message has credentials.
         MissingExtra: fsspec is not installed.
     """
-    name, scheme = without_credentials(address), address.partition(":")[0].lower()
+    name = without_credentials(address)
+    scheme = address.partition(":")[0].lower()
     if scheme not in _WEB and name != address:
         raise InputError(name, "", "give the credentials in the environment, as for the store's own tools")
     store = _store(scheme, address, name)

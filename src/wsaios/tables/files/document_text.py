@@ -56,7 +56,8 @@ def document_text(content: Content, encoding: str | None, findings: Findings) ->
         InputError: the document is unreadable or too large, or has no text.
         MissingExtra: the library for its format is not installed.
     """
-    name, suffix = content.name, suffix_of(content.name)
+    name = content.name
+    suffix = suffix_of(content.name)
     if suffix in _IMAGES:
         raise InputError(name, "", "an image has no text; " + _ATTACH)
     if suffix in _TO_CONVERT:
@@ -139,7 +140,8 @@ def _pdf_streams(page: Any) -> Iterator[Any]:
     """Yield the streams that extracting a page's text reads: its own, and those of the forms that it may draw."""
     if (contents := page.get_contents()) is not None:
         yield contents
-    holders, seen = [page], set[int]()
+    holders = [page]
+    seen = set[int]()
     while holders:
         for each in _pdf_entry(_pdf_entry(holders.pop(), "/Resources"), "/XObject").values():
             form = each.get_object()

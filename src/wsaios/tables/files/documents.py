@@ -35,10 +35,13 @@ class Texts:
     """
 
     def __init__(self, root: Path, names: Sequence[str], sizes: Sequence[int], encoding: str | None) -> None:
-        self.names, self.sizes = names, sizes
+        self.names = names
+        self.sizes = sizes
         self.notes: dict[str, str] = {}
-        self._root, self._encoding = root, encoding
-        self._starts, self._ends = array("q", [0]) * len(names), array("q", [0]) * len(names)
+        self._root = root
+        self._encoding = encoding
+        self._starts = array("q", [0]) * len(names)
+        self._ends = array("q", [0]) * len(names)
         self._lock = threading.Lock()
         self._file = tempfile.TemporaryFile()  # noqa: SIM115 - closed with this object
         weakref.finalize(self, self._file.close)
@@ -74,7 +77,8 @@ class DocumentTable(InputTable):
         for name in ("delimiter", "decimal", "header_line"):
             if getattr(options, name) is not None:
                 raise InvalidInput(option(name), f"applies only to tables, and {source.name} is read as documents")
-        self._texts, self._needs_text = texts, needs_text
+        self._texts = texts
+        self._needs_text = needs_text
         super().__init__(source, options, wanted, TEXT_COLUMN)
 
     @property
@@ -98,9 +102,11 @@ class DocumentTable(InputTable):
         return "documents"
 
     def _documents(self, on_bytes: OnBytes | None) -> Iterator[Row]:
-        texts, read_bytes = self._texts, 0
+        texts = self._texts
+        read_bytes = 0
         for number in range(1, len(texts.names) + 1) if self.only is None else self.only:
-            values, failure = {PATH_COLUMN: _printable(texts.names[number - 1])}, ""
+            values = {PATH_COLUMN: _printable(texts.names[number - 1])}
+            failure = ""
             if self._needs_text:
                 values[TEXT_COLUMN], failure = texts.get(number - 1)
             if on_bytes is not None:

@@ -38,8 +38,11 @@ class FileSet(Source):
             InputError: there are none, or both tables and documents.
         """
         super().__init__(name, path, Content(io.BytesIO(), name))
-        self._listing, self._root, self._options = listing, listing.root, options
-        self._names, self._are_tables = listing.names, options.format != "documents"
+        self._listing = listing
+        self._root = listing.root
+        self._options = options
+        self._names = listing.names
+        self._are_tables = options.format != "documents"
         if options.format is None:
             self._choose()
         if not self._names:

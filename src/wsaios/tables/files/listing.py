@@ -34,7 +34,8 @@ class Listing:
         Raises:
             InputError: a name does not exist, a pattern matches nothing, or a folder cannot be read.
         """
-        self._skipped, self._examples = Counter[str](), dict[str, str]()
+        self._skipped = Counter[str]()
+        self._examples = dict[str, str]()
         starts = [_start_of(each) for each in named]
         try:
             self.root = Path(os.path.commonpath([folder for folder, _ in starts]))

@@ -60,7 +60,9 @@ def open_source(named: Named, options: TableOptions = DETECT, outputs: Collectio
         InputError: it cannot be read.
         MissingExtra: an address needs a library that is not installed.
     """
-    names, label, options = names_of(named), label_of(named), options.checked()
+    names = names_of(named)
+    label = label_of(named)
+    options = options.checked()
     if any(map(is_address, names)):
         return _downloaded(names, label, options)
     if names == (STANDARD_INPUT,) or (len(names) == 1 and _is_one_table(names[0], options)):
@@ -86,7 +88,8 @@ def _downloaded(addresses: Sequence[str], label: str, options: TableOptions) -> 
         raise InputError(label, "", "give either addresses or local files, not both")
     if len(set(map(without_credentials, addresses))) < len(set(addresses)):
         raise InputError(label, "", "two addresses differ only in their queries; download the files first")
-    folder, path = Path(tempfile.mkdtemp(prefix="wsaios-")), Path(without_credentials(addresses[0]))
+    folder = Path(tempfile.mkdtemp(prefix="wsaios-"))
+    path = Path(without_credentials(addresses[0]))
     opened = ExitStack()
     try:
         copies = [str(download(each, folder)) for each in addresses]

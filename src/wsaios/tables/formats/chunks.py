@@ -71,7 +71,8 @@ def line_blocks(chunks: Iterable[bytes], source: str) -> Iterator[LineBlock]:
             yield LineBlock(offset, line, data, lines)
             offset += len(data)
             line += len(lines)
-            pending, pending_bytes = [], 0
+            pending = []
+            pending_bytes = 0
         pending.append(chunk[cut:])
         pending_bytes += len(chunk) - cut
         if pending_bytes > MAX_ROW_BYTES:

@@ -71,7 +71,8 @@ def detect_layout(
     allow_long_fields()
     start = 0
     if lines and (declared := _SEP_LINE.fullmatch(lines[0])):
-        start, delimiter = 1, delimiter or declared[1]
+        start = 1
+        delimiter = delimiter or declared[1]
         findings.add("sep", f"line 1 declares the separator {declared[1]!r}", adjusts=True)
     start = start if header_line is None else header_line - 1
     choices = [delimiter] if delimiter else dict.fromkeys([usual, *_DELIMITERS])
@@ -132,7 +133,8 @@ def _is_prose_column(lines: Sequence[str], records: Sequence[Record], delimiter:
 def _score(candidate: _Candidate, usual: str) -> tuple[int, ...]:
     if not candidate.records:
         return ()
-    is_wide, is_regular = candidate.width > 1, candidate.is_regular
+    is_wide = candidate.width > 1
+    is_regular = candidate.is_regular
     # A single column is really several if another separator is in both its name and its values.
     name, *values = (_DELIMITERS.keys() & set(record.cells[0]) for record in candidate.records)
     is_single = candidate.delimiter == usual and name.isdisjoint(set().union(*values))

@@ -62,7 +62,8 @@ def csv_rows(
     def data_rows(header: Header) -> Iterator[Row]:
         nonlocal line
         line = reader.line_num + first
-        names, number = header.names, 0
+        names = header.names
+        number = 0
         width = header.width if header.width == len(names) and not layout.unnamed else -1
         last: dict[str, Any] = {}
         for fields in reader:

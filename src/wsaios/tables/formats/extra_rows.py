@@ -59,7 +59,8 @@ def without_skipped(
     Raises:
         InputError: `ROW_COLUMN` is wanted, and the table has a column of that name.
     """
-    counts, first = Counter[str](), dict[str, str]()
+    counts = Counter[str]()
+    first = dict[str, str]()
     number = 0
     for row in rows:
         if kind := row.extra:

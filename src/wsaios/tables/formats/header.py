@@ -151,7 +151,9 @@ class Header:
         Raises:
             InputError: no column has a name, or several have a wanted one.
         """
-        self._source, self._line, self._findings = source, record.line, findings
+        self._source = source
+        self._line = record.line
+        self._findings = findings
         cells = record.cells
         self.width = len(cells)
         self._named = [index for index, cell in enumerate(cells) if cell.strip()]
@@ -169,7 +171,9 @@ class Header:
         self._empty_rows = 0
 
     def _distinct_names(self, wanted: Collection[str]) -> list[str]:
-        times, seen, names = Counter(self.written), Counter[str](), list[str]()
+        times = Counter(self.written)
+        seen = Counter[str]()
+        names = list[str]()
         taken = set(times)
         for index, written in zip(self.indexes, self.written, strict=True):
             seen[written] += 1

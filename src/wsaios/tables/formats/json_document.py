@@ -42,7 +42,8 @@ def document_rows(data: bytes, source: str, wanted: Collection[str], findings: F
 
 def _rows(document: dict[str, Any], source: str, wanted: Collection[str]) -> tuple[str, Iterable[dict[str, Any]]]:
     members = list(document.values())
-    names, data = document.get("columns", []), document.get("data", [])
+    names = document.get("columns", [])
+    data = document.get("data", [])
     if _is_list_of(names, str) and _is_list_of(data, list) and {len(each) for each in data} == {len(set(names))}:
         return "the names in 'columns' and the rows in 'data'", (dict(zip(names, each, strict=False)) for each in data)
     for key, member in document.items():

@@ -90,7 +90,8 @@ class _Array:
 
     def take_object(self, number: int) -> dict[str, Any]:
         """Decode the object at the cursor and move past it."""
-        data, start = self._data, self._at
+        data = self._data
+        start = self._at
         # Fast path: no JSON object is a prefix of another, so if the bytes up to the first } decode, they are the
         # entire object.
         end = data.find(b"}", start) + 1

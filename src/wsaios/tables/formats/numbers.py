@@ -20,7 +20,8 @@ def plain_number(text: str, *, decimal_comma: bool) -> str:
     `decimal_comma` decides only where both readings are valid, as in ``1,300``. Other text is returned unchanged.
     """
     number = text.strip()
-    point, comma = _WITH_POINT.fullmatch(number), _WITH_COMMA.fullmatch(number)
+    point = _WITH_POINT.fullmatch(number)
+    comma = _WITH_COMMA.fullmatch(number)
     if comma and (decimal_comma or not point):
         return number.translate(_FROM_COMMA)
     return number.translate(_FROM_POINT) if point else text
@@ -33,8 +34,11 @@ def is_number(text: str) -> bool:
 
 def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: Findings) -> bool:
     """Decide from a sample of rows whether the comma is the decimal mark, and note a decision that may be wrong."""
-    commas, points, unclear = [], [], []
-    with_commas, with_unclear_points = set(), set()
+    commas = []
+    points = []
+    unclear = []
+    with_commas = set()
+    with_unclear_points = set()
     for column, cell in (each for row in rows for each in enumerate(map(str.strip, row)) if is_number(each[1])):
         if not _WITH_POINT.fullmatch(cell):
             commas.append(cell)
@@ -56,7 +60,8 @@ def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: 
         found = bool(commas) and with_unclear_points <= with_commas
     doubtful = [cell for cell in unclear if found or "," in cell or (not points and (commas or delimiter == ";"))]
     if doubtful:
-        value, other = plain_number(doubtful[0], decimal_comma=found), "." if found else ","
+        value = plain_number(doubtful[0], decimal_comma=found)
+        other = "." if found else ","
         findings.add(
             "decimal", f"as a number, {doubtful[0]} is read as {value}; if not, add " + option("decimal", other)
         )

@@ -59,7 +59,8 @@ def tagged_rows(lines: Iterable[str], style: re.Pattern[str], columns: Iterable[
                 number += 1
                 yield Row(number, start, blank | _joined(record))
                 record = {}
-            tag, start = found[1], start if record else line
+            tag = found[1]
+            start = start if record else line
             first_tag = first_tag or tag
             record.setdefault(tag, []).append(("; " if record[tag] else "") + text[found.end() :])
         is_after_gap = not text

@@ -45,7 +45,8 @@ def is_quoted(open_lines: Callable[[], Iterable[str]], width: int, findings: Fin
                 doubled = doubled or bool(_DOUBLED.search(text))
     if not enclosed:
         return True
-    quoted, literal = _read(open_lines(), quotes=True), _read(open_lines(), quotes=False)
+    quoted = _read(open_lines(), quotes=True)
+    literal = _read(open_lines(), quotes=False)
     if quoted.fault != literal.fault:
         verdict = quoted.fault > literal.fault
     elif quoted.widths < literal.widths or next(iter(open_lines())).startswith('"'):
@@ -69,7 +70,8 @@ def is_quoted(open_lines: Callable[[], Iterable[str]], width: int, findings: Fin
 def _read(lines: Iterable[str], *, quotes: bool) -> _Reading:
     reader = csv.reader(lines, delimiter="\t", quoting=csv.QUOTE_MINIMAL if quotes else csv.QUOTE_NONE, strict=True)
     records: Iterator[list[str]] = (cells for cells in reader if used_width(cells))
-    joined, widths = math.inf, set[int]()
+    joined = math.inf
+    widths = set[int]()
     try:
         header = next(records, [])
         named = used_width(header)

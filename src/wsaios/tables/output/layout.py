@@ -101,7 +101,8 @@ class ResultLayout(msgspec.Struct, frozen=True):
         if as_lines:
             return Table((*first, *last), lines, stop, skip=skip)
         fields = {column: key for key, column in free_names(self.fields, (*first, *last), _RESULT_PREFIX).items()}
-        types, originals = declared_types(self.answer, "result", fields), self.originals if self.inputs else None
+        types = declared_types(self.answer, "result", fields)
+        originals = self.originals if self.inputs else None
         columns = (*first, *fields, *last)
         return Table(columns, lines, stop, marker, fields=fields, skip=skip, types=types, originals=originals)
 
@@ -126,7 +127,8 @@ def free_name(name: str, taken: Collection[str], prefix: str) -> str:
 
 def free_names(names: Collection[str], taken: Collection[str], prefix: str) -> dict[str, str]:
     """Return a distinct column for each name. Only a name in `taken` gets the prefix."""
-    used, columns = {*names, *taken}, {}
+    used = {*names, *taken}
+    columns = {}
     for name in names:
         columns[name] = free_name(name, used, prefix) if name in taken else name
         used.add(columns[name])

@@ -131,13 +131,15 @@ def write_parquet(table: Table, path: Path) -> list[str]:
             columns[name].add(values)
     schema = pa.schema({name: column.arrow_type() for name, column in columns.items()})
     with path.open("wb") as file, pq.ParquetWriter(file, schema) as writer:
-        group, size = [], 0
+        group = []
+        size = 0
         for chunk in _chunks(table):
             group.append(pa.Table.from_pydict({name: columns[name].cells(chunk[name]) for name in chunk}, schema))
             size += group[-1].nbytes
             if size >= _ROW_GROUP_BYTES:
                 writer.write_table(pa.concat_tables(group))
-                group, size = [], 0
+                group = []
+                size = 0
         if group:
             writer.write_table(pa.concat_tables(group))
     return [warning for column in columns.values() for warning in column.warnings()]

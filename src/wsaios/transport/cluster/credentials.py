@@ -24,7 +24,8 @@ class Credentials(NamedTuple):
 
 def read_credentials(urls: Sequence[str]) -> Credentials:
     """Read the environment. Raises `InvalidInput` if a variable is missing or a file cannot be used."""
-    user, password = os.environ.get(_USER, ""), os.environ.get(_PASSWORD, "")
+    user = os.environ.get(_USER, "")
+    password = os.environ.get(_PASSWORD, "")
     if bool(user) != bool(password):
         raise InvalidInput(_PASSWORD if user else _USER, f"set both {_USER} and {_PASSWORD}, or neither")
     # Loading the system's certificates takes tens of milliseconds.

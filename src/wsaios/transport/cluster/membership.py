@@ -62,13 +62,16 @@ class Membership:
 
     async def leave(self) -> None:
         """End the registration. If etcd is unavailable, it ends with its lease."""
-        etcd, self._etcd = self._etcd, None
+        etcd = self._etcd
+        self._etcd = None
         if etcd is None:
             return
         # httpx can swallow a cancellation that arrives while it connects.
         while running := [task for task in self._tasks if task.cancel()]:
             await asyncio.wait(running, timeout=_POLL_S)
-        lease, self._lease, self._members = self._lease, 0, []
+        lease = self._lease
+        self._lease = 0
+        self._members = []
         if lease:
             with suppress(ClusterUnavailable):
                 await etcd.revoke(lease)
@@ -94,12 +97,15 @@ class Membership:
             self._log.warning("a scheduler passes its health checks again", member=member)
 
     async def _register(self, etcd: Etcd) -> None:
-        key, stored, renew_at_s = prefix_of(self._config.name) + self._id, None, 0.0
+        key = prefix_of(self._config.name) + self._id
+        stored = None
+        renew_at_s = 0.0
         while True:
             try:
                 if (now_s := time.monotonic()) >= renew_at_s:
                     if not (self._lease and await etcd.renew(self._lease)):
-                        self._lease, stored = await etcd.grant(self._config.lease_s), None
+                        self._lease = await etcd.grant(self._config.lease_s)
+                        stored = None
                     renew_at_s = now_s + self._config.lease_s / _RENEWALS_PER_LEASE
                 role, health, epoch = self._describe()
                 checks = dict(self._checker.verdicts)
@@ -108,7 +114,8 @@ class Membership:
                     await etcd.put(key, msgspec.json.encode(member), self._lease)
                     stored = member
             except ClusterUnavailable:
-                stored, renew_at_s = None, 0.0
+                stored = None
+                renew_at_s = 0.0
                 await asyncio.sleep(_RETRY_S)
             await asyncio.sleep(_POLL_S)
 
@@ -125,7 +132,8 @@ class Membership:
                 continue
             for gone in sorted({each.id for each in self._members} - {each.id for each in members}):
                 self._log.warning("a scheduler has left the cluster", member=gone)
-            self._members, warned = members, False
+            self._members = members
+            warned = False
             # A member of etcd that is cut off from the others keeps a watch open and silent, hence the time limit.
             await etcd.wait_for_change(prefix_of(self._config.name), revision, self._config.lease_s)
             await asyncio.sleep(_POLL_S)

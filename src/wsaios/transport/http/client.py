@@ -85,7 +85,8 @@ class HttpClient:
 
     async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
         """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once."""
-        pending, body = IdSet(ranges), framed(encode_request(FollowOpen(ranges)))
+        pending = IdSet(ranges)
+        body = framed(encode_request(FollowOpen(ranges)))
         retry = self._retry(waits=True)
         while pending.left:
             try:

@@ -41,7 +41,8 @@ class Failover:
         self._checking: asyncio.Task[None] | None = None
         self._discovering = asyncio.Lock()
         self._discovered_s = -math.inf
-        self._stale, self._closed = True, False
+        self._stale = True
+        self._closed = False
 
     @property
     def answered(self) -> bool:

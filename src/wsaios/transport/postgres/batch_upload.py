@@ -100,14 +100,17 @@ class PostgresBatchUpload:
         if not await self._writer.retry(write):
             raise Interrupted(self._name, self._rows)
         self._writer.written()
-        task, ranges = self._template.task, self._ranges()
+        task = self._template.task
+        ranges = self._ranges()
         batch = Batch(self._batch, BatchState.SEALED, task.handler, task.tenant, 0, rows=self._rows, keep=self._keep)
-        batch.ranges, batch.meta = ranges, self._meta
+        batch.ranges = ranges
+        batch.meta = self._meta
         return batch
 
     async def abort(self) -> None:
         """Discard the upload. Safe to call in any state."""
-        last, self._in_flight = self._in_flight, None
+        last = self._in_flight
+        self._in_flight = None
         if last is not None:
             await asyncio.wait((last,))
             _ = last.exception()
@@ -142,7 +145,8 @@ class PostgresBatchUpload:
             raise Interrupted(self._name, self._rows) from error
 
     async def _await_in_flight(self) -> None:
-        last, self._in_flight = self._in_flight, None
+        last = self._in_flight
+        self._in_flight = None
         if last is None:
             return
         try:

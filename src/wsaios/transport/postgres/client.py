@@ -146,7 +146,9 @@ class PostgresClient:
         self.retry_s = retry_s
         self.session = token_hex(8)
         self.expects_owner = False
-        limits, self._clock, waiters = Limits(), SystemClock(), Waiters()
+        limits = Limits()
+        self._clock = SystemClock()
+        waiters = Waiters()
         self._completions = CompletionListener(url, waiters, retry_s)
         self._link = link = self._completions.link
         reads: Any = AsyncReads(link)
@@ -195,7 +197,8 @@ class PostgresClient:
             NoOwner: some tasks are unfinished and no scheduler is running.
             InvalidInput: the client was closed before or during the iteration.
         """
-        pending, dispatcher = IdSet(ranges), self._dispatcher
+        pending = IdSet(ranges)
+        dispatcher = self._dispatcher
         with self._remote_loop:
             async with self._enter_with_retry(self._completions.listening):
                 handle = await dispatcher.ask(FollowOpen(ranges))
@@ -395,7 +398,8 @@ class PostgresClient:
         if not self._remote_loop.running():
             self._completions.fail_replies()
         self._notifier.notify()
-        until_s, polls = time.monotonic() + within_s, 0
+        until_s = time.monotonic() + within_s
+        polls = 0
         try:
             while not (await asyncio.wait((reply,), timeout=min(_POLL_S, within_s)))[0]:
                 owner = await self._completions.owner()

@@ -70,7 +70,8 @@ class CompletionListener:
         if now or time.monotonic() - self._seen_s > _POLL_S:
             claim = await self.link.ask(claim_of)
             self._owner = None if claim.free or claim.holder.kind != "owner" else claim.holder
-            self._seen_s, self._clean = time.monotonic(), claim.clean
+            self._seen_s = time.monotonic()
+            self._clean = claim.clean
             if self._owner is not None:
                 self._gone_s = None
             elif self._gone_s is None:

@@ -60,7 +60,8 @@ class IntakeReader:
             LedgerUnavailable: the database is unreachable.
         """
         if self._urgent:
-            ahead, self._urgent = self._urgent, []
+            ahead = self._urgent
+            self._urgent = []
             await self._admit(await self._unblocked(await self._with_parents(ahead)))
             await self._release_admitted()
         if self._seen:
@@ -89,7 +90,8 @@ class IntakeReader:
 
     def _running_low(self) -> list[int]:
         """Return the batches that have finished rows and all their waiting rows in memory, fewest waiting first."""
-        core, waiting = self._loop.core, dict[int, int]()
+        core = self._loop.core
+        waiting = dict[int, int]()
         if core is None:
             return []
         for window in core.executor.windows.values():
@@ -208,7 +210,8 @@ class IntakeReader:
         self._release(left | {number for number, _ in self._awaited if number not in asked})
 
     def _release(self, left: set[int]) -> None:
-        awaited, self._awaited = self._awaited, []
+        awaited = self._awaited
+        self._awaited = []
         for number, future in awaited:
             if number in left:
                 self._awaited.append((number, future))
@@ -255,7 +258,8 @@ class IntakeReader:
     def _build_tasks(self, record: IntakeRecord) -> tuple[list[NewTask], dict[int, str]]:
         core = self._loop.core
         handlers, lanes = ({}, {}) if core is None else (core.executor.handlers, core.executor.kinds)
-        tasks, refused = [], {}
+        tasks = []
+        refused = {}
         for number, left in tasks_of(record):
             new = left.task
             try:

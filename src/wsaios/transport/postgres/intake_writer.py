@@ -142,7 +142,9 @@ class IntakeWriter:
             LedgerUnavailable: the database is unreachable; nothing was written.
             Unacknowledged: it is unknown whether the write took effect.
         """
-        again, until_s, pause_s = False, time.monotonic() + self.retry_s, _BACKOFF_S[0]
+        again = False
+        until_s = time.monotonic() + self.retry_s
+        pause_s = _BACKOFF_S[0]
         sent = False
         while True:
             try:

@@ -60,10 +60,8 @@ class IntakeServer:
         # A second connection, because admission must never wait for the owner's own writes to the intake.
         self._write_link = SharedConnection(url)
         self._writer = IntakeWriter(self._write_link, RETRY_S, self._wakeup.wake)
-        wiring.service.submissions.keyed, wiring.service.control.act_on_intake = (
-            self._submit_keyed,
-            self._apply_to_intake,
-        )
+        wiring.service.submissions.keyed = self._submit_keyed
+        wiring.service.control.act_on_intake = self._apply_to_intake
         self._lifecycle = wiring.lifecycle
         self._lifecycle.waits = True
         self._first_poll = asyncio.Event()
@@ -149,7 +147,9 @@ class IntakeServer:
             self._reader.end()
 
     async def _serve_all(self) -> None:
-        pause_s, tidied_s, begun = _BACKOFF_S[0], float("-inf"), False
+        pause_s = _BACKOFF_S[0]
+        tidied_s = float("-inf")
+        begun = False
         while self._open:
             try:
                 if not begun:

@@ -163,7 +163,8 @@ class SocketClient:
     async def close(self) -> None:
         """Close the connection. Submitted work is not affected."""
         self._closed = True
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             connection.close()
             await connection.closed()
@@ -171,7 +172,8 @@ class SocketClient:
 
     def _check_open(self) -> None:
         if self._closed:
-            connection, self._connection = self._connection, None
+            connection = self._connection
+            self._connection = None
             if connection is not None:
                 connection.close()
             raise InvalidInput("client", "it is closed; create a new one")

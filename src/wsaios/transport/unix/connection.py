@@ -18,7 +18,6 @@ from wsaios.scheduler.api.messages import (
     Closing,
     Done,
     Drop,
-    Failed,
     FromOwner,
     Hello,
     Refused,
@@ -173,7 +172,8 @@ class Connection(asyncio.Protocol):
         if not self._welcome.done():
             self._welcome.set_exception(ConnectionLost(self._reason))
             self._welcome.exception()
-        pending, self._pending = self._pending, {}
+        pending = self._pending
+        self._pending = {}
         for future in pending.values():
             if not future.done():
                 future.set_exception(ConnectionLost(self._reason))
@@ -266,4 +266,4 @@ class Connection(asyncio.Protocol):
         if isinstance(frame, Done):
             future.set_result(frame.value)
         else:
-            future.set_exception(decode_error(cast("Failed", frame).fault))
+            future.set_exception(decode_error(frame.fault))

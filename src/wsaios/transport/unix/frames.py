@@ -84,7 +84,8 @@ class FrameWriter:
 
     def flush(self) -> None:
         """Write the queued frames now."""
-        frames, self._frames = self._frames, []
+        frames = self._frames
+        self._frames = []
         if frames and not self._transport.is_closing():
             self._transport.write(b"".join(frames))
 
@@ -102,7 +103,8 @@ class FrameWriter:
     def resume(self) -> None:
         """Resume writing and wake all waiters, because the buffer has drained or the connection is lost."""
         self.paused = False
-        waiting, self._waiting = self._waiting, deque()
+        waiting = self._waiting
+        self._waiting = deque()
         for future in waiting:
             if not future.done():
                 future.set_result(None)

@@ -271,6 +271,7 @@ class ClientSession(asyncio.Protocol):
         self._timer = self._loop.call_later(delay_s, (lambda: self.end(reason)) if reason else self._transport.abort)
 
     def _stop_timer(self) -> None:
-        timer, self._timer = self._timer, None
+        timer = self._timer
+        self._timer = None
         if timer is not None:
             timer.cancel()

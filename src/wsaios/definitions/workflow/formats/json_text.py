@@ -61,17 +61,20 @@ def locate_json(
             here = (*here, 0) if sign == "[" else here
         elif sign in {"}", "]"} and frame:
             frames.pop()
-            here, key = frame.path, frame.key
+            here = frame.path
+            key = frame.key
             if here in wanted:
                 spans[here] = (key, TextSpan(frame.value.start, span.end))
         elif sign == "," and frame:
             here = frame.path if frame.is_object else (*frame.path, frame.next_index())
-            frame.named, key = False, span
+            frame.named = False
+            key = span
         elif sign == ":":
             continue
         elif string and frame and frame.is_object and not frame.named:
             name = str(json.loads(string))
-            here, key = (*frame.path, name), span
+            here = (*frame.path, name)
+            key = span
             if frame.repeats(name) and findings is not None:
                 findings.append(Finding((), "duplicate-key", f"duplicate key {name!r}", name, offset=span[0]))
         elif here in wanted:
@@ -83,7 +86,10 @@ class _Frame:
     """An object or array that has been opened but not yet closed."""
 
     def __init__(self, path: Path, key: TextSpan, value: TextSpan, *, is_object: bool) -> None:
-        self.path, self.key, self.value, self.is_object = path, key, value, is_object
+        self.path = path
+        self.key = key
+        self.value = value
+        self.is_object = is_object
         self.named = False
         self._names: set[str] = set()
         self._index = 0

@@ -59,7 +59,9 @@ class _Open:
     """A mapping or list that has been opened but not yet closed. `key` is the key whose value comes next."""
 
     def __init__(self, into: Any, anchor: str | None, before: int) -> None:
-        self.into, self.anchor, self.before = into, anchor, before
+        self.into = into
+        self.anchor = anchor
+        self.before = before
         self.is_mapping = isinstance(into, dict)
         self.key: str | None = None
 
@@ -70,7 +72,8 @@ class _Reader:
     def __init__(self, text: str, findings: Findings) -> None:
         yaml = _yaml()
         self.errors: tuple[type[Exception], ...] = (yaml.YAMLError, UnicodeEncodeError)
-        self._text, self._findings = text, findings
+        self._text = text
+        self._findings = findings
         self._loader = yaml.CSafeLoader
         self._open: list[_Open] = []
         self._anchors: dict[str, tuple[Any, int] | None] = {}
@@ -193,7 +196,8 @@ class _Reader:
 
     def _depth(self, value: Any) -> int:
         """Return the nesting depth of a value that was already parsed, and so is within the limit."""
-        depth, level = 0, [value]
+        depth = 0
+        level = [value]
         while level := [each for each in level if isinstance(each, dict | list)]:
             depth += 1
             seen: dict[int, Any] = {}
@@ -231,7 +235,9 @@ def locate_yaml(text: str, wanted: Container[Path]) -> dict[Path, tuple[TextSpan
             span = TextSpan(event.start_mark.index, event.end_mark.index)
             frame = frames[-1] if frames else None
             if kind == "scalar" and frame is not None and frame[0] == "begin_mapping" and not frame[4]:
-                here, key, frame[4] = (*frame[1], event.value), span, True
+                here = (*frame[1], event.value)
+                key = span
+                frame[4] = True
             elif kind in {"begin_mapping", "begin_list"}:
                 frames.append([kind, here, key, span.start, False, 0])
                 here = (*here, 0) if kind == "begin_list" else here

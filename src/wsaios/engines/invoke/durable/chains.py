@@ -19,7 +19,8 @@ def current_chain() -> tuple[int, ...]:
 
     A task gets its number when it first calls this.
     """
-    lineage, task = _LINEAGE.get(), asyncio.current_task()
+    lineage = _LINEAGE.get()
+    task = asyncio.current_task()
     if not lineage or lineage[-1][1] != id(task):
         _LINEAGE.set(lineage := (*lineage, (moment(), id(task))))
     return tuple(number for number, _ in lineage)

@@ -74,7 +74,8 @@ class Connection:
 
     async def wait(self, request: AwaitStep) -> StepRecord:
         """Return a step when it has ended. The call may be suspended meanwhile."""
-        wait, after_s = request.wait, self.suspend_after_s or 0.0
+        wait = request.wait
+        after_s = self.suspend_after_s or 0.0
         short = wait.kind != "wait_for" and (wait.seconds is None or wait.seconds < after_s)
         self._waiting.add(wait.name)
         self._short_waits += short

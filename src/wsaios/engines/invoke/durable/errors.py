@@ -34,7 +34,8 @@ def origins(error: BaseException, task: int) -> list[Origin]:
     An exception that the function only replaced with another counts as a cause, also without ``raise ... from``.
     """
     found: list[Origin] = []
-    seen, left = set(), [error]
+    seen = set()
+    left = [error]
     while left:
         each = left.pop()
         if id(each) not in seen:

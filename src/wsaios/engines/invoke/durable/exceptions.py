@@ -3,7 +3,7 @@
 from contextlib import suppress
 from functools import partial
 from types import MemberDescriptorType
-from typing import Any, Final, NoReturn
+from typing import Any, Final, NoReturn, cast
 
 import msgspec
 
@@ -82,7 +82,8 @@ def _stored(error: BaseException, depth: int = 0) -> _Stored:
             if isinstance(plain := _WRITER.write(value), bytes):
                 was.attributes[name] = msgspec.json.decode(plain)
         elif numbers := _numbers(value):
-            was.attributes[name], was.numbers[name] = f"<{type(value).__name__}>", numbers
+            was.attributes[name] = f"<{type(value).__name__}>"
+            was.numbers[name] = numbers
         elif name != "__cause__":
             was.missing.append(name)
     was.args = was.attributes.pop("args", was.args)
@@ -143,7 +144,8 @@ def _revived(was: _Stored, task: int) -> Exception:
         )
         raise from_step(InvalidInput(f"{was.classes[0][1]}.{path}", reason), Origin(task, (), final=True))
 
-    attributes, missing = was.attributes | {name: _revived(each, task) for name, each in was.errors.items()}, []
+    attributes = was.attributes | {name: _revived(each, task) for name, each in was.errors.items()}
+    missing = []
     for name, numbers in was.numbers.items():
         if numbers:
             attributes[name] = response = _Response(attributes[name])
@@ -171,7 +173,6 @@ def _revived(was: _Stored, task: int) -> Exception:
 
 def _blank(kind: Any, was: _Stored, task: int) -> Exception:
     """Create an exception without its constructor, whose parameters are unknown."""
-    error: Exception
     if was.members:
         error = kind.__new__(kind, was.args[0], [_revived(each, task) for each in was.members])
     elif hasattr(kind, "from_exception_data"):
@@ -185,4 +186,4 @@ def _blank(kind: Any, was: _Stored, task: int) -> Exception:
     else:
         error = kind.__new__(kind)
         BaseException.__init__(error, *was.args)
-    return error
+    return cast("Exception", error)

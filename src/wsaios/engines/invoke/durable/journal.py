@@ -94,7 +94,8 @@ class Journal:
             if step is None:
                 if self._connection.over or (self._finishing and ENCLOSING.get() is None):
                     raise asyncio.CancelledError
-                call, record = StepCall(function, args, kwargs), StepRecord(name, "step", "succeeded", arguments=digest)
+                call = StepCall(function, args, kwargs)
+                record = StepRecord(name, "step", "succeeded", arguments=digest)
                 record.cleans_up = self.cleaning_up
                 outcome = await self._running.run(name, call, self._run(given, record, call))
                 await self._ended_here()
@@ -308,7 +309,8 @@ class Journal:
         # Without `park_s`, no step has been loaded, or the scheduler is of release 0.3.0 and would misread the request.
         if not self._connection.park_s or await connection.answer(LoadSteps(*self._ref, "", cancelled=True)) is None:
             raise asyncio.CancelledError
-        self._connection, self.cleaning_up = connection, True
+        self._connection = connection
+        self.cleaning_up = True
 
     async def _in_order(self, name: str, kind: StepKind, order: Order) -> StepRecord | None:
         ended = self._ended or {}
@@ -346,7 +348,8 @@ class Journal:
     async def _save_cancelled(self) -> None:
         """Record the cancelled steps. That waits for the next step, because a timeout that is not caught is retried."""
         error = StepError("CancelledError", "the function continued without this step")
-        names, self._cancelled = self._cancelled, []
+        names = self._cancelled
+        self._cancelled = []
         with self._connection.working():
             for name in names:
                 if name not in (self._ended or ()):
@@ -361,14 +364,16 @@ class Journal:
             if page.begun is not None:
                 self._begun = (self._begun or set()).union(page.begun)
             if not (after := page.after):
-                self._connection.suspend_after_s, self._connection.park_s = page.suspend_after_s, page.park_s
+                self._connection.suspend_after_s = page.suspend_after_s
+                self._connection.park_s = page.park_s
                 if page.result_bytes:
                     self._writer = JsonWriter(page.result_bytes, RAISE_LIMIT)
                 return ended
 
     async def _run(self, given: str, step: StepRecord, call: StepCall) -> Outcome:
         """Run a step and store its outcome. An exception is returned as it is, with its traceback."""
-        began_s, outcome = time.monotonic(), None
+        began_s = time.monotonic()
+        outcome = None
         ENCLOSING.set(Enclosing(self._names, given, step.name))
         try:
             put_result(step, call.function, await call.run(), self._writer)

@@ -32,7 +32,8 @@ _encode: Final = msgspec.json.Encoder(enc_hook=_stand_in, order="deterministic")
 
 def digest_of(arguments: Iterable[object], task_id: str) -> str:
     """Return a hash of a step's arguments. Its idempotency keys are left out, because they do not move with an item."""
-    digest, keys = blake2b(digest_size=8), f"{task_id}-[0-9a-f]{{16}}".encode()
+    digest = blake2b(digest_size=8)
+    keys = f"{task_id}-[0-9a-f]{{16}}".encode()
     for value in arguments:
         with suppress(Exception):  # arguments need not be JSON
             data = _encode(value)

@@ -28,7 +28,8 @@ def put_result(step: StepRecord, function: Callable[..., Any], value: object, wr
     if isinstance(data, Failure):
         step.state, step.error = "failed", StepError(data.kind, data.message)
         return
-    back, misfit = msgspec.json.decode(data), ""
+    back = msgspec.json.decode(data)
+    misfit = ""
     try:
         back = _as_annotated(back, return_type(function))
     except Exception as error:  # noqa: BLE001  # a user's validator may raise anything
@@ -36,7 +37,8 @@ def put_result(step: StepRecord, function: Callable[..., Any], value: object, wr
     if change := _change(value, back, misfit):
         step.state, step.error = "failed", StepError("ResultChanged", f"its result{change}")
     else:
-        step.result, step.typed = data, not misfit
+        step.result = data
+        step.typed = not misfit
 
 
 def result_of(function: Callable[..., Any], step: StepRecord) -> Any:

@@ -58,7 +58,8 @@ def unpacked(data: Any) -> Any:
     """Rebuild the value that `packed` was given. Raises if the code no longer has one of its classes."""
     if not isinstance(data, list):
         return data
-    kind, content = class_named(data[0], data[1], object), data[2]
+    kind = class_named(data[0], data[1], object)
+    content = data[2]
     if kind is dict:
         return {unpacked(key): unpacked(item) for key, item in content}
     if kind in _COLLECTIONS:

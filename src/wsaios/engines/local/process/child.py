@@ -241,7 +241,8 @@ class Child:
         with self._lock:
             if self._closing:
                 return None
-            self._begun, self._run = job.seq, run
+            self._begun = job.seq
+            self._run = run
             run.cancelled = job.seq in self._cancelled
         return run
 
@@ -288,7 +289,8 @@ class Child:
         return call.outcomes()
 
     def _arguments(self, run: Execution) -> dict[str, Any]:
-        name, found = run.handler.context, arguments_of(run.attempts[0], run.handler)
+        name = run.handler.context
+        found = arguments_of(run.attempts[0], run.handler)
         if name is None:
             return found
         if name in found:
@@ -313,7 +315,8 @@ class Child:
 
     def _listen(self) -> None:
         """Receive cancellations and answers, and send deferred progress, until the control pipe is closed."""
-        frames, control = PipeFrameReader(), self._control
+        frames = PipeFrameReader()
+        control = self._control
         both = select.poll()
         both.register(control, select.POLLIN)
         both.register(self._wake, select.POLLIN)

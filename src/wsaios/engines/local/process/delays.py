@@ -45,6 +45,8 @@ class Delays:
         self._reported.clear()
 
     def _report_waiting(self) -> None:
-        waiting, self._since_s, self._timer = self._since_s, {}, None
+        waiting = self._since_s
+        self._since_s = {}
+        self._timer = None
         self._reported = {run for run in (*self._reported, *waiting) if not run.closed}
         self._tracker.report([Delayed(*run.keys[0]) for run in waiting if not run.closed])

@@ -27,11 +27,13 @@ class ForkCleanup:
         os.register_at_fork(after_in_child=self._forked)
 
     def _forked(self) -> None:
-        descriptors, self._descriptors = self._descriptors, ()
+        descriptors = self._descriptors
+        self._descriptors = ()
         for descriptor in descriptors:
             with suppress(OSError):
                 os.close(descriptor)
-        thread, self._thread = self._thread, 0
+        thread = self._thread
+        self._thread = 0
         if thread == threading.get_ident():
             die_with(self._pid)
 

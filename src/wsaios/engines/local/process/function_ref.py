@@ -37,7 +37,8 @@ def function_ref_of(name: str, function: Callable[..., Any]) -> FunctionRef:
     ):
         return FunctionRef(given, attribute)
     where = f"handler {name!r}"
-    module, path = getattr(function, "__module__", None), getattr(function, "__qualname__", None)
+    module = getattr(function, "__module__", None)
+    path = getattr(function, "__qualname__", None)
     if not isinstance(module, str) or not isinstance(path, str):
         kind = type(function).__name__
         raise InvalidInput(where, f"a {kind} has no name that a worker process could import; pass a function")

@@ -151,7 +151,8 @@ class ProcessLane:
 
     def _take_back(self, name: str, most: int) -> None:
         """Return queued calls in excess of the slots plus `most`; with `name`, only that handler's prefetched calls."""
-        queue, self._queue = self._queue, deque()
+        queue = self._queue
+        self._queue = deque()
         while queue:
             run = queue.pop()
             wanted = not name or (run.prefetched and run.handler.name == name)
@@ -168,7 +169,8 @@ class ProcessLane:
 
     def _trim_prefetched(self) -> None:
         """Return the excess prefetched calls of handlers that turned out slower."""
-        names, self._slower = self._slower, {}
+        names = self._slower
+        self._slower = {}
         for name in names:
             self._take_back(name, self._prefetch.rows(name))
 
@@ -207,7 +209,8 @@ class ProcessLane:
                 timer.cancel()
         self._queue.clear()
         self._delays.stop()
-        workers, self._workers = self._workers, []
+        workers = self._workers
+        self._workers = []
         for worker in workers:
             worker.close()
         loop = self._tracker.loop
@@ -270,7 +273,8 @@ class ProcessLane:
             self._hand_out()
 
     def _hand_out(self) -> None:
-        queue, given = self._queue, set()
+        queue = self._queue
+        given = set()
         while queue:
             run = queue[0]
             if run.closed:
@@ -383,7 +387,8 @@ class ProcessLane:
             worker.read()
         if self._import_timer is not None:
             self._import_timer.cancel()
-        self._import_timer, left_s = None, []
+        self._import_timer = None
+        left_s = []
         for worker in self._workers:
             limit_s = self._spec.processes.import_s
             if not worker.up:
@@ -460,7 +465,8 @@ class ProcessLane:
         if not worker.held or worker.held[0][0] != over.seq:
             return
         run = worker.ended(over.spent_us)
-        name, rows = run.handler.name, len(run.attempts)
+        name = run.handler.name
+        rows = len(run.attempts)
         each_us = over.spent_us / rows
         # If the import failed, the handler was not called and the time says nothing about it.
         before = self._prefetch.rows(name)
@@ -511,7 +517,9 @@ class ProcessLane:
     def _on_worker_exit(self, worker: Worker) -> None:
         """Handle a worker's exit: report the call that it was running, and requeue the calls behind it."""
         self._exiting.remove(worker)
-        begun, runs, ref = worker.begun, [run for _, run in worker.held], worker.importing
+        begun = worker.begun
+        runs = [run for _, run in worker.held]
+        ref = worker.importing
         worker.held.clear()
         if begun:
             run = runs.pop(0)
@@ -543,7 +551,8 @@ class ProcessLane:
             self._fail(run)
 
     def _fail_all(self) -> None:
-        runs, self._queue = self._queue, deque()
+        runs = self._queue
+        self._queue = deque()
         for run in runs:
             self._fail(run)
 

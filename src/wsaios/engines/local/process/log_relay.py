@@ -112,7 +112,8 @@ class LogRelay:
             self._drained()
 
     def _log(self, what: LogMessage | StructlogEvent) -> None:
-        dropped, self._dropped = self._dropped, 0
+        dropped = self._dropped
+        self._dropped = 0
         if dropped:
             logging.getLogger("wsaios").warning("%d log records of workers were dropped: logging is too slow", dropped)
         token = RELAYED.set(what.call)

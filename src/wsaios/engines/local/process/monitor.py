@@ -43,7 +43,9 @@ class WorkerOutput:
         text = self._rest + self._decode(data, final=not data)
         whole, newline, self._rest = text.rpartition("\n")
         if not data or len(self._rest) > _LINE_CHARS:
-            whole, newline, self._rest = text, "", ""
+            whole = text
+            newline = ""
+            self._rest = ""
         log_relay.print(self._name, whole + newline)
         return bool(data)
 
@@ -212,7 +214,8 @@ class WorkerMonitor:
     def _close(self) -> None:
         self._selector.close()
         os.close(self._wake)
-        woken, self._woken = self._woken, -1
+        woken = self._woken
+        self._woken = -1
         os.close(woken)
 
     def _retire(self, body: WorkerProcess) -> None:

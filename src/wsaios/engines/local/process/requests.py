@@ -35,7 +35,9 @@ class PipeOwner:
         """Send a request to the lane."""
         if os.getpid() != self._pid:
             raise refuse_fork("this call's context")
-        data, number, future = encoded_request(request), next(self._ids), Future[Any]()
+        data = encoded_request(request)
+        number = next(self._ids)
+        future = Future[Any]()
         self._open[number] = future, type(request)
         future.add_done_callback(partial(self._done, number))
         rows = [JobRow(each.task, each.fence, each.number, 0, b"", each.tenant, each.batch) for each in attempts]

@@ -29,7 +29,9 @@ class Shortage:
 
     def _count(self, now_s: float, *, waits: bool) -> None:
         waited_s = self._waited_s + (now_s - self._at_s) * (1 if self._waits else -1)
-        self._waited_s, self._at_s, self._waits = min(max(0.0, waited_s), 2 * self._options.wait_s), now_s, waits
+        self._waited_s = min(max(0.0, waited_s), 2 * self._options.wait_s)
+        self._at_s = now_s
+        self._waits = waits
 
 
 class Need:
@@ -42,7 +44,8 @@ class Need:
 
     def renew(self, now_s: float) -> None:
         """Start a new measurement period."""
-        self.until_s, self._worked_s = now_s + self._idle_s, 0.0
+        self.until_s = now_s + self._idle_s
+        self._worked_s = 0.0
 
     def worked(self, spent_s: float, now_s: float) -> None:
         """Record a finished call that took `spent_s`."""

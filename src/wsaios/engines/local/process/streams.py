@@ -101,7 +101,8 @@ class OutputTail:
 
     def _renew(self) -> None:
         """Replace the streams after a handler has closed one, so that the next call can print."""
-        before, self._streams = self._streams, (self._stream(0), self._stream(1))
+        before = self._streams
+        self._streams = (self._stream(0), self._stream(1))
         for name, new in zip(("stdout", "stderr"), self._streams, strict=True):
             if getattr(sys, name) in before:
                 setattr(sys, name, new)
@@ -119,11 +120,13 @@ class ForwardingHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         """Forward one record, and add it to the call's captured output."""
         try:
-            fields, trace = _fields_of(record), None
+            fields = _fields_of(record)
+            trace = None
             if raised := record.exc_info or (fields and fields.get("exc_info") and sys.exception() and sys.exc_info()):
                 trace = shortened(logging.Formatter().formatException(raised), _MAX_TEXT)
             message = shortened(record.getMessage(), _MAX_TEXT)
-            name, path = storable(record.name), storable(record.pathname)
+            name = storable(record.name)
+            path = storable(record.pathname)
             extra = {storable(key): _plain(value) for key, value in record.__dict__.items() if key not in _FIELDS}
             line = f"{record.levelname} {name}: {message}\n" + (f"{trace}\n" if trace else "")
             writers = self._duplicates.writers(record)

@@ -245,7 +245,8 @@ class PipeFrameReader:
         """Add `data` and yield the frames that are now complete."""
         rest = self._rest
         rest += data
-        at, size = 0, len(rest)
+        at = 0
+        size = len(rest)
         while size - at >= _HEAD.size:
             (length,) = _HEAD.unpack_from(rest, at)
             end = at + _HEAD.size + length

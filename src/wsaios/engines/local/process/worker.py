@@ -183,8 +183,10 @@ class Worker:
         if not self.held:
             self.since_s = time.monotonic()
         self._seq += 1
-        handler, work = run.handler, run.work
-        number, new = self._known.get(handler.name), None
+        handler = run.handler
+        work = run.work
+        number = self._known.get(handler.name)
+        new = None
         if number is None:
             number = self._known[handler.name] = len(self._known) + 1
             self._refs[handler.name] = ref
@@ -263,7 +265,8 @@ class Worker:
         if self.dead or not self.up:
             return []
         returned = [self.held.pop()[1] for _ in range(self._take_turns())]
-        self.expected_us, self.late_us = math.inf if self.held else 0.0, 0.0
+        self.expected_us = math.inf if self.held else 0.0
+        self.late_us = 0.0
         return returned[::-1]
 
     def read(self) -> None:

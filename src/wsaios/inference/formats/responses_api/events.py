@@ -88,7 +88,8 @@ def failure_events(error: dict[str, Any], response: dict[str, Any], sequence_num
 
     The official clients raise an exception for the member `error` of the first.
     """
-    code, param = error.get("code"), error.get("param")
+    code = error.get("code")
+    param = error.get("param")
     message = str(error.get("message"))
     fields = {"code": None if code is None else str(code), "message": message, "param": param and str(param)}
     cause = {"code": code if code == "rate_limit_exceeded" else "server_error", "message": message}

@@ -47,7 +47,9 @@ def begun_response(body: dict[str, Any], *, model: str, unique: str, created_s: 
 
 def _settings(body: dict[str, Any]) -> dict[str, Any]:
     """Return a request's tools and formats with the members that a response must have. It may be an invalid one."""
-    text, reasoning, choice = body.get("text") or {}, body.get("reasoning"), body.get("tool_choice") or "auto"
+    text = body.get("text") or {}
+    reasoning = body.get("reasoning")
+    choice = body.get("tool_choice") or "auto"
     wanted = text["format"] if isinstance(text.get("format"), dict) else {}
     defaults = {"name": "", "description": None, "strict": False} if wanted.get("type") == "json_schema" else {}
     if isinstance(choice, dict) and choice.get("type") == "custom":
@@ -96,7 +98,8 @@ def translated(body: dict[str, Any], chat: ModelOutput, *, model: str, unique: s
 def _usage(chat: ModelOutput) -> dict[str, Any] | None:
     if chat.input_tokens is None and chat.output_tokens is None:
         return None
-    read, written = chat.input_tokens or 0, chat.output_tokens or 0
+    read = chat.input_tokens or 0
+    written = chat.output_tokens or 0
     cache = {"cached_tokens": chat.cached_input_tokens, "cache_write_tokens": chat.cache_write_tokens}
     return {
         "input_tokens": read,

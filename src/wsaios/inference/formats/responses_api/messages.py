@@ -98,7 +98,8 @@ class _Conversation:
             return
         last = self.messages[-1] if self.messages else {}
         if role != "assistant":
-            self._reasoning, self._thinking_blocks = "", []
+            self._reasoning = ""
+            self._thinking_blocks = []
         plain = isinstance(content, str) and not isinstance(last.get("content"), list) and "cache_control" not in last
         if role == last.get("role") == "system" and len(self.messages) == 1 and plain:
             # Many chat templates take only one system message.
@@ -112,7 +113,8 @@ class _Conversation:
         self.messages[-1] |= _marker(item)
 
     def _add_call(self, path: str, item: dict[str, Any]) -> None:
-        call_id, name = required(f"{path}.call_id", item.get("call_id"), str), function_name(path, item)
+        call_id = required(f"{path}.call_id", item.get("call_id"), str)
+        name = function_name(path, item)
         if item["type"] == "custom_tool_call":
             arguments = text_arguments(required(f"{path}.input", item.get("input"), str))
         else:
@@ -124,7 +126,8 @@ class _Conversation:
         turn.setdefault("tool_calls", []).append(call | _marker(item))
         if self._reasoning:
             # A server that returns its thinking may need it back to continue after a tool call.
-            turn["reasoning_content"], self._reasoning = self._reasoning, ""
+            turn["reasoning_content"] = self._reasoning
+            self._reasoning = ""
         self._add_thinking_blocks()
 
     def _add_thinking_blocks(self) -> None:

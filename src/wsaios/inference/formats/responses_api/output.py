@@ -175,7 +175,8 @@ class Output:
 
     def _end_part(self, part: Item) -> None:
         part[_TEXT_FIELDS[part["type"]]] = "".join(self._pieces)
-        self._part, self._pieces = None, []
+        self._part = None
+        self._pieces = []
         if part["type"] == "reasoning_text":
             self.items[-1]["summary"].append(_summary(part["text"]))
         _end_part(self._emit, self._place(), part)
@@ -204,7 +205,8 @@ def replay(emit: Emit, at: int, item: Item) -> None:
         _add_to_call(emit, at, item, item.get(call[1]))
         _end_call(emit, at, item)
     for index, part in enumerate(parts):
-        kind, within = part.get("type"), place | {"content_index": index}
+        kind = part.get("type")
+        within = place | {"content_index": index}
         if kind in _TEXT_FIELDS:
             _begin_part(emit, within, kind)
             _add_to_part(emit, within, kind, {"delta": part.get(_TEXT_FIELDS[kind])} | _logprobs_of(part))

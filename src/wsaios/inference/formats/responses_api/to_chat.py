@@ -48,7 +48,8 @@ def chat_body(body: dict[str, Any], defaults: Mapping[str, Any], *, keeps_tools:
 
 
 def _tools(body: dict[str, Any], *, keeps_tools: bool) -> dict[str, Any]:
-    tools, choice = tools_of(body), body.get("tool_choice")
+    tools = tools_of(body)
+    choice = body.get("tool_choice")
     if isinstance(choice, dict) and choice.get("type") == "allowed_tools":
         names = [each.get("name") or "" for _, each in objects("tool_choice.tools", choice.get("tools"))]
         allowed = {name: each for name, each in tools.items() if each.name in names or each.namespace in names}

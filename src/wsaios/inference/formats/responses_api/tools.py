@@ -32,10 +32,12 @@ def tools_of(body: dict[str, Any]) -> dict[str, Tool]:
     """Return a request's tools by the names of their functions. Raises `InvalidInput` for one that a server hosts."""
     tools: dict[str, Tool] = {}
     for path, given in objects("tools", body.get("tools")):
-        namespace, members = None, [(path, given)]
+        namespace = None
+        members = [(path, given)]
         if given.get("type") == "namespace":
             required(f"{path}.name", given.get("name"), str)
-            namespace, members = given, objects(f"{path}.tools", given.get("tools"))
+            namespace = given
+            members = objects(f"{path}.tools", given.get("tools"))
         for at, member in members:
             tool = _tool(at, member, namespace or {})
             if tools.setdefault(tool.function["name"], tool) != tool:
@@ -78,7 +80,8 @@ def _tool(path: str, tool: dict[str, Any], namespace: dict[str, Any]) -> Tool:
     if tool.get("defer_loading"):
         raise untranslatable(f"{path}.defer_loading", "loading a tool on demand")
     function = {"name": function_name(path, {"name": tool.get("name"), "namespace": namespace.get("name")})}
-    texts, custom = [namespace.get("description"), tool.get("description")], tool["type"] == "custom"
+    texts = [namespace.get("description"), tool.get("description")]
+    custom = tool["type"] == "custom"
     fields = {"parameters": _TEXT_PARAMETERS} if custom else {name: tool.get(name) for name in ("parameters", "strict")}
     if custom and (grammar := optional(f"{path}.format", tool.get("format"), dict)).get("definition"):
         texts.append(f"The input must match this {grammar.get('syntax')} grammar:\n{grammar['definition']}")

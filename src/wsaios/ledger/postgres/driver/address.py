@@ -131,11 +131,13 @@ def _overridden(parts: SplitResult, options: dict[str, str]) -> SplitResult:
     left = dict(options)
     account, _, hosts = parts.netloc.rpartition("@")
     user, _, password = account.replace("@", "%40").partition(":")
-    user, password = quote(left.pop("user", ""), safe="") or user, quote(left.pop("password", ""), safe="") or password
+    user = quote(left.pop("user", ""), safe="") or user
+    password = quote(left.pop("password", ""), safe="") or password
     database = quote(left.pop("dbname", ""), safe="")
     if left.get("host") or (hosts and left.get("port")):
         given = [_HOST_PORT.fullmatch(each) for each in hosts.split(",")]
-        names, ports = [each[1] for each in given if each], [each[2] or "" for each in given if each]
+        names = [each[1] for each in given if each]
+        ports = [each[2] or "" for each in given if each]
         if host := left.pop("host", ""):
             names = [_quoted_host(each) for each in host.split(",")]
         if port := left.pop("port", ""):
@@ -143,7 +145,8 @@ def _overridden(parts: SplitResult, options: dict[str, str]) -> SplitResult:
         ports = ports * len(names) if len(ports) == 1 else ports
         hosts = ",".join(f"{name}{port and ':'}{port}" for name, port in zip(names, ports, strict=True))
     account = f"{user}{password and ':'}{password}"
-    netloc, path = f"{account}{account and '@'}{hosts}", f"/{database}" if database else parts.path
+    netloc = f"{account}{account and '@'}{hosts}"
+    path = f"/{database}" if database else parts.path
     return parts._replace(netloc=netloc, path=path, query=urlencode(left))
 
 

@@ -68,12 +68,14 @@ def parse_query(query: str) -> dict[str, str]:
     """Return the options in a URL's query as libpq reads them: ``+`` is no space, and the last value counts."""
     found: dict[str, str] = {}
     for key, _, text in (part.partition("=") for part in query.split("&") if part):
-        name, value = unquote(key), unquote(text)
+        name = unquote(key)
+        value = unquote(text)
         if name == "options" and " " not in value:
             # SQLAlchemy and urlencode write "-c name=value" this way.
             value = unquote(text.replace("+", " "))
         if name == "ssl" and value in {"true", *_CHOICES["sslmode"]}:
-            name, value = "sslmode", "require" if value == "true" else value
+            name = "sslmode"
+            value = "require" if value == "true" else value
         if name not in _FOREIGN:
             found[name] = value
     return found
@@ -108,7 +110,8 @@ def _authenticate_server(passed: dict[str, str]) -> None:
 
     Channel binding guards against an impostor between client and server, and so does verifying the certificate.
     """
-    binding, root = passed.pop("channel_binding", "") == "require", passed.get("sslrootcert")
+    binding = passed.pop("channel_binding", "") == "require"
+    root = passed.get("sslrootcert")
     if not binding and root != "system":
         return
     if passed.get("sslmode") == "disable":

@@ -54,7 +54,8 @@ class Watchdog:
         Raises:
             TimeoutError: no response arrived within `limit_s`.
         """
-        loop, tasks = asyncio.get_running_loop(), []
+        loop = asyncio.get_running_loop()
+        tasks = []
 
         def start_monitor() -> None:
             tasks.append(loop.create_task(self._monitor(), name="wsaios-watchdog"))
@@ -76,7 +77,8 @@ class Watchdog:
         began_s = time.monotonic() - SILENT_S
         traffic: bytes | None = None
         while not self._connection.is_closed():
-            before, traffic = traffic, self.traffic()
+            before = traffic
+            traffic = self.traffic()
             if traffic is None or traffic == before:
                 dead = await self._probe()
                 if dead is None and self.unreachable_timeout_s is not None:

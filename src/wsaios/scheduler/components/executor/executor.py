@@ -67,7 +67,8 @@ class Executor(ReadyIndex):
             self.lanes[spec.name] = self._new_queue(spec.name)
             self.settle(*(window for window in self.windows.values() if window.parked == "lane"))
         if handlers is not None:
-            changed, self.remote[spec.name] = handlers ^ self.remote.get(spec.name, frozenset()), handlers
+            changed = handlers ^ self.remote.get(spec.name, frozenset())
+            self.remote[spec.name] = handlers
             for name in sorted(changed & self.handlers.keys()):
                 self.handler(self.handlers[name])
 
@@ -127,7 +128,8 @@ class Executor(ReadyIndex):
 
     def move(self, task: Task, shard: Shard, key: int) -> None:
         """Change the sort key of an unfinished task of the shard."""
-        was, task.key = task.key, key
+        was = task.key
+        task.key = key
         if task.state == State.READY:
             self.offer(task, shard, was)
 
@@ -148,7 +150,8 @@ class Executor(ReadyIndex):
         """Compute a task's sort key from the policy and the measured run times."""
         if self._plain is not None:
             return self._plain(body.priority, body.accepted_us)
-        timings, handler = self.timings, shard.handler
+        timings = self.timings
+        handler = shard.handler
         measured = timings.run_us(handler), timings.cost(handler), body.depth, timings.share(shard.tenant, now_us)
         facts = Facts(body.priority, body.accepted_us, body.deadline_us, *measured, 0, body.path_us, body.elapsed_us)
         return self.ordering.policy.key(facts)

@@ -52,7 +52,8 @@ class Forecast:
         better: dict[str, list[ShardWindow]] = {}
         tenants: dict[str, list[ShardWindow]] = {tenant: [] for tenant in suspended}
         for window in windows:
-            first, above = window.place(), window.shard.grade - shard.grade
+            first = window.place()
+            above = window.shard.grade - shard.grade
             if first is None:
                 continue
             if window.shard.tenant == shard.tenant:
@@ -61,7 +62,8 @@ class Forecast:
                 better.setdefault(window.shard.tenant, []).append(window)
             elif above >= 0 or first < place:
                 tenants.setdefault(window.shard.tenant, []).append(window)
-        until, count = shares.after(shard.tenant, own * _mean([*self._calls_us(mine, place)])), 0
+        until = shares.after(shard.tenant, own * _mean([*self._calls_us(mine, place)]))
+        count = 0
         to_count = [Rows([window.shard.id for each in better.values() for window in each], place, MANY)]
         for tenant, theirs in tenants.items():
             if (shares.counter(tenant), tenant) > (until, shard.tenant):
@@ -79,7 +81,8 @@ class Forecast:
 
         `ahead` is the number of (tasks, calls) with the same options that start before it.
         """
-        limiter, (tasks, calls) = self._ready_index.slots.limiters.limiters.get(name), ahead
+        limiter = self._ready_index.slots.limiters.limiters.get(name)
+        (tasks, calls) = ahead
         if limiter is None or limiter.never(options) is not None:
             return None
         fit = [limiter.capacities[unit] // amount for unit, amount in options.resources if unit in limiter.capacities]
@@ -100,7 +103,8 @@ class Forecast:
 
         `ahead` is the number of (tasks, calls) with the same options that start before it.
         """
-        slots, places = self._ready_index.slots, options.concurrency_limit
+        slots = self._ready_index.slots
+        places = options.concurrency_limit
         reservations = [
             reservation
             for ref in slots

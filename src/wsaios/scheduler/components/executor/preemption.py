@@ -133,7 +133,8 @@ class Preemption:
         Return the window and the (lane, ref) of those calls, or None. Only the first window that waits for each limit
         is considered.
         """
-        ready_index, arbiter = self._ready_index, self._arbiter
+        ready_index = self._ready_index
+        arbiter = self._arbiter
         refs = (ref for lane, each in self.preemptible.items() if ready_index.kinds[lane] != "async" for ref in each)
         reservations = [reservation for ref in refs if (reservation := ready_index.slots.reservation(ref)) is not None]
         for limiter in dict.fromkeys(
@@ -156,10 +157,13 @@ class Preemption:
 
         Calls of higher classes, then older calls, are spared where possible.
         """
-        head, shard, slots = window.head(), window.shard, self._ready_index.slots
+        head = window.head()
+        shard = window.shard
+        slots = self._ready_index.slots
         if head is None:
             return []
-        options, key = self._options(head, shard.handler), shard.concurrency_key
+        options = self._options(head, shard.handler)
+        key = shard.concurrency_key
         turns = [(reservation, reservation.turn) for reservation in reservations if reservation.turn is not None]
         ending = [reservation for reservation, turn in turns if turn.asked_us is not None]
         below = [reservation for reservation, turn in turns if turn.grade < shard.grade and turn.key > head.key]
@@ -178,7 +182,9 @@ class Preemption:
 
     def _scan(self, lane: str, now_us: int) -> bool:
         """Collect the lane's candidates and count its pending preemptions; return whether it has preemptible calls."""
-        reservations, found, slots = self.preemptible.get(lane, {}), list[_Candidate](), self._ready_index.slots
+        reservations = self.preemptible.get(lane, {})
+        found = list[_Candidate]()
+        slots = self._ready_index.slots
         # A preempted process is certain to end, but a coroutine may take long to reach its next checkpoint.
         certain = self._ready_index.kinds[lane] != "async"
         pending = list[int]()
@@ -198,7 +204,8 @@ class Preemption:
 
     def _choose(self, claim: SlotClaim, wanted: int) -> "list[_Candidate]":
         """Remove and return up to `wanted` candidates that `claim` may preempt."""
-        chosen, at = list[_Candidate](), 0
+        chosen = list[_Candidate]()
+        at = 0
         while len(chosen) < wanted and at < len(self._found):
             if self._found[at].below(claim):
                 chosen.append(self._found.pop(at))

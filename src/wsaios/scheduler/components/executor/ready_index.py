@@ -72,7 +72,8 @@ class ReadyIndex:
 
     def touched(self) -> list[ShardWindow]:
         """Return the marked windows and clear the marks."""
-        touched, self._touched = self._touched, {}
+        touched = self._touched
+        self._touched = {}
         return list(touched.values())
 
     def lanes_awake(self) -> list[str]:
@@ -130,7 +131,8 @@ class ReadyIndex:
             else:
                 window.shard = keyed(window.shard, spec)
                 if window.lane != lane:
-                    window.lane, window.queued = lane, None
+                    window.lane = lane
+                    window.queued = None
                 if window.parked in {"handler", "lane"}:
                     window.parked = ""
                 self.awake(window)

@@ -84,7 +84,8 @@ class Slots:
 
     def take(self, lane: str, shard: Shard, refs: list[Ref], options: Effective, now_us: int) -> None:
         """Reserve one slot, the concurrency key and the limit amounts for a call of these attempts."""
-        size, taken = len(refs), self._taken[lane]
+        size = len(refs)
+        taken = self._taken[lane]
         reservation = Reservation(
             lane, shard, shard.concurrency_key, refs, size, size, options, now_us, taken >= self._limits[lane]
         )
@@ -153,7 +154,8 @@ class Slots:
 
     def release_key(self, reservation: Reservation) -> str:
         """Take its concurrency key from a call that has one row. Return the key, or "" if it holds none."""
-        key, reservation.key = reservation.key, ""
+        key = reservation.key
+        reservation.key = ""
         if key:
             self._keys[key] -= 1
             self._key_limits[key].remove(reservation.options.concurrency_limit)
@@ -220,9 +222,11 @@ class Slots:
 
         Prefetched calls shared the lane's slots, so their slot time is scaled down in proportion.
         """
-        lane, used_us = reservation.lane, reservation.used_us
+        lane = reservation.lane
+        used_us = reservation.used_us
         if not reservation.away:
-            slots, taken = self._limits[lane], self._taken[lane]
+            slots = self._limits[lane]
+            taken = self._taken[lane]
             self._taken[lane] = taken - 1
             if self.reserved and lane in self.reserved:
                 self._graded[lane][reservation.shard.grade] -= 1

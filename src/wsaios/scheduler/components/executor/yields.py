@@ -37,13 +37,16 @@ class Yields:
             turn = reservation.turn = YieldState(task.key, shard.grade, shard.tenant)
         if used_up and self.quantum_us() is not None:
             turn.level += 1
-            body, handler = task.body, shard.handler
+            body = task.body
+            handler = shard.handler
             facts = Facts(
                 body.priority, now_us, body.deadline_us, self._ready_index.timings.run_us(handler), level=turn.level
             )
-            turn.key, turn.grade = self._ordering().policy.key(facts), shard.grade
+            turn.key = self._ordering().policy.key(facts)
+            turn.grade = shard.grade
             self.lifted.pop(ref, None)
-        turn.asked_us, self.newly_suspended = None, True
+        turn.asked_us = None
+        self.newly_suspended = True
         self._ready_index.slots.set_released(ref, released=True, now_us=now_us, why=SUSPENDED)
         self._enqueue(ref, turn)
 
@@ -122,9 +125,11 @@ class Yields:
 
     def _precedes(self, call: SuspendedCall, place: tuple[int, int], tenant: str, lane: str) -> bool:
         """Return whether a suspended call resumes before a task of the same class at `place` starts."""
-        reservation, shares = self._ready_index.slots.reservation(call.ref), self._ready_index.lanes[lane].shares
+        reservation = self._ready_index.slots.reservation(call.ref)
+        shares = self._ready_index.lanes[lane].shares
         if shares is not None and reservation is not None and reservation.turn is not None:
-            served, other_served = shares.counter(reservation.turn.tenant), shares.counter(tenant)
+            served = shares.counter(reservation.turn.tenant)
+            other_served = shares.counter(tenant)
             if served != other_served:
                 return served < other_served
         return call.place < place
@@ -141,7 +146,8 @@ class Yields:
 
     def claim(self, lane: str, window: ShardWindow) -> SlotClaim:
         """Return the candidate for the lane's next slot: a suspended call, or the window's head."""
-        call, head = self._next(lane, window, self._firsts(lane, free=False)), window.head()
+        call = self._next(lane, window, self._firsts(lane, free=False))
+        head = window.head()
         if call is None:
             return SlotClaim(window.shard.grade, 0 if head is None else head.key, suspended=False)
         reservation = self._ready_index.slots.reservation(call.ref)

@@ -89,7 +89,8 @@ class GoalQueue:
                 not valid for a task.
         """
         _check(desc, priority, cadence_s, tenant)
-        parsed, key = options_of(options, self._expressions), goal_id(desc, tenant)
+        parsed = options_of(options, self._expressions)
+        key = goal_id(desc, tenant)
         self._finish_on_load.pop(key, None)
         self._upsert(Goal(key, desc, priority, cadence_s, tenant, done=False, seq=0, options=parsed))
         return key
@@ -192,7 +193,8 @@ class GoalQueue:
                 self.finish(goal.id)
             elif goal.state == "paused":
                 self.pause(goal.id)
-        finish, self._finish_on_load = self._finish_on_load, {}
+        finish = self._finish_on_load
+        self._finish_on_load = {}
         for key in finish:
             self.finish(key)
 

@@ -50,7 +50,8 @@ def _estimate(cycles: Sequence[Cycle], rewards: Sequence[float], places: list[in
     weights = [0.5 ** ((len(cycles) - 1 - place) / HALF_LIFE) for place in places]
     own = [cycles[place] for place in places]
     values = [cycle.value for cycle in own if cycle.value is not None and not cycle.error]
-    reward, numbers = fmean([rewards[place] for place in places], weights), [cycle.number for cycle in own]
+    reward = fmean([rewards[place] for place in places], weights)
+    numbers = [cycle.number for cycle in own]
     value = fmean(values) if values else None
     return Estimate(own[0].strategy, own[0].params, reward, sum(weights), numbers, value, rewards[places[-1]])
 
@@ -88,7 +89,9 @@ def _latest_drift(keys: Sequence[bytes], rewards: Sequence[float], min_shift: fl
             run = outliers.setdefault(key, [])
             run.append(place)
             if len(run) == _OUTLIERS:
-                start, usual, outliers = run[0], {}, {}
+                start = run[0]
+                usual = {}
+                outliers = {}
             continue
         outliers.pop(key, None)
         # Welford's update of the mean and the sum of squared deviations.

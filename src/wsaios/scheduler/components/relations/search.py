@@ -13,7 +13,8 @@ MAX_STEPS: Final = 1_000_000
 
 def hops_from(start: str, adjacent: Adjacent, depth: int) -> dict[str, int]:
     """Return the other entities within `depth` hops of `start`, each with its distance, in breadth-first order."""
-    hops, frontier = {start: 0}, [start]
+    hops = {start: 0}
+    frontier = [start]
     for distance in range(1, depth + 1):
         frontier = list(dict.fromkeys(each for eid in frontier for each in adjacent(eid) if each not in hops))
         if not frontier:

@@ -219,7 +219,8 @@ class RelationStore:
         self._clear()
         self._restore(facts)
         self.revision += 1
-        removed, self._remove_on_load = self._remove_on_load, {}
+        removed = self._remove_on_load
+        self._remove_on_load = {}
         for each in removed:
             if isinstance(each, str):
                 self.remove_entity(each)

@@ -51,7 +51,8 @@ class Conditions:
         """Bring the results for a goal up to date and return them."""
         if not self._rules:
             return Results(state, relations)
-        key, stale = str(goal.get("id", "")), set[str]()
+        key = str(goal.get("id", ""))
+        stale = set[str]()
         results = self._results.get(key)
         if results is None or results.state is not state or results.relations is not relations:
             results = self._results[key] = Results(state, relations)

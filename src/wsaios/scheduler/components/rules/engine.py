@@ -183,7 +183,8 @@ def _targets(relations: Mapping[str, object]) -> dict[str, dict[str, None]]:
     targets: dict[str, dict[str, None]] = {}
     links = relations.get("links")
     for link in links if isinstance(links, list) else ():
-        src, dst = link["src"], link["dst"]
+        src = link["src"]
+        dst = link["dst"]
         if src != dst:
             targets.setdefault(src, {})[dst] = None
     return targets

@@ -82,7 +82,8 @@ def _compiled(given: _Given, source: str, expressions: Expressions) -> Rule:
     reads = tuple(dict.fromkeys(reference.path for reference in when.references))
     for path in reads:
         _check_path(path)
-    propose, forbid = _names("then.propose", then.propose), _names("then.forbid", then.forbid)
+    propose = _names("then.propose", then.propose)
+    forbid = _names("then.forbid", then.forbid)
     event = None if emit is None else RuleEvent(given.name, emit.event, emit.data)
     return Rule(given.name, source, when, reads, propose, forbid, then.rank, then.narrow, event)
 
@@ -96,7 +97,8 @@ def _names(field: str, given: Iterable[str]) -> list[str]:
 
 
 def _check_narrowing(field: str, narrowing: Narrowing) -> None:
-    low, high = narrowing.low, narrowing.high
+    low = narrowing.low
+    high = narrowing.high
     if narrowing == Narrowing():
         raise InvalidInput(field, "needs low, high or choices")
     if narrowing.choices == [] or (low is not None and high is not None and low > high):

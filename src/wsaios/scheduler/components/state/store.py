@@ -190,7 +190,8 @@ class StateStore:
             )
         self._recent.clear()
         self._mark += 1
-        deleted, self._delete_on_load = self._delete_on_load, {}
+        deleted = self._delete_on_load
+        self._delete_on_load = {}
         for key in deleted:
             if self.version(key):
                 self._emit(tree.write([(key.split("."), ABSENT)]))

@@ -66,7 +66,8 @@ class FactTree:
         found: dict[str, Any] = {}
         for path in paths:
             depth, node = self._deepest(path)
-            inside, above = found, ("", *path[:depth])
+            inside = found
+            above = ("", *path[:depth])
             for part in above[:-1]:
                 inside = inside.setdefault(part, {})
             if depth < len(path) and isinstance(node, dict):
@@ -126,7 +127,8 @@ class FactTree:
         return [(key, fact.value) for key, fact in _facts(self._root, "")]
 
     def _replace(self, parts: Sequence[str], value: JsonValue | Absent) -> FactChanges:
-        key, branches = ".".join(parts), self._descend(parts, self.revision)
+        key = ".".join(parts)
+        branches = self._descend(parts, self.revision)
         before = branches[-1].get(parts[-1])
         gone = _facts(before, f"{key}.") if isinstance(before, _Branch) else ()
         changes: FactChanges = [(below, None) for below, _ in gone]

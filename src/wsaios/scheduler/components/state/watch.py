@@ -57,7 +57,8 @@ class Watch:
     def _leaves(self, write: StateWrite) -> Iterator[StateWrite]:
         old, new = (dict(_leaves(value, write.key)) for value in write[1:])
         for key in old | new:
-            before, after = old.get(key, ABSENT), new.get(key, ABSENT)
+            before = old.get(key, ABSENT)
+            after = new.get(key, ABSENT)
             if key.startswith(self.stem) and not equal(before, after):
                 yield StateWrite(key, before, after)
 

@@ -45,7 +45,8 @@ def answers_agree(cheap: str, result: bytes, *, has_schema: bool) -> bool:
 
     Without a schema, texts are compared after trimming and case folding. Anything else is compared as JSON values.
     """
-    first, second = _decoded(cheap.encode()), _decoded(result)
+    first = _decoded(cheap.encode())
+    second = _decoded(result)
     if _is_message(second) and not second.get("tool_calls"):
         second = second["content"]
     if not has_schema and isinstance(first, str) and isinstance(second, str):

@@ -201,6 +201,7 @@ class Cascades:
         return self._may_run(batch) and self._cycle.stops.failing.get(batch.id) == run.failure
 
     def _may_run(self, batch: Batch) -> bool:
-        paused, cycle = self._table.paused, self._cycle
+        paused = self._table.paused
+        cycle = self._cycle
         is_paused = "all:*" in paused or f"batch:{batch.id}" in paused
         return not (is_paused or cycle.held or cycle.excludes(batch.id) or self._is_sweeping())

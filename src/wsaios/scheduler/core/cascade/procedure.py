@@ -100,7 +100,9 @@ class Procedure:
         return sum(batch.ended.values()) + at_later_stages + self._cascade.held >= batch.rows
 
     def _pilot(self) -> Steps:
-        seed, keys, found = self._cascade.seed, list[tuple[int, int, bool]](), dict[int, CascadeRow]()
+        seed = self._cascade.seed
+        keys = list[tuple[int, int, bool]]()
+        found = dict[int, CascadeRow]()
         yield from self._read(
             self._all(), lambda number, row: keys.append((sample_key(seed, row.key or number), number, row.answered))
         )
@@ -125,7 +127,8 @@ class Procedure:
 
         def forget(task: Task, row: CascadeRow) -> None:
             self._cascade.asked -= row.asked
-            row.asked, row.error = False, ""
+            row.asked = False
+            row.error = ""
             self._table.touch(task)
 
         error = next(iter(probed.values())).error
@@ -133,7 +136,8 @@ class Procedure:
         self._stops.stop(self._batch, Stop("cheap_model", f"{self._definition.cheap_model}: {error}"))
 
     def _judge_pilot(self, pilot: list[CascadeRow], remaining: int) -> None:
-        cascade, definition = self._cascade, self._definition
+        cascade = self._cascade
+        definition = self._definition
         compared = sorted((row for row in pilot if row.agrees is not None), key=lambda row: -(row.score or 0.0))
         ranked = [*(row.agrees for row in compared), *(None for row in pilot if row.score is None)]
         expensive = cascade.expensive_nanocost(sum(row.tokens for row in pilot))
@@ -157,11 +161,15 @@ class Procedure:
 
     def _learn(self) -> Generator[ById | Condition, Answer, str]:
         """Get the answers that a classifier is trained on. Return why it is given up; empty if it is not."""
-        cascade, definition = self._cascade, self._definition
-        roles, keys, answered = dict[int, TrainingRole](), dict[int, int](), set[int]()
+        cascade = self._cascade
+        definition = self._definition
+        roles = dict[int, TrainingRole]()
+        keys = dict[int, int]()
+        answered = set[int]()
 
         def note(number: int, row: CascadeRow) -> None:
-            roles[number], keys[number] = row.training, row.key or number
+            roles[number] = row.training
+            keys[number] = row.key or number
             if row.answered:
                 answered.add(number)
 
@@ -176,7 +184,8 @@ class Procedure:
             return "too few rows lack an answer for it to pay for itself" if answered else _TOO_SMALL
         # An empty fit shows that the library works, before the expensive model is called.
         yield from self._fit({}, [], [])
-        drawn, pool = fresh[: training.random_rows], fresh[:POOL_ROWS]
+        drawn = fresh[: training.random_rows]
+        pool = fresh[:POOL_ROWS]
         trained_before = [each for each in fresh[len(drawn) :] if roles[each]]
         yield from self._ask_cheap([*drawn, *trained_before, *reused[:MAX_REUSED_ROWS]])
         yield from self._train_on(reused, "reused")
@@ -190,7 +199,8 @@ class Procedure:
             yield from self._read([*pool, *reused[:MAX_REUSED_ROWS]], rows.__setitem__)
             labels = {number: row.label for number, row in rows.items() if row.label}
             others = sorted(number for number, row in rows.items() if not row.training)
-            counts, chosen = Counter(labels.values()), Counter(row.training for row in rows.values())
+            counts = Counter(labels.values())
+            chosen = Counter(row.training for row in rows.values())
             checked = [each for each in drawn if each in labels]
             found = yield from self._fit(labels, others, checked, training.sought(counts))
             agrees = cross_validated(drawn, labels, found)
@@ -217,7 +227,8 @@ class Procedure:
 
     def _classify(self) -> Steps:
         """Store the classifier's answer and score in each row that it was not trained on and that has none yet."""
-        labels, others = dict[int, str](), list[int]()
+        labels = dict[int, str]()
+        others = list[int]()
 
         def note(number: int, row: CascadeRow) -> None:
             if row.label:
@@ -244,7 +255,8 @@ class Procedure:
         return fit.predictions or {}
 
     def _sample(self) -> Steps:
-        cascade, definition = self._cascade, self._definition
+        cascade = self._cascade
+        definition = self._definition
         ranked, known = list[_Ranked](), dict[int, CascadeRow]()
 
         def note(number: int, row: CascadeRow) -> None:
@@ -261,16 +273,19 @@ class Procedure:
         confirmed = yield from self._confirm(ranked, self._found_outside(ranked, known))
         ranked = [each for each in ranked if each.id not in confirmed]
         order = sorted(range(len(ranked)), key=lambda rank: ranked[rank].key)
-        agrees, expensive = dict[int, bool](), dict[int, str]()
+        agrees = dict[int, bool]()
+        expensive = dict[int, str]()
 
         def compare(ranks: Iterable[int]) -> None:
             for rank in ranks:
                 # A sampled row without an expensive answer counts as a disagreement, which can only lower the savings.
                 row = known.get(ranked[rank].id, CascadeRow())
-                agrees[rank], expensive[rank] = bool(row.agrees), row.label
+                agrees[rank] = bool(row.agrees)
+                expensive[rank] = row.label
 
         compare(rank for rank, each in enumerate(ranked) if each.id in known)
-        cheap, found = [each.label for each in ranked], self._found_outside(ranked, known)
+        cheap = [each.label for each in ranked]
+        found = self._found_outside(ranked, known)
         bounds = [each.bound(cheap, expensive, found[each.label]) for each in self._recalls]
         search = count_to_keep(order, agrees, errors, definition.confidence, bounds)
         while True:
@@ -303,7 +318,8 @@ class Procedure:
         return set(ids)
 
     def _distribute(self) -> Steps:
-        held, waiting = self._cascade.held, list[int]()
+        held = self._cascade.held
+        waiting = list[int]()
         # A kept answer takes the expensive model's spelling. Where that is not known yet, its other rows may show it.
         yield from self._give(self._all(), waiting)
         if waiting:
@@ -313,7 +329,8 @@ class Procedure:
 
     def _give(self, rows: Iterable[int], waiting: list[int] | None) -> Steps:
         """Give each held row to its model. With `waiting`, those that wait for a spelling are added to it instead."""
-        cutoff, ids = self._cascade.cutoff, iter(rows)
+        cutoff = self._cascade.cutoff
+        ids = iter(rows)
         # With a provider's batch API, do not wait for room in the next stage's queue. That would split the rows into
         # many provider batches, which would run one after another.
         later = None if self._definition.provider_batch else next(iter(queues(self._batch.meta)), None)

@@ -72,12 +72,14 @@ class CascadeRows:
 
     def keep(self, task: Task, row: CascadeRow) -> None:
         """Finish a held row's first stage with its cheap answer. The history shows an attempt that took no time."""
-        table, (batch, cascade) = self._table, self._cascade(task)
+        table = self._table
+        (batch, cascade) = self._cascade(task)
         reason = f"kept the answer of {definition_of(batch.meta).cheap_model}"
         self._release(task, row, Place.KEPT)
         cascade.kept += 1
         cascade.kept_tokens += cascade.tokens_of(row)
-        result, row.answer = respelled(cascade.spellings, row.answer.encode()), ""
+        result = respelled(cascade.spellings, row.answer.encode())
+        row.answer = ""
         cascade.count(label_in(result))
         table.move(task, State.READY)
         table.move(task, State.RUNNING, reason, fence=True)
@@ -97,7 +99,8 @@ class CascadeRows:
 
         Return True if the result is from the cheap model. The row is then put on hold again and does not finish.
         """
-        row, spend = task.body.cascade, task.body.spend or NOTHING
+        row = task.body.cascade
+        spend = task.body.spend or NOTHING
         assert row is not None
         batch, cascade = self._cascade(task)
         if row.place == Place.CHEAP:
@@ -119,7 +122,8 @@ class CascadeRows:
             cascade.compare_costs(row, spend)
             self._table.touch_batch(batch)
         elif row.answer:
-            row.agrees, row.answer = answers_agree(row.answer, result, has_schema=self._has_schema(batch)), ""
+            row.agrees = answers_agree(row.answer, result, has_schema=self._has_schema(batch))
+            row.answer = ""
             if row.confirms:
                 cascade.confirmed += 1
             elif cascade.phase != "decided":
@@ -172,14 +176,20 @@ class CascadeRows:
 
     def _take_back(self, task: Task, row: CascadeRow, found: Scored, what: str) -> None:
         """Record the cheap model's answer or failure and its cost, and put the row on hold again."""
-        table, body, (batch, cascade) = self._table, task.body, self._cascade(task)
-        before, spend = table.shards[task.shard], body.spend or NOTHING
+        table = self._table
+        body = task.body
+        (batch, cascade) = self._cascade(task)
+        before = table.shards[task.shard]
+        spend = body.spend or NOTHING
         cascade.asked += 1
         cascade.cheap_nanocost += spend.nanocost - row.nanocost
         cascade.cheap_unpriced |= spend.unpriced > 0
         # Discard an answer that arrives after the cutoff was chosen, because the agreement guarantee does not cover it.
         row.answer, row.score, row.error = Scored() if cascade.phase == "decided" else found
-        row.place, row.asked, row.tokens, row.nanocost = Place.HELD, True, spend.tokens, spend.nanocost
+        row.place = Place.HELD
+        row.asked = True
+        row.tokens = spend.tokens
+        row.nanocost = spend.nanocost
         if spend.truncated or spend.cut_prompts:
             body.spend = replace(spend, truncated=0, cut_prompts=0)
         table.stage_counts.add_incoming(before, -1)

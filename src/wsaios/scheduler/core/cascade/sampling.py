@@ -52,7 +52,8 @@ def pays_off(
     has no cheap answer. `price_ratio` is the cheap model's cost divided by the expensive model's. The estimate allows
     one more error than `agreement` does, since the sample is small. Only answers that agree count as savings.
     """
-    errors_left, agreeing = ceil((1 - agreement) * len(pilot)) + 1, 0
+    errors_left = ceil((1 - agreement) * len(pilot)) + 1
+    agreeing = 0
     for agrees in pilot:
         if agrees is None or (errors_left := errors_left - (not agrees)) < 0:
             break
@@ -94,13 +95,18 @@ def count_to_keep(
         recalls: further bounds that those answers keep, all together with the same confidence.
     """
     bounds = [Bound(lambda rank: not agrees[rank], errors, step=1), *recalls]
-    rows, kept = len(order), min(len(order), *(floor(bound.allowed) for bound in bounds))
-    at_once, drawn = min(200, max(10, rows // 1000)), set[int]()
+    rows = len(order)
+    kept = min(len(order), *(floor(bound.allowed) for bound in bounds))
+    at_once = min(200, max(10, rows // 1000))
+    drawn = set[int]()
     for count in sorted({ceil(rows * step / _CANDIDATES) for step in range(1, _CANDIDATES + 1)}):
         if count <= kept:
             continue
-        tests, draws = [_Test(count, bound, confidence) for bound in bounds], (rank for rank in order if rank < count)
-        budget, unconditional, used = len(drawn) + _PATIENCE * max(count - kept, _MIN_DRAWS), 0, 0
+        tests = [_Test(count, bound, confidence) for bound in bounds]
+        draws = (rank for rank in order if rank < count)
+        budget = len(drawn) + _PATIENCE * max(count - kept, _MIN_DRAWS)
+        unconditional = 0
+        used = 0
         if recalls:
             # The sample for a rare label is large, and the earlier candidates have paid for most of it.
             unconditional = len(drawn)
@@ -141,7 +147,9 @@ class _Test:
         """
         if self.passed:
             return
-        loss, limit, needed = self._bound.loss(rank), self._limit(), self._agreement_needed()
+        loss = self._bound.loss(rank)
+        limit = self._limit()
+        needed = self._agreement_needed()
         if 0 < needed < 1:
             # Use the Kelly stake for an optimistic estimate of the agreement, capped so that one disagreement cannot
             # take the wealth to zero.

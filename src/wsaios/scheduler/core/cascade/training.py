@@ -77,7 +77,8 @@ class Training(NamedTuple):
 
     def next_round(self, agrees: Sequence[bool], candidates: Mapping[int, Prediction], chosen: int) -> list[int]:
         """Return the `candidates` to train on next; none if training should end. Earlier rounds had `chosen` rows."""
-        size, most = self._round_rows, self._most_rows(_MAX_ROUNDS if self.pays(agrees) else _TRIAL_ROUNDS)
+        size = self._round_rows
+        most = self._most_rows(_MAX_ROUNDS if self.pays(agrees) else _TRIAL_ROUNDS)
         needed_anyway = (1 - self._kept_share(agrees)) * (len(candidates) + chosen)
         if chosen + size > min(most, needed_anyway):
             return []
@@ -92,7 +93,8 @@ class Training(NamedTuple):
 
         Its earlier rounds had `chosen` rows.
         """
-        sought, size = self.sought(found), self._round_rows
+        sought = self.sought(found)
+        size = self._round_rows
         if not sought or chosen + size > self._most_rows(_MAX_ROUNDS):
             return []
         rows = nsmallest(size, candidates, key=lambda row: (-candidates[row].chance, candidates[row].margin))

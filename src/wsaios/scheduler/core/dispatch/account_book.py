@@ -86,7 +86,8 @@ class Book:
 
     def look_up(self, name: str) -> tuple[CapAccount, Cap | None]:
         """Return an account and its cap. Query the ledger if it is not in memory."""
-        account, kind = self.loaded.get(name), kind_of(name)
+        account = self.loaded.get(name)
+        kind = kind_of(name)
         if account is None:
             account = self.loaded[name] = CapAccount(None)
             self._load(name, account)
@@ -106,7 +107,8 @@ class Book:
         return f"{prefix_of(name)}{self._table.now_us:x}.{self._table.epoch}.{self._opened}"
 
     def _load(self, name: str, account: CapAccount) -> None:
-        table, kind = self._table, kind_of(name)
+        table = self._table
+        kind = kind_of(name)
         of_batch: list[Answer] = []
         if kind == "batch":
             table.ask(BatchById(decode(name, "batch")), of_batch.append)

@@ -76,7 +76,8 @@ class Chain:
 
     def rows_allowed(self, window: ShardWindow, accounts: tuple[str, ...], most: int) -> int:
         """Return how many of `most` rows of a window may start under these accounts. If none may, park it."""
-        shard, found = window.shard, self._look_up(accounts)
+        shard = window.shard
+        found = self._look_up(accounts)
         if found is None:
             most = 0
         elif (stop := self._reached(shard.handler, found)) is not None:
@@ -139,8 +140,10 @@ class Chain:
 
         A call that has started other work is left out. It must reserve nothing, or that work might never start.
         """
-        table, counted = self._table, Counter[str]()
-        slots, below = table.executor.slots, dict[int, bool]()
+        table = self._table
+        counted = Counter[str]()
+        slots = table.executor.slots
+        below = dict[int, bool]()
         for ref in slots:
             held = slots.reservation(ref)
             if held is None or held.away or held.blocked:
@@ -192,7 +195,8 @@ class Chain:
         return handler not in {COMMAND_HANDLER, WORKFLOW_HANDLER} and (spec is None or spec.reports_usage)
 
     def _rows(self, name: str, account: CapAccount, cap: Cap, handler: str) -> int:
-        executor, cap = self._table.executor, cap.minus(self.reserved(name) or NOTHING)
+        executor = self._table.executor
+        cap = cap.minus(self.reserved(name) or NOTHING)
         # Counting the running calls takes a pass over all slots, which is needless far from the cap.
         rows = account.rows_surely_allowed(cap, handler, executor.slots.attempts())
         if rows >= executor.handlers[handler].batch_size:
@@ -200,7 +204,8 @@ class Chain:
         return account.rows_allowed(cap, handler, self.running(name))
 
     def _rows_at_cap(self, window: ShardWindow, stop: Reached) -> int:
-        table, head = self._table, window.head()
+        table = self._table
+        head = window.head()
         table.executor.touch(window)
         if head is None:
             return 0
@@ -215,7 +220,8 @@ class Chain:
 
     def _pause(self, task: Task, stop: Reached) -> None:
         """Pause the work whose cap was reached, and the runs between it and a task that waits."""
-        table, above = self._table, self._table.lineages.of(task).above
+        table = self._table
+        above = self._table.lineages.of(task).above
         if kind_of(stop.account) == "batch" and not self.running(stop.account):
             self._stops.stop(table.batches[decode(stop.account, "batch")], Stop("cap", stop.reason))
         between = above[above.index(stop.account) :] if stop.account in above else (stop.account,)
@@ -237,7 +243,8 @@ class Chain:
             table.executor.touch(window)
 
     def _evict(self) -> None:
-        table, slots = self._table, self._table.executor.slots
+        table = self._table
+        slots = self._table.executor.slots
         waiting = [window.shard for window in table.executor.windows.values() if window.head() is not None]
         used = {name for shard in (*waiting, *slots.shards()) for name in table.lineages.accounts_of(shard)}
         used.update(name for _, name in self.runs.stopped())

@@ -21,7 +21,8 @@ class BatchBudget:
 
     def admits(self, task: Task) -> bool:
         """Charge a task to the budget and return True if it fits and its options differ from the first only in cost."""
-        options, spent = self._executor.options(task, self._handler), self._spent
+        options = self._executor.options(task, self._handler)
+        spent = self._spent
         if replace(options, costs=()) != self._free or any(unit not in spent for unit, _ in options.costs):
             return False
         if any(spent[unit] + cost > self._most[unit] for unit, cost in options.costs):

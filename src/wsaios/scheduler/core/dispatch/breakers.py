@@ -153,16 +153,19 @@ class Breakers:
         row = breaker.rows.get(task.id)
         if row is None or row.cause != fault.cause:
             row = breaker.rows[task.id] = _FailedRow(fault.cause, now_us)
-        row.failures, row.alone = row.failures + 1, alone
+        row.failures = row.failures + 1
+        row.alone = alone
         if not breaker.failures:
             breaker.since_us = now_us
-        breaker.fault, breaker.failed_us = fault, now_us
+        breaker.fault = fault
+        breaker.failed_us = now_us
         breaker.failures += 1
         if _is_probe(task, breaker):
             breaker.probes += 1
             breaker.probe_us = now_us + _PROBE_DELAYS_US[min(breaker.probes, len(_PROBE_DELAYS_US) - 1)]
         elif not breaker.opened_us and breaker.failures >= OPENING_FAILURES:
-            breaker.opened_us, breaker.probe_us = now_us, now_us + _PROBE_DELAYS_US[0]
+            breaker.opened_us = now_us
+            breaker.probe_us = now_us + _PROBE_DELAYS_US[0]
             self._table.effects.recalls = True
         return True
 

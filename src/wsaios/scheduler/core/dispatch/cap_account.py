@@ -95,7 +95,8 @@ class CapAccount:
             if (most := getattr(cap, unit)) is None:
                 continue
             reserved = sum(getattr(each, unit) * running.get(name, 0) for name, each in self._estimates.items())
-            left, size = most - getattr(self.spent, unit) - reserved, getattr(own, unit)
+            left = most - getattr(self.spent, unit) - reserved
+            size = getattr(own, unit)
             if left <= 0:
                 return 0
             if left < size * rows:
@@ -117,5 +118,6 @@ def reached(work: str, cap: Cap, spent: Spend) -> str:
     if cap.tokens is not None and spent.tokens >= cap.tokens:
         option = "budget" if of_goal else "token_budget"
         return f"{work} has used {amount(spent.tokens, 'token')}, which reaches its {option} of {cap.tokens:,}"
-    option, most = "budget" if of_goal else "max_cost", (cap.nanocost or 0) / BILLION
+    option = "budget" if of_goal else "max_cost"
+    most = (cap.nanocost or 0) / BILLION
     return f"{work} has cost {format_cost(spent.view().cost)}, which reaches its {option} of {most:g}"

@@ -97,7 +97,8 @@ class Caps:
 
     def rows_allowed(self, window: ShardWindow, most: int) -> int:
         """Return how many of `most` rows of a window may start now. If none may, park it or fail its online call."""
-        shard, reason = window.shard, RESERVED
+        shard = window.shard
+        reason = RESERVED
         if (quota := self._cap(shard.tenant)) is not None:
             account = self._account(shard.tenant, quota)
             if account.spent is not None and account.meters(shard.handler) and _is_online(window):
@@ -200,7 +201,8 @@ class Caps:
         if (reason := self.above.explain(window.shard)) is not None:
             return f"{reason}; it waits until that cap is raised"
         tenant = window.shard.tenant
-        account, quota = self.accounts.get(tenant), self._cap(tenant)
+        account = self.accounts.get(tenant)
+        quota = self._cap(tenant)
         if window.parked != USED_UP or account is None or account.spent is None or quota is None:
             return "under a cap on tokens or cost, it waits until running calls show what they use"
         unit = "tokens" if quota.tokens is not None and account.spent.tokens >= quota.tokens else "cost"
@@ -215,7 +217,9 @@ class Caps:
         account = self.accounts.get(shard.batch)
         if account is None or account.spent is None or account.silent_rows is None:
             return False
-        batch, cap, specs = self._table.batches.get(shard.batch), self._cap(shard.batch), self._table.executor.handlers
+        batch = self._table.batches.get(shard.batch)
+        cap = self._cap(shard.batch)
+        specs = self._table.executor.handlers
         if batch is None or cap is None:
             return False
         reporters = [name for name in handlers_of(batch) if name not in specs or specs[name].reports_usage]
@@ -245,13 +249,17 @@ class Caps:
         """
         if owner in self.accounts:
             return self.accounts[owner]
-        table, first_day, until_us = self._table, 0, None
+        table = self._table
+        first_day = 0
+        until_us = None
         if cap.period is not None:
             day = moment(table.now_us // DAY_US * DAY_US)
             start_us, until_us = (int(each.timestamp()) * 1_000_000 for each in period_of(day, cap.period))
-            first_day, self._period_ends_us = start_us // DAY_US, min(until_us, self._period_ends_us or until_us)
+            first_day = start_us // DAY_US
+            self._period_ends_us = min(until_us, self._period_ends_us or until_us)
         account = self.accounts[owner] = CapAccount(until_us)
-        low, high = Subtotal.prefix(owner, first_day), Subtotal.prefix(owner) + _AFTER_DIGITS
+        low = Subtotal.prefix(owner, first_day)
+        high = Subtotal.prefix(owner) + _AFTER_DIGITS
         collection = BY_TENANT if isinstance(owner, str) else BY_BATCH
         query = RecordsBetween(collection, low, high, _MAX_SUBTOTALS, descending=False, now_us=table.now_us)
         table.ask(query, partial(_loaded, account))
@@ -260,7 +268,8 @@ class Caps:
         return account
 
     def _rows(self, owner: Owner, cap: Cap, handler: str) -> int:
-        account, executor = self.accounts[owner], self._table.executor
+        account = self.accounts[owner]
+        executor = self._table.executor
         if (reserved := self.reserved(owner)) is not None:
             cap = cap.minus(reserved)
         if isinstance(owner, str):
@@ -278,7 +287,8 @@ class Caps:
     def _online_calls(self, window: ShardWindow, account: CapAccount, left: Cap) -> int:
         """Return how many of a window's online calls fit into what is `left` of a quota, at most one micro-batch."""
         shard = window.shard
-        reserved, most = self._in_flight(shard.tenant), self._table.executor.handlers[shard.handler].batch_size
+        reserved = self._in_flight(shard.tenant)
+        most = self._table.executor.handlers[shard.handler].batch_size
         for count, (_, number) in enumerate(islice(window, most)):
             if left.reached(reserved):
                 return count
@@ -314,7 +324,9 @@ class Caps:
 
     def _check_batch(self, number: int, account: CapAccount) -> None:
         """Stop a batch that has reached its cap. Its running calls finish first, since they are paid for anyway."""
-        batch, cap, spent = self._table.batches.get(number), self._cap(number), account.spent
+        batch = self._table.batches.get(number)
+        cap = self._cap(number)
+        spent = account.spent
         if batch is None or cap is None:
             del self.accounts[number]
         elif self.reserved(number) is not None:
@@ -330,7 +342,8 @@ class Caps:
         self._wake(RESERVED)
 
     def _wake(self, reason: str) -> None:
-        executor, waiting = self._table.executor, self._waiting[reason]
+        executor = self._table.executor
+        waiting = self._waiting[reason]
         for window in map(executor.windows.get, sorted(waiting)):
             if window is not None and window.parked == reason:
                 executor.unpark(window)

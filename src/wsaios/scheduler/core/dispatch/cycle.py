@@ -86,7 +86,8 @@ class Cycle:
 
     def run(self) -> None:
         """Start every task that may start."""
-        self._rows, self._checks_left = MANY, _MAX_CHECKS
+        self._rows = MANY
+        self._checks_left = _MAX_CHECKS
         self._check_batches()
         self.first = self.quarantine.run(held=self.held)
         self._halted = self.held or self.first > 0
@@ -203,13 +204,15 @@ class Cycle:
                 window = self._executor.windows.get(number)
                 if window is not None:
                     self._prefer_lane(window)
-        freed, self._freed = self._freed, {}
+        freed = self._freed
+        self._freed = {}
         opened = set(self._open()) if freed else set()
         return [lane for lane in sorted(freed, key=freed.__getitem__) if lane in opened]
 
     def _woken(self) -> list[str]:
         """Unpark the first windows that wait for a limit, and return their open lanes in the order to fill them."""
-        executor, self._arbiter.moved = self._executor, False
+        executor = self._executor
+        self._arbiter.moved = False
         windows = self._arbiter.wake(self._table.now_us)
         for window in windows:
             executor.unpark(window)
@@ -242,7 +245,8 @@ class Cycle:
 
     def _fill_slots(self, lane: str) -> None:
         executor = self._executor
-        slots, prefetch = executor.slots, executor.prefetch
+        slots = executor.slots
+        prefetch = executor.prefetch
         while slots.free(lane, prefetch.most(lane)):
             window = self._best(lane)
             if window is None:
@@ -255,7 +259,8 @@ class Cycle:
                 return
             shard = window.shard
             spec = executor.handlers[shard.handler]
-            rows, queue = prefetch.rows(lane, shard.handler) // spec.batch_size, executor.queue_slots.get(lane, 0)
+            rows = prefetch.rows(lane, shard.handler) // spec.batch_size
+            queue = executor.queue_slots.get(lane, 0)
             waits = (rows or queue) and self._may_prefetch(task, shard, lane)
             if not waits:
                 rows = 0 if lane in slots.reserved else -queue
@@ -287,7 +292,8 @@ class Cycle:
         - It has an expiry time, or a rate or adaptive limit applies. These are checked at dispatch, but it would start
           later.
         """
-        slots, body = self._executor.slots, task.body
+        slots = self._executor.slots
+        body = task.body
         if shard.concurrency_key or body.deaths or task.expires_us is not None or lane in slots.reserved:
             return False
         if self._rows < MANY and slots.limiters.timed(shard, lane):
@@ -319,7 +325,8 @@ class Cycle:
 
     def _update_suspended(self) -> None:
         """Update the priorities of suspended calls, and resume those in lanes where nothing else may start."""
-        suspended, yields = self._executor.suspended, self._executor.yields
+        suspended = self._executor.suspended
+        yields = self._executor.yields
         if yields.lifted or ((self._waits or yields.newly_suspended) and suspended):
             self._inheritance.run()
         if suspended:
@@ -354,7 +361,8 @@ class Cycle:
 
     def _open(self) -> list[str]:
         """Return the unpaused lanes that have something to start."""
-        paused, awake = self._paused(), self._executor.lanes_awake()
+        paused = self._paused()
+        awake = self._executor.lanes_awake()
         if not paused:
             return awake
         return [] if "all:*" in paused else [lane for lane in awake if f"lane:{lane}" not in paused]
@@ -362,8 +370,10 @@ class Cycle:
     def _preempt(self, lane: str) -> None:
         """Preempt calls of lower priority classes for waiting tasks. Slots are freed when the engine confirms."""
         executor = self._executor
-        asked, claims = Counter[object](), list[ShardWindow]()
-        ahead, slots = 0, executor.slots.slots(lane)
+        asked = Counter[object]()
+        claims = list[ShardWindow]()
+        ahead = 0
+        slots = executor.slots.slots(lane)
         for window in executor.preemption.waiting(lane, self._table.now_us):
             calls = 0 if self._blocked(window) else self._calls(window, lane, asked)
             if not calls:
@@ -384,7 +394,8 @@ class Cycle:
 
     def _displace(self) -> list[str]:
         """Preempt processes that hold limit capacity needed by a task of a higher class. Return their lanes."""
-        preemption, now_us = self._executor.preemption, self._table.now_us
+        preemption = self._executor.preemption
+        now_us = self._table.now_us
         found = preemption.displaced(now_us) if preemption.any else None
         if found is None:
             return []
@@ -401,16 +412,23 @@ class Cycle:
 
         `asked` accumulates what earlier windows were granted: calls by limiter, and tasks by concurrency key.
         """
-        executor, shard, head, key = self._executor, window.shard, window.head(), window.shard.concurrency_key
+        executor = self._executor
+        shard = window.shard
+        head = window.head()
+        key = window.shard.concurrency_key
         if head is None:
             return 0
-        spec, limiters = executor.handlers[shard.handler], self._limiters.of(shard, lane)
-        options, size, rows = executor.options(head, shard.handler), spec.batch_size, min(self._stage_room, self._rows)
+        spec = executor.handlers[shard.handler]
+        limiters = self._limiters.of(shard, lane)
+        options = executor.options(head, shard.handler)
+        size = spec.batch_size
+        rows = min(self._stage_room, self._rows)
         for limiter in limiters:
             rows = min(rows, size * (limiter.rows(options, self._table.now_us) - asked[limiter]))
         if key:
             room = executor.slots.key_room(key, options.concurrency_limit)
-            rows, self._waits = min(rows, room - asked[key]), self._waits or room <= 0
+            rows = min(rows, room - asked[key])
+            self._waits = self._waits or room <= 0
         if min(size, rows) > 1 and self._waits_for_rows(window, min(size, rows), spec.max_wait_us):
             return 0
         rows = window.ready(max(0, min(rows, size * executor.slots.slots(lane))))
@@ -421,8 +439,10 @@ class Cycle:
 
     def _interrupt(self, lane: str, ref: tuple[int, int]) -> None:
         """Ask a coroutine to suspend at its next checkpoint, or kill a process call and requeue its task."""
-        table, executor = self._table, self._executor
-        reservation, task = executor.slots.reservation(ref), table.tasks.get(ref[0])
+        table = self._table
+        executor = self._executor
+        reservation = executor.slots.reservation(ref)
+        task = table.tasks.get(ref[0])
         if reservation is None or reservation.turn is None:
             return
         # Mark even a cancelled call that is still running, so that it is not chosen again.
@@ -439,7 +459,8 @@ class Cycle:
         executor.offer(task, table.shards[task.shard])
 
     def _blocked(self, window: ShardWindow) -> bool:  # noqa: C901, PLR0912  # one branch per reason
-        paused, shard = self._table.paused, window.shard
+        paused = self._table.paused
+        shard = window.shard
         self._stage_room = self._room_in_next_stage(shard) if shard.batch else MANY
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
             window.parked = "pause"
@@ -469,7 +490,8 @@ class Cycle:
             if self._rows == NEVER:
                 self._pause_oversized(window)
             else:
-                window.parked, self._waits = "limit", True
+                window.parked = "limit"
+                self._waits = True
         else:
             return False
         if window.parked != "limit":
@@ -541,7 +563,9 @@ class Cycle:
 
     def _could_start(self, window: ShardWindow, head: Task) -> bool:
         """Return whether the window's head could start if no other task were ahead of it."""
-        shard, lane, executor = window.shard, window.lane, self._executor
+        shard = window.shard
+        lane = window.lane
+        executor = self._executor
         if not self.allows(shard, lane) or (shard.batch and not self._room_in_next_stage(shard)):
             return False
         options = executor.options(head, shard.handler)
@@ -570,7 +594,9 @@ class Cycle:
         pause_oversized(self._table, task, self._arbiter.never(task, window.shard, window.lane))
 
     def _start(self, window: ShardWindow, head: Task, lane: str, *, prefetch: bool) -> None:
-        table, executor, shard = self._table, self._executor, window.shard
+        table = self._table
+        executor = self._executor
+        shard = window.shard
         spec = executor.handlers[shard.handler]
         options = executor.options(head, shard.handler)
         most = spec.batch_size
@@ -592,7 +618,8 @@ class Cycle:
 
     def _room_of_key(self, window: ShardWindow, head: Task) -> int:
         """Return how many tasks may start under the window's concurrency key. If none may, park the window."""
-        shard, executor = window.shard, self._executor
+        shard = window.shard
+        executor = self._executor
         if not shard.concurrency_key:
             return MANY
         options = executor.options(head, shard.handler)
@@ -604,14 +631,16 @@ class Cycle:
         return 0
 
     def _key_is_taken(self, window: ShardWindow) -> bool:
-        shard, head = window.shard, window.head() if window.shard.concurrency_key else None
+        shard = window.shard
+        head = window.head() if window.shard.concurrency_key else None
         if head is None:
             return False
         options = self._executor.options(head, shard.handler)
         return self._executor.slots.key_room(shard.concurrency_key, options.concurrency_limit) <= 0
 
     def _wait_for_key(self, window: ShardWindow) -> None:
-        window.parked, self._waits = "key", True
+        window.parked = "key"
+        self._waits = True
         self._keyed.setdefault(window.shard.concurrency_key, []).append(window.shard.id)
 
     def _earlier_task_waits(self, key: str, head: Task) -> bool:
@@ -622,7 +651,8 @@ class Cycle:
         It waits either for a running call, or for a process that was preempted on its behalf. When that ends, the
         windows of both tasks are unparked.
         """
-        windows, (_, first) = self._executor.windows, self.promised.get(key, ((), 0))
+        windows = self._executor.windows
+        (_, first) = self.promised.get(key, ((), 0))
         for number in (*self._keyed.get(key, ()), first):
             window = windows.get(number)
             waits = window is not None and (window.parked == "key" or (number == first and not window.parked))
@@ -641,7 +671,8 @@ class Cycle:
 
     def _dispatch(self, tasks: list[Task], lane: str, shard: Shard, options: Effective) -> None:
         """Dispatch the tasks as one call in one slot. The costs in `options` are their total."""
-        table, handler = self._table, shard.handler
+        table = self._table
+        handler = shard.handler
         attempts = table.start(tasks, shard)
         if options.at_most_once:
             _mark_once(tasks)
@@ -650,19 +681,25 @@ class Cycle:
         self._executor.slots.take(lane, shard, refs, options, table.now_us)
         quantum = self._executor.yields.quantum_us()
         work = Work(handler, lane, attempts, options.timeout_s, options.at_most_once, None, quantum)
-        work.metered, work.resources = self._metered(shard, lane), options.resources
+        work.metered = self._metered(shard, lane)
+        work.resources = options.resources
         table.effects.works.append(work)
         if self._executor.handlers[handler].preemptible:
             self._mark_preemptible(lane, tasks, options)
 
     def _dispatch_each(self, tasks: list[Task], lane: str, shard: Shard) -> None:
         """Dispatch each task as its own call, in its own slot."""
-        executor, works, handler = self._executor, self._table.effects.works, shard.handler
-        take, attempts, now_us = executor.slots.take, self._table.start(tasks, shard), self._table.now_us
+        executor = self._executor
+        works = self._table.effects.works
+        handler = shard.handler
+        take = executor.slots.take
+        attempts = self._table.start(tasks, shard)
+        now_us = self._table.now_us
         known = tasks[0].body.options
         options = executor.options(tasks[0], handler)
         self._warn_unlimited(shard, lane, options)
-        quantum, preemptible = executor.yields.quantum_us(), executor.handlers[handler].preemptible
+        quantum = executor.yields.quantum_us()
+        preemptible = executor.handlers[handler].preemptible
         metered = self._metered(shard, lane)
         for task, attempt in zip(tasks, attempts, strict=True):
             if task.body.options is not known:
@@ -672,7 +709,8 @@ class Cycle:
             if options.at_most_once:
                 _mark_once((task,))
             take(lane, shard, [(task.id, task.fence)], options, now_us)
-            timeout_s, once = options.timeout_s, options.at_most_once
+            timeout_s = options.timeout_s
+            once = options.at_most_once
             works.append(Work(handler, lane, [attempt], timeout_s, once, None, quantum, metered, options.resources))
             if preemptible:
                 self._mark_preemptible(lane, [task], options)

@@ -56,7 +56,8 @@ class FirstRows:
         shard = self._table.shards[task.shard]
         if task.state != State.FAILED or not shard.batch:
             return
-        batch, key = self._table.batches[shard.batch], (shard.batch, shard.handler)
+        batch = self._table.batches[shard.batch]
+        key = (shard.batch, shard.handler)
         if failure.kind == UNSUPPORTED_ATTACHMENT and definition_of(batch.meta).holds(shard.handler):
             self._stops.stop(batch, Stop("attachment", str(failure)))
         if not self.is_judging(batch, shard.handler):

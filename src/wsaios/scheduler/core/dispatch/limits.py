@@ -32,7 +32,8 @@ class LimitSettings:
 
     def set(self, limits: Iterable[Limit]) -> None:
         """Apply limits and add them to the commit."""
-        table, limits = self._table, list(limits)
+        table = self._table
+        limits = list(limits)
         if not limits:
             return
         table.executor.limit(limits)

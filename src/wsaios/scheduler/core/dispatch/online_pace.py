@@ -74,7 +74,8 @@ def switch_us(table: TaskTable, batch: Batch, limit_s: float, rows: int, row_tok
     A model call that has not been measured is assumed to take 30 s. This assumption alone never moves the switch into
     the first half of the time limit.
     """
-    pace, limit_us = pace_of(batch), round(limit_s * 1e6)
+    pace = pace_of(batch)
+    limit_us = round(limit_s * 1e6)
     known_us = assumed_us = 0.0
     cascade = cascade_of(batch.meta)
     cheap = None if cascade is None or cascade.phase == "decided" else definition_of(batch.meta).cheap_handler
@@ -100,7 +101,8 @@ def _measure(
     spec = executor.handlers.get(handler)
     if spec is None or spec.lane not in executor.lanes:
         return 0, 0.0
-    running, row_us = float(executor.slots.slots(spec.lane)), 0.0
+    running = float(executor.slots.slots(spec.lane))
+    row_us = 0.0
     for limiter in executor.slots.limiters.of(Shard(0, "", batch.tenant, handler, batch.id, ""), spec.lane):
         running = min(running, limiter.limit.running.get(TASKS, running))
         for unit, amount in ((REQUESTS, 1 / spec.batch_size), (TOKENS, row_tokens)):

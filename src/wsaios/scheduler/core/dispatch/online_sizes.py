@@ -70,14 +70,16 @@ class OnlineSizes:
             return NOTHING
         if not size.output_tokens and not account.has_average(size.handler):
             size = msgspec.structs.replace(size, output_tokens=ASSUMED_OUTPUT_TOKENS)
-        average, spec = account.reserved_by({size.handler: 1}), self._table.executor.handlers.get(size.handler)
+        average = account.reserved_by({size.handler: 1})
+        spec = self._table.executor.handlers.get(size.handler)
         nanocost = 0 if spec is None or spec.price is None else spec.price.most_nanocost(size, self._table.now_us)
         tokens = size.input_tokens + size.output_tokens
         return Spend(tokens=max(0, tokens - average.tokens), nanocost=max(0, nanocost - average.nanocost))
 
     def reserved(self, tenant: str, account: CapAccount) -> Spend:
         """Return the sum of `beyond_average` for a tenant's running calls, and forget the calls that have finished."""
-        sizes, total = self._sizes.get(tenant, {}), NOTHING
+        sizes = self._sizes.get(tenant, {})
+        total = NOTHING
         for number in list(sizes):
             if (task := self._table.tasks.get(number)) is None:
                 del sizes[number]

@@ -26,7 +26,8 @@ class PriorityInheritance:
 
     def run(self) -> None:
         """Raise or restore the priorities of calls, according to the tasks that wait for limits and keys."""
-        executor, wanted = self._table.executor, self._wanted()
+        executor = self._table.executor
+        wanted = self._wanted()
         yields = executor.yields
         for ref in list(yields.lifted):
             held = self._held_by(executor.slots.reservation(ref))
@@ -48,7 +49,9 @@ class PriorityInheritance:
 
     def _wanted(self) -> dict[object, Rank]:
         """Return the rank of the first waiting task for each limiter and concurrency key."""
-        table, executor, found = self._table, self._table.executor, dict[object, Rank]()
+        table = self._table
+        executor = self._table.executor
+        found = dict[object, Rank]()
         for window in executor.windows.values():
             resource: object = None
             if window.parked == "limit":
@@ -80,7 +83,8 @@ class PriorityInheritance:
 
     def _holders(self) -> dict[object, tuple[int, Ref]]:
         """Return, for each limiter and concurrency key, the first suspended call that holds it."""
-        slots, found = self._table.executor.slots, dict[object, tuple[int, Ref]]()
+        slots = self._table.executor.slots
+        found = dict[object, tuple[int, Ref]]()
         for ref in self._table.executor.suspended.refs():
             reservation = slots.reservation(ref)
             if reservation is not None and reservation.turn is not None:

@@ -127,7 +127,8 @@ class ProviderRows:
 
         At most `limit` rows are dispatched.
         """
-        shard, table = window.shard, self._table
+        shard = window.shard
+        table = self._table
         batch = table.batches.get(shard.batch)
         most = _CHECKED_ROWS if batch is not None and SHOWN in batch.meta else MANY
         if most != MANY and self._may_have_answers(window):
@@ -174,7 +175,8 @@ class ProviderRows:
         A batch is not switched while it is paused, or while the process is restricted to other batches. Its jobs
         continue at the provider.
         """
-        table, self.again_us = self._table, None
+        table = self._table
+        self.again_us = None
         self._watched &= table.batches.keys()
         self.on_trial = {each for each in self.on_trial if self.is_untried(*each)}
         for number in sorted(self._watched):
@@ -199,7 +201,8 @@ class ProviderRows:
 
         Their answers are looked up once that job has committed its results.
         """
-        shard, tasks = window.shard, self._table.tasks
+        shard = window.shard
+        tasks = self._table.tasks
         first = filter(None, (tasks.get(number) for _, number in islice(window, _CHECKED_ROWS)))
         left = [task.id for task in first if task.body.flags & Flag.LEFT_AT_PROVIDER]
         if not left:
@@ -226,7 +229,8 @@ class ProviderRows:
         return max(0, calls - sum(each.id == shard.id for each in self._table.executor.slots.shards()))
 
     def _dispatch(self, window: ShardWindow, limit: int) -> None:
-        table, shard = self._table, window.shard
+        table = self._table
+        shard = window.shard
         key = shard.batch, shard.handler
         most = self._wanted.get(key, _FIRST_ROWS)
         tasks = window.run(min(most, limit), None, table.now_us) if most else []
@@ -240,7 +244,8 @@ class ProviderRows:
         table.effects.works.append(Work(shard.handler, PROVIDER_LANE, attempts))
 
     def _check_time(self, batch: Batch) -> None:
-        table, definition = self._table, definition_of(batch.meta)
+        table = self._table
+        definition = definition_of(batch.meta)
         if definition.finish_within_s is None or _is_late(batch, definition):
             return
         jobs = [job for job in self.jobs.values() if job.batch == batch.id and job.settled < job.rows]

@@ -48,7 +48,9 @@ class Quarantine:
         """
         self._table = table
         self._executor = table.executor
-        self._start, self._resume, self._allows = start, resume, allows
+        self._start = start
+        self._resume = resume
+        self._allows = allows
         self._size = 1
         self._began_us: int | None = None
         self._awaiting: dict[Ref, int] = {}
@@ -116,7 +118,8 @@ class Quarantine:
         if not self.group:
             return 0
         self._note_group()
-        first, self._size = self.group[0][0], max(self._size, 2 * len(self.group))
+        first = self.group[0][0]
+        self._size = max(self._size, 2 * len(self.group))
         why = "running tasks in quarantine: they were in flight during several crashes of their owner"
         self._table.warn(why, first=encode(first), tasks=len(self.group))
         return first
@@ -175,8 +178,11 @@ class Quarantine:
 
         Those are the running calls that started less than a trial period ago.
         """
-        shard, slots, now_us = self._shard(task), self._executor.slots, self._table.now_us
-        options, key = self._executor.options(task, shard.handler), shard.concurrency_key
+        shard = self._shard(task)
+        slots = self._executor.slots
+        now_us = self._table.now_us
+        options = self._executor.options(task, shard.handler)
+        key = shard.concurrency_key
         if not slots.free(lane) + sum(reservation.lane == lane for reservation in young):
             return False
         stay = [

@@ -36,7 +36,8 @@ class Reordering:
 
     def change(self, event: Reorder) -> None:
         """Switch to another ordering, and reply once the change is durable."""
-        table, ordering = self._table, event.ordering
+        table = self._table
+        ordering = event.ordering
         self.set(ordering)
         table.reply(event.token, ordering)
 
@@ -52,7 +53,8 @@ class Reordering:
 
     def _running(self, *, timed: bool) -> None:
         """Give suspended and preemptible calls new sort keys and, if `timed`, the new policy's time slice."""
-        table, executor = self._table, self._table.executor
+        table = self._table
+        executor = self._table.executor
         timed = timed and executor.yields.quantum_us() is not None
         for ref in executor.slots:
             reservation = executor.slots.reservation(ref)
@@ -78,7 +80,8 @@ class Reordering:
     def _walk(self, spans: list[tuple[int, int]]) -> None:
         if not self._spans:
             self._table.commit.facts.append((*_MOVING, True))
-        busy, self._spans = self.busy, [*self._spans, *spans]
+        busy = self.busy
+        self._spans = [*self._spans, *spans]
         if not busy:
             self._next()
 
@@ -95,7 +98,8 @@ class Reordering:
             shard = table.shards[task.shard]
             key = table.executor.place(shard, task.body, table.now_us)
             if key != task.key:
-                ref, was = (task.id, task.fence), task.key
+                ref = (task.id, task.fence)
+                was = task.key
                 table.executor.move(task, shard, key)
                 table.touch(task)
                 reservation = table.executor.slots.reservation(ref)

@@ -28,7 +28,8 @@ class ShardCleanup:
 
     def _drop_windows(self) -> None:
         """Evict empty windows and those of finished batches."""
-        batches, executor = self._table.batches, self._table.executor
+        batches = self._table.batches
+        executor = self._table.executor
         for window in list(executor.windows.values()):
             over = window.shard.batch and window.shard.batch not in batches
             empty = window.complete and window.head() is None and window.parked != "seal"

@@ -41,7 +41,8 @@ class Stops:
         """Start no more rows of an unfinished batch, unless it has already stopped. Running rows continue."""
         if over(batch) or self.stopped(batch):
             return
-        table, key = self._table, f"batch:{batch.id}"
+        table = self._table
+        key = f"batch:{batch.id}"
         batch.meta[STOP] = msgspec.to_builtins(stop)
         table.touch_batch(batch)
         table.effects.recalls = True

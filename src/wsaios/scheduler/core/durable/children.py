@@ -43,7 +43,8 @@ class Children:
         was cancelled, it is replayed, so it keeps its id, its steps and its idempotency keys. A new task is submitted
         instead if the child has no steps and the function now calls it with other arguments.
         """
-        new, table = request.child, self._table
+        new = request.child
+        table = self._table
         assert new is not None
         new.lineage = self._lineage_below(request)
         digest = blake2b(new.handler.encode() + new.payload, digest_size=8).hexdigest()
@@ -53,7 +54,10 @@ class Children:
             self._keep(new.id, request.task)
         body = table.tasks[step.child].body
         durable = body.durable = body.durable or Durable()
-        durable.parent, durable.step, durable.digest, durable.orphaned = request.task, key, digest, False
+        durable.parent = request.task
+        durable.step = key
+        durable.digest = digest
+        durable.orphaned = False
         durable.arguments = request.wait.arguments
         body.lineage = new.lineage
 
@@ -69,7 +73,8 @@ class Children:
         batch = self._batches.staging(request.token, "seal", request.batch)
         if batch is None:
             return False
-        step.child, request.batch = batch.id, 0
+        step.child = batch.id
+        request.batch = 0
         batch.meta[PARENT] = msgspec.to_builtins(ParentStep(request.task, key))
         put_lineage(batch.meta, self._lineage_below(request))
         self._batches.seal(SealBatch(None, batch.id))

@@ -30,10 +30,14 @@ class CleanUps:
 
     def start(self, outcome: Outcome, batch: Answer) -> None:
         """Submit the task that cleans up after a cancelled one. `batch` has the batch of that one, if any."""
-        shard, body = self._table.shards[outcome.shard], outcome.body
+        shard = self._table.shards[outcome.shard]
+        body = outcome.body
         new = NewTask(shard.handler, b'{"cleans_up":"%s"}' % encode(outcome.id).encode(), lane=shard.lane)
-        new.tenant, new.concurrency_key = shard.tenant, shard.concurrency_key
-        new.priority, new.options, new.traceparent = body.priority, body.options, body.traceparent
+        new.tenant = shard.tenant
+        new.concurrency_key = shard.concurrency_key
+        new.priority = body.priority
+        new.options = body.options
+        new.traceparent = body.traceparent
         lineage = lineage_of(body, shard.batch, batch.batches[0].meta if batch.batches else {})
         new.lineage = lineage if lineage.above else None
         self._admission.submit(Submit(None, [new]))

@@ -132,7 +132,9 @@ class Functions:
         self._store.ask(queries, partial(self._replay_from, event))
 
     def _replay_from(self, event: Act, found: Answer, answer: Answer) -> None:
-        store, number, name = self._store, event.scope.number, event.scope.name
+        store = self._store
+        number = event.scope.number
+        name = event.scope.name
         if found.outcomes and may_replay(found.outcomes[0]) and number not in self._table.tasks:
             prefix = step_key(number, len(found.outcomes[0].body.then))
             steps = {key: decode_step(value) for key, value in store.records_in(answer, STEPS, number, prefix)}
@@ -174,7 +176,8 @@ class Functions:
     def _read_page(self, event: ev.ReadSteps, task: Task) -> None:
         assert task.body.durable is not None
         if not event.after:
-            task.body.durable.waits, task.body.durable.waiting = [], ""
+            task.body.durable.waits = []
+            task.body.durable.waiting = ""
             for name, watcher in list(self.watchers.of(task.id).items()):
                 if watcher.requests[0].fence != event.fence:
                     for request in self.watchers.take(task.id, name):
@@ -189,7 +192,9 @@ class Functions:
         if task is None:
             self._table.reply(event.token)
             return
-        durable, size_bytes, after = self._store.enrol(task), 0, ""
+        durable = self._store.enrol(task)
+        size_bytes = 0
+        after = ""
         steps: list[StepRecord] = []
         begun: list[str] = []
         discarded = tuple(name.removesuffix(DISCARD) + "/" for name in durable.retry if name.endswith(DISCARD))
@@ -212,7 +217,8 @@ class Functions:
         self._table.reply(event.token, StepPage(steps, after, self._suspend_after_s(task), PARK_S, begun))
 
     def _suspend_after_s(self, task: Task) -> float | None:
-        executor, shard = self._table.executor, self._table.shards[task.shard]
+        executor = self._table.executor
+        shard = self._table.shards[task.shard]
         if task.body.flags & (Flag.ONCE | Flag.TRANSIENT):
             return None
         lane = lane_of(shard, executor.handlers)
@@ -220,7 +226,8 @@ class Functions:
         return SUSPEND_AFTER_S if frees_slot and executor.options(task, shard.handler).timeout_s is None else 0.0
 
     def _write(self, event: ev.WriteStep) -> None:
-        table, step = self._table, event.step
+        table = self._table
+        step = event.step
         task = self._store.running(event.task, event.fence)
         if task is None and event.cancelled:
             self._clean_ups.if_cancelled(event, partial(self._store_step, event))
@@ -228,7 +235,8 @@ class Functions:
         if task is None:
             table.reply(event.token)
             return
-        body, durable = task.body, self._store.enrol(task)
+        body = task.body
+        durable = self._store.enrol(task)
         if body.deaths or body.losses or body.worker_deaths or step.name in durable.retry:
             # A function that makes progress is not the cause of the crashes that it has seen.
             body.deaths = body.losses = body.worker_deaths = 0
@@ -237,8 +245,11 @@ class Functions:
         self._store_step(event, task)
 
     def _store_step(self, event: ev.WriteStep, task: Task | Outcome) -> None:
-        step, now_us, (number, stages_left) = event.step, self._table.now_us, steps_of(task)
-        step.started_us, step.ended_us = now_us - event.ran_us, now_us
+        step = event.step
+        now_us = self._table.now_us
+        (number, stages_left) = steps_of(task)
+        step.started_us = now_us - event.ran_us
+        step.ended_us = now_us
         self._store.put_step(number, step_key(number, stages_left, step.name), step)
         self._table.reply(event.token, value=True)
 
@@ -249,7 +260,8 @@ class Functions:
         self._table.reply(event.token)
 
     def _suspend(self, event: ev.Suspend) -> None:
-        table, watchers = self._table, self.watchers.of(event.task)
+        table = self._table
+        watchers = self.watchers.of(event.task)
         task = self._store.running(event.task, event.fence)
         if task is None:
             self._clean_ups.if_cancelled(event, partial(self._clean_up_later, event))

@@ -85,7 +85,8 @@ class Notices:
 
     def task_ended(self, closed: Closed) -> None:
         """Handle the end of a durable function or of a child."""
-        number, durable = closed.outcome.id, closed.outcome.body.durable
+        number = closed.outcome.id
+        durable = closed.outcome.body.durable
         assert durable is not None
         self._watchers.dismiss(number)
         if durable.has_waited:
@@ -119,9 +120,12 @@ class Notices:
             table.touch(task)
 
     def _child_ended(self, closed: Closed, durable: Durable) -> None:
-        outcome, body = closed.outcome, closed.outcome.body
+        outcome = closed.outcome
+        body = closed.outcome.body
         step = StepRecord(name_in(durable.step), "call", "succeeded", body.accepted_us, outcome.ended_us, closed.result)
-        step.child, step.spend, step.arguments = outcome.id, body.spend, durable.arguments
+        step.child = outcome.id
+        step.spend = body.spend
+        step.arguments = durable.arguments
         if outcome.state == State.SUCCEEDED:
             # An agent sends the whole conversation each turn, so keeping the arguments would take quadratic space.
             self._table.commit.erased.append(Payload(outcome.id, Codec.JSON, b"{}"))
@@ -155,7 +159,8 @@ class Notices:
         self._table.commit.facts.append((_FACT, key, None))
 
     def _load(self, key: str, notice: Notice) -> None:
-        store, number = self._store, notice.number
+        store = self._store
+        number = notice.number
         if notice.kind == "batch":
             store.ask([BatchById(number)], partial(self._batch_loaded, key, notice))
         elif notice.kind == "ended":
@@ -183,7 +188,8 @@ class Notices:
         if parent is None or not finished(answer.batches[0]):
             self._done(key)
             return
-        batch, store = answer.batches[0], self._store
+        batch = answer.batches[0]
+        store = self._store
         queries = store.one(parent.step), store.under(BY_BATCH, Subtotal.prefix(batch.id))
         store.ask(queries, partial(self._batch_ended, key, notice.name, batch, parent))
 
@@ -194,10 +200,12 @@ class Notices:
             return
         total = total_of(usage)
         failed = batch.rows - batch.ended.get(State.SUCCEEDED, 0)
-        step.spend, step.ended_us = total if total.calls else None, self._table.now_us
+        step.spend = total if total.calls else None
+        step.ended_us = self._table.now_us
         step.started_work = STARTED_WORK in batch.meta
         if not failed:
-            step.state, step.error = "succeeded", None
+            step.state = "succeeded"
+            step.error = None
         elif step.state != "cancelled":
             kind = MAX_COST_REACHED if stop in {"cap", CAP_ABOVE} else "RowsFailed"
             step.state, step.error = "failed", StepError(kind, f"{failed} of {batch.rows} rows did not succeed")
@@ -205,13 +213,15 @@ class Notices:
 
     def _cancel_steps(self, key: str, number: int, found: Answer, steps: Answer) -> None:
         """Cancel the steps that a finished task was waiting for, unless it has been replayed since."""
-        store, children = self._store, []
+        store = self._store
+        children = []
         if store.live(found, number) is not None or not found.outcomes:
             self._done(key)
             return
         outcome = found.outcomes[0]
         reason = f"its parent {encode(number)} is {State(outcome.state).word}"
-        waited, stage = False, step_key(number, len(outcome.body.then))
+        waited = False
+        stage = step_key(number, len(outcome.body.then))
         for each, value in store.records_in(steps, STEPS, number, prefix_of(number)):
             step = decode_step(value)
             if step.state != "waiting":

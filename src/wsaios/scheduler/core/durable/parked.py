@@ -19,7 +19,8 @@ class ParkedCalls:
 
     def change(self, event: Park) -> None:
         """Park a call, or queue it for its key."""
-        table, slots = self._table, self._table.executor.slots
+        table = self._table
+        slots = self._table.executor.slots
         reservation = slots.reservation((event.task, event.fence))
         if self._store.running(event.task, event.fence) is None:
             table.reply(event.token)
@@ -36,8 +37,10 @@ class ParkedCalls:
 
     def resume(self) -> None:
         """Answer the calls whose keys have room, and those whose attempts are over."""
-        table, slots = self._table, self._table.executor.slots
-        resuming, self.resuming = self.resuming, []
+        table = self._table
+        slots = self._table.executor.slots
+        resuming = self.resuming
+        self.resuming = []
         for event in resuming:
             reservation = slots.reservation((event.task, event.fence))
             if self._store.running(event.task, event.fence) is None:

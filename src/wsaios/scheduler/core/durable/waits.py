@@ -67,7 +67,9 @@ class Waits:
 
         `child` is the id of the task or batch that the step started in an earlier attempt, if that is needed too.
         """
-        task, store, wait = self._holder(request), self._store, request.wait
+        task = self._holder(request)
+        store = self._store
+        wait = request.wait
         if task is None:
             return
         key = step_key(task.id, len(task.body.then), wait.name)
@@ -111,10 +113,12 @@ class Waits:
         return task
 
     def _loaded(self, request: WatchStep, key: str, found: Answer, more: Answer | None = None) -> None:
-        task, wait = self._holder(request), request.wait
+        task = self._holder(request)
+        wait = request.wait
         if task is None:
             return
-        durable, step = self._store.enrol(task), self._store.step_in(found, task.id, key)
+        durable = self._store.enrol(task)
+        step = self._store.step_in(found, task.id, key)
         if not durable.has_waited:
             durable.has_waited = True
             self._table.touch(task)
@@ -149,13 +153,16 @@ class Waits:
 
         Return None if the request has already been answered, or has to wait for another query.
         """
-        wait, now_us = request.wait, self._table.now_us
+        wait = request.wait
+        now_us = self._table.now_us
         step = StepRecord(wait.name, wait.kind, started_us=now_us, show=wait.show, arguments=wait.arguments)
         if wait.kind in {"sleep", "wait_for"}:
             step.wake_us = None if wait.seconds is None else now_us + wait_us(wait.seconds)
             return step
         if before is not None and before.kind == wait.kind:
-            step.child, step.spend, step.started_us = before.child, before.spend, before.started_us
+            step.child = before.child
+            step.spend = before.spend
+            step.started_us = before.started_us
         return step if self._start_child(request, key, step, more) else None
 
     def _start_child(self, request: WatchStep, key: str, step: StepRecord, more: Answer | None) -> bool:
@@ -198,7 +205,9 @@ class Waits:
         for key, value in self._store.records_in(answer, SIGNALS, task.id, _signal_prefix(task.id, event))[:1]:
             signal = _SIGNAL.decode(value)
             if step.wake_us is None or signal.at_us <= step.wake_us:
-                step.state, step.result, step.sender = "succeeded", signal.data, signal.sender
+                step.state = "succeeded"
+                step.result = signal.data
+                step.sender = signal.sender
                 self._store.put(SIGNALS, task.id, key, None)
                 self._store.enrol(task).signals -= 1
                 self._table.touch(task)
@@ -210,19 +219,24 @@ class Waits:
 
         `waiting` is the event's name and the step. If it is None, remove the step from the list.
         """
-        shard, value = self._table.shards[task.shard], None
+        shard = self._table.shards[task.shard]
+        value = None
         if waiting is not None:
             event, step = waiting
-            show, times = msgspec.Raw(step.show or b"null"), (moment(step.started_us), moment_or_none(step.wake_us))
+            show = msgspec.Raw(step.show or b"null")
+            times = (moment(step.started_us), moment_or_none(step.wake_us))
             value = msgspec.json.encode(WaitView(encode(task.id), shard.handler, shard.tenant, event, show, *times, ""))
         key = approval_key(shard.tenant, step_key(task.id, len(task.body.then), name))
         self._store.put(APPROVALS, task.id, key, value)
 
     def _deliver(self, event: DeliverSignal, found: Answer, sent: Answer, keyed: Answer, *waiting: Answer) -> None:
-        table, task, name = self._table, self._store.live(found, event.task), encode(event.task)
+        table = self._table
+        task = self._store.live(found, event.task)
+        name = encode(event.task)
         ended = found.outcomes[0].state if found.outcomes else table.ended_now.get(event.task)
         waits = [] if task is None else self._event_waits(task)
-        events, key = sorted({wait.subject for wait in waits}), _key_of(event)
+        events = sorted({wait.subject for wait in waits})
+        key = _key_of(event)
         digest = blake2b(msgspec.json.encode(msgspec.json.decode(event.data), order="sorted"), digest_size=16).digest()
         earlier = dict(self._store.records_in(keyed, SIGNALS, event.task, key)).get(key)
         if earlier not in {None, digest}:
@@ -260,7 +274,9 @@ class Waits:
 
         It would not if it has ended, if its timeout has passed, or if an earlier event is already stored for it.
         """
-        store, task, now = self._store, event.task, moment(self._table.now_us)
+        store = self._store
+        task = event.task
+        now = moment(self._table.now_us)
         if store.records_in(signals, SIGNALS, task, _signal_prefix(task, event.event)):
             return False
         listed = store.records_in(waits, APPROVALS, task, approval_key(event.tenant, prefix_of(task)))
@@ -270,7 +286,8 @@ class Waits:
         )
 
     def _keep_signal(self, event: DeliverSignal, task: Task, waits: list[StepWait]) -> None:
-        table, durable = self._table, self._store.enrol(task)
+        table = self._table
+        durable = self._store.enrol(task)
         self._signals += 1
         key = f"{_signal_prefix(task.id, event.event)}{table.now_us:019d}.{table.epoch:012d}.{self._signals:012d}"
         self._store.put(SIGNALS, task.id, key, msgspec.msgpack.encode(_Signal(table.now_us, event.data, event.sender)))

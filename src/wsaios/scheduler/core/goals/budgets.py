@@ -35,7 +35,8 @@ class GoalBudgets:
 
     def budget_of(self, name: str) -> tuple[Cap | None, Spend]:
         """Return a goal's cap and usage."""
-        goal, progress = self._goals.find(name), self.progress.get(name) or Progress()
+        goal = self._goals.find(name)
+        progress = self.progress.get(name) or Progress()
         budget = None if goal is None else goal.options.budget
         cap = None if budget is None else Cap.of(budget.tokens, budget.cost)
         return cap, Spend(tokens=progress.tokens, nanocost=round(progress.cost * BILLION))

@@ -49,7 +49,8 @@ class Decisions:
 
         The rules are asked again when the `suggestion` arrives, because the state may have changed in the meantime.
         """
-        searches, optimizer = self.searches(tracked), self._components.optimizer
+        searches = self.searches(tracked)
+        optimizer = self._components.optimizer
         candidates, templates = self._candidates(tracked, searches=searches)
         feasible = {strategy.key: strategy for strategy in candidates.feasible}
         if tracked.metric.fault or not feasible:
@@ -122,7 +123,9 @@ class Decisions:
     def _start(
         self, tracked: TrackedGoal, candidates: Candidates, strategy: Strategy, params: dict[str, Any], why: str
     ) -> None:
-        goal, now_us, metric = tracked.goal, self._table.now_us, tracked.metric
+        goal = tracked.goal
+        now_us = self._table.now_us
+        metric = tracked.metric
         tracked.measure()
         cycle = Cycle(
             number=tracked.progress.cycles + 1,

@@ -131,7 +131,8 @@ class Plans:
 
     def start(self, plan: GoalPlan) -> None:
         """Submit the first action or the workflow of a new plan."""
-        self.of[plan.goal], plan.accounted = plan, True
+        self.of[plan.goal] = plan
+        plan.accounted = True
         if plan.cycle.workflow:
             self._start_run(plan)
         else:
@@ -141,7 +142,9 @@ class Plans:
         """Continue the plans whose task or run has finished since the last call."""
         effects = self._table.effects
         if self._effects is not effects:
-            self._effects, self._tasks_seen, self._runs_seen = effects, 0, 0
+            self._effects = effects
+            self._tasks_seen = 0
+            self._runs_seen = 0
         closed = effects.closed[self._tasks_seen :] if self._by_work else ()
         runs = effects.runs[self._runs_seen :] if self._by_work else ()
         self._tasks_seen, self._runs_seen = len(effects.closed), len(effects.runs)
@@ -203,7 +206,8 @@ class Plans:
 
     def _submit(self, plan: GoalPlan, before: object) -> None:
         """Submit the plan's current action. `before` is the result of the previous action."""
-        action, params = plan.actions[plan.at], plan.cycle.params
+        action = plan.actions[plan.at]
+        params = plan.cycle.params
         spec = self._table.executor.handlers.get(action)
         bound = {} if spec is None else self.binder(own=plan.own).bind(spec, params, before)
         if missing := [name for name, value in bound.items() if value is MISSING]:
@@ -213,13 +217,15 @@ class Plans:
         new = NewTask(action, msgspec.json.encode(arguments), tenant=plan.tenant, priority=plan.priority)
         new.lineage = plan.lineage
         self._admission.submit(Submit(None, [new]))
-        plan.task, plan.bound = new.id, bound
+        plan.task = new.id
+        plan.bound = bound
         plan.cycle.tasks.append(encode(new.id))
         self._by_work[new.id] = plan
         self.store(plan)
 
     def _task_ended(self, plan: GoalPlan, closed: Closed) -> None:
-        outcome, action = closed.outcome, plan.actions[plan.at]
+        outcome = closed.outcome
+        action = plan.actions[plan.at]
         if outcome.state != State.SUCCEEDED:
             why = outcome.failure or outcome.body.reason
             self._end(plan, f"{action} {State(outcome.state).word}" + (f": {why}" if why else ""))
@@ -245,7 +251,9 @@ class Plans:
     def _end(self, plan: GoalPlan, error: str) -> None:
         self._by_work.pop(plan.task or plan.run, None)
         plan.task = plan.run = 0
-        plan.bound, plan.ended_us, plan.cycle.error = {}, self._table.now_us, error[:_MAX_ERROR]
+        plan.bound = {}
+        plan.ended_us = self._table.now_us
+        plan.cycle.error = error[:_MAX_ERROR]
         self.store(plan)
         self.ended(plan.goal)
 

@@ -69,7 +69,8 @@ class TrackedGoal:
 
     def measure(self) -> None:
         """Read the metric again, if it depends on the state."""
-        progress, metric = self.progress, self.metric
+        progress = self.progress
+        metric = self.metric
         if metric.paths and (progress.inputs or not metric.inputs):
             progress.value = metric.read(progress.inputs)[0]
             if progress.baseline is None:
@@ -80,7 +81,9 @@ class TrackedGoal:
 
         The budget does not count during a cycle, which may still reach the target with what it has paid for.
         """
-        goal, options, value = self.goal, self.goal.options, self.progress.value
+        goal = self.goal
+        options = self.goal.options
+        value = self.progress.value
         if value is not None and options.target is not None and options.sign * (value - options.target) >= 0:
             return ("paused", "") if goal.state == "paused" else ("reached", "")
         if self.deadline_us is not None and now_us >= self.deadline_us:
@@ -104,7 +107,8 @@ class TrackedGoal:
         commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number), msgspec.json.encode(cycle)))
         if cycle.number > CYCLES_KEPT:
             commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number - CYCLES_KEPT), None))
-        cycle.evidence, cycle.notes = [], []
+        cycle.evidence = []
+        cycle.notes = []
         self.store(commit)
 
     def estimate(self, optimizer: Optimizer) -> None:
@@ -129,7 +133,8 @@ class TrackedGoal:
 
     def facts(self) -> dict[str, Any]:
         """Return the goal as the rules see it."""
-        goal, progress = self.goal, self.progress
+        goal = self.goal
+        progress = self.progress
         found = {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "tenant": goal.tenant, "done": goal.done}
         found |= {name: getattr(goal.options, name) for name in ("metric", "direction", "target", "weight")}
         spent = {"seconds": progress.seconds, "tokens": progress.tokens, "cost": progress.cost}

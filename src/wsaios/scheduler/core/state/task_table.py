@@ -133,10 +133,16 @@ class TaskTable(WorkingSet):
 
         An attempt has codec -1 if its payload must be fetched from the ledger.
         """
-        now, new_payloads, fetch, dirty = self.now_us, self._new_payloads, self.commit.fetch, self._dirty
-        tenant, batch, attempts = shard.tenant, shard.batch, []
+        now = self.now_us
+        new_payloads = self._new_payloads
+        fetch = self.commit.fetch
+        dirty = self._dirty
+        tenant = shard.tenant
+        batch = shard.batch
+        attempts = []
         for task in tasks:
-            body, number = task.body, task.id
+            body = task.body
+            number = task.id
             task.fence = fence = task.fence + 1
             task.state = _RUNNING
             body.attempts += 1
@@ -154,9 +160,11 @@ class TaskTable(WorkingSet):
             payload = new_payloads.get(number)
             if payload is None:
                 fetch.append(number)
-                codec, data = -1, b""
+                codec = -1
+                data = b""
             else:
-                codec, data = payload.codec, payload.data
+                codec = payload.codec
+                data = payload.data
             attempts.append(Attempt(number, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
         if batch:
             self.stage_counts.add_incoming(shard, len(tasks))
@@ -174,7 +182,8 @@ class TaskTable(WorkingSet):
         self.commit.fetch.append(cleans.task)
         if cleans.meta is not None:
             self.effects.definitions[cleans.batch] = definition_of(cleans.meta)
-        number, traceparent = task.body.attempts, task.body.traceparent
+        number = task.body.attempts
+        traceparent = task.body.traceparent
         return Attempt(task.id, task.fence, number, -1, b"", tenant, cleans.batch, None, traceparent, (), cleans.task)
 
     def pass_on(self, task: Task, shard: Shard, result: bytes) -> Task:
@@ -183,7 +192,8 @@ class TaskTable(WorkingSet):
         `shard` is the shard of the next handler. The task's attempt, loss and crash counters are reset, and it gets a
         new sort key.
         """
-        body, before = task.body, self.shards[task.shard]
+        body = task.body
+        before = self.shards[task.shard]
         body.attempts = body.losses = body.deaths = body.worker_deaths = body.cap = 0
         body.flags &= ~Flag.ONCE
         body.then = body.then[1:]
@@ -344,7 +354,8 @@ class TaskTable(WorkingSet):
 
         There can be several if the call is a micro-batch. The list is empty if the whole call is obsolete.
         """
-        reservation, found = self.executor.slots.reservation(ref), []
+        reservation = self.executor.slots.reservation(ref)
+        found = []
         for number, fence in (ref,) if reservation is None else reservation.refs:
             task = self.tasks.get(number)
             if task is not None and task.state == _RUNNING and task.fence == fence:
@@ -374,7 +385,8 @@ class TaskTable(WorkingSet):
         The task becomes ready, or pending if it was cancelled before a start time that is still in the future.
         Dependents that have not yet been cancelled because of its failure continue to wait for it.
         """
-        body, failure = outcome.body, outcome.failure
+        body = outcome.body
+        failure = outcome.failure
         what = str(failure) if failure else ""
         reason = f"replayed after {State(outcome.state).word}{' with ' + what if what else ''}"
         body.attempts = body.losses = body.deaths = body.worker_deaths = body.cap = 0
@@ -474,7 +486,8 @@ class TaskTable(WorkingSet):
     def _spill(self, task: Task) -> None:
         history = task.body.history
         kept = HISTORY_KEPT // 2
-        old, task.body.history = history[:-kept], history[-kept:]
+        old = history[:-kept]
+        task.body.history = history[-kept:]
         self.commit.spilled.append((task.id, task.body.spilled, msgspec.json.encode(old).decode()))
         task.body.spilled += 1
 

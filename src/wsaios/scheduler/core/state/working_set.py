@@ -163,7 +163,8 @@ class WorkingSet:
 
     def finish(self) -> tuple[Effects, list[tuple[Query, Any]]]:
         """Complete the commit and evict what is no longer needed. Return the effects and the pending queries."""
-        commit, covers = self.commit, self.executor.covers
+        commit = self.commit
+        covers = self.executor.covers
         for task in self._adopted:
             if task.id not in self._dirty:
                 self.forget(task)
@@ -182,14 +183,21 @@ class WorkingSet:
             commit.saved = [each for each in commit.saved if each.id not in advanced]
         self._settle_batches()
         record_blob_uses(commit, self.shards)
-        commit.id_high, commit.now_us = self.id_high, self.now_us
+        commit.id_high = self.id_high
+        commit.now_us = self.now_us
         self.drafting = False
         asked = self._asked
-        self._dirty, self._touched_batches, self._new_payloads, self._asked = {}, {}, {}, []
+        self._dirty = {}
+        self._touched_batches = {}
+        self._new_payloads = {}
+        self._asked = []
         if self.evicted:
             self.evicted[-1].update(self.ended_now)
         self.effects.ended = self.ended_now
-        self._replayed, self._adopted, self.visited, self.ended_now = set(), [], [], {}
+        self._replayed = set()
+        self._adopted = []
+        self.visited = []
+        self.ended_now = {}
         if asked or commit.purged:
             commit.questions.extend(query for query, _ in asked)
             self.evicted.append(set())

@@ -69,7 +69,8 @@ class Admission:
 
     def admit_batch(self, event: AdmitBatch) -> None:
         """Accept a batch record from the intake. Its rows arrive in later events."""
-        table, batch = self._table, event.batch
+        table = self._table
+        batch = event.batch
         table.id_high = max(table.id_high, batch.id)
         table.batches[batch.id] = batch
         table.touch_batch(batch)
@@ -118,9 +119,12 @@ class Admission:
 
     def _reject(self, new: NewTask, event: AdmitTasks, state: State, reason: str, lacking: int) -> None:
         """Store a task and finish it at once. `lacking` is the number of its dependencies that have not succeeded."""
-        table, failure = self._table, Failure("InvalidInput", reason) if state == State.FAILED else None
+        table = self._table
+        failure = Failure("InvalidInput", reason) if state == State.FAILED else None
         task = make(table, new, event.batch, event.at_us)
-        task.state, task.body.reason, task.body.dependencies_left = _PENDING, NOT_ADMITTED, lacking
+        task.state = _PENDING
+        task.body.reason = NOT_ADMITTED
+        task.body.dependencies_left = lacking
         start(task, table.now_us)
         table.add(task, Payload(task.id, new.codec, new.payload))
         table.close(task, state, reason, failure=failure)
@@ -135,7 +139,8 @@ class Admission:
                 # A parent with dependencies of its own may have been admitted in this step, after the ledger answered.
                 task = self._table.tasks.get(parent)
                 if task is not None:
-                    live[parent], self._depths[parent] = task, task.body.depth
+                    live[parent] = task
+                    self._depths[parent] = task.body.depth
             then(live, finished)
 
         self._table.ask(ById(tuple(sorted(parents))), found)
@@ -264,7 +269,9 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
 
     `at_us` is the arrival time, if earlier than now. `depth` is the length of its longest chain of dependencies.
     """
-    now, priority, due = table.now_us, clamp_priority(new.priority), new.due_us
+    now = table.now_us
+    priority = clamp_priority(new.priority)
+    due = new.due_us
     arrived_us = now if at_us is None else min(at_us, now)
     shard = table.shard(new, batch)
     if due is not None and due <= now:
@@ -272,12 +279,14 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
     state, reason = (_READY, None) if due is None else (_PENDING, WAITING_FOR_TIME)
     options = None if new.options is None or new.options == _PLAIN else new.options
     body = Body(arrived_us, priority, 0, 0, 0, 0, 0, 0, 0, new.deadline_us, options, new.traceparent, reason, 0, [])
-    body.depth, body.callback = depth or new.depth, new.callback
+    body.depth = depth or new.depth
+    body.callback = new.callback
     if new.transient and not batch:
         body.flags = Flag.TRANSIENT
         table.online_call_made(new)
     if new.path_us:
-        body.path_us, body.elapsed_us = new.path_us, new.elapsed_us
+        body.path_us = new.path_us
+        body.elapsed_us = new.elapsed_us
     if new.then:
         body.then = tuple(stage.handler for stage in new.then)
     table.id_high = max(table.id_high, new.id)

@@ -48,11 +48,13 @@ class AwaitedJobs:
 
     def holds(self, batch: Batch, definition: BatchDefinition, task: Task, token: str) -> bool:
         """Return whether a ready row, whose request is in this job, must not start yet. If it may, warn of the cost."""
-        table, job = self._table, self._rows.jobs.get(token)
+        table = self._table
+        job = self._rows.jobs.get(token)
         if job is None or job.settled >= job.rows:
             # The results have arrived since the look-up, so the row needs another one.
             return True
-        out, other = batch.meta.get("out"), table.batches.get(job.batch)
+        out = batch.meta.get("out")
+        other = table.batches.get(job.batch)
         # The job of a batch that was cancelled is being cancelled too, so it ends soon.
         other_out = out if other is None else other.meta.get("out")
         waits = waits_for_jobs(provider_batch=definition.provider_batch, out=out, other_out=other_out)

@@ -40,7 +40,8 @@ class BatchKeys:
         self._look_up(pair, partial(self._seal, event, pair))
 
     def _seal(self, event: SealKeyedBatch, pair: Pair, found: Batch | None) -> None:
-        table, batch = self._table, self._batches.staging(event.token, "seal", event.batch)
+        table = self._table
+        batch = self._batches.staging(event.token, "seal", event.batch)
         if batch is None:
             return
         if found is None:

@@ -78,7 +78,8 @@ class Batches:
             self._table.reply(event.token, batch.rows)
 
     def _stage(self, batch: Batch, new: NewTask, payloads: Sequence[bytes]) -> list[Task]:
-        table, ids = self._table, self._take_ids(batch, len(payloads))
+        table = self._table
+        ids = self._take_ids(batch, len(payloads))
         if not batch.rows:
             put_stages(batch.meta, new.then)
         new.id = ids[-1]
@@ -134,12 +135,14 @@ class Batches:
         """Change the definition of a batch. A stop stays in effect until the batch is resumed."""
 
         def change(batch: Batch) -> None:
-            meta, table = batch.meta, self._table
+            meta = batch.meta
+            table = self._table
             # Earlier releases did not mark a pause.
             is_paused = OPERATOR_PAUSE in meta or (f"batch:{batch.id}" in table.paused and STOP not in meta)
             if event.restricted and is_paused:
                 raise NotPossible("run", encode(batch.id, "batch"), "paused", "ask an operator to resume it")
-            before, kept = definition_of(meta), operator_caps(meta) if event.restricted else {}
+            before = definition_of(meta)
+            kept = operator_caps(meta) if event.restricted else {}
             for name, value in kept.items() if STOP in meta else ():
                 # The submitter is about to resume the batch, which would then spend more than the submitter allows.
                 if (own := event.options.get(name)) is not None and value is not None and own < value:
@@ -216,7 +219,8 @@ class Batches:
     def _purged(self, batch: Batch, _: Answer) -> None:
         if not self._purged_rows:
             self.purging.pop(batch.id, None)
-            batch.rows, batch.ranges = 0, []
+            batch.rows = 0
+            batch.ranges = []
             self._table.touch_batch(batch)
             self._table.batches.pop(batch.id, None)
 

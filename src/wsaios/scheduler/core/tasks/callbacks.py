@@ -19,7 +19,8 @@ class Callbacks:
     def run(self) -> None:
         """Submit a callback task for each finished task, batch or run that needs one."""
         table = self._table
-        callbacks_due, table.callbacks_due = table.callbacks_due, []
+        callbacks_due = table.callbacks_due
+        table.callbacks_due = []
         for ended in callbacks_due:
             tenant = table.shards[ended.outcome.shard].tenant if isinstance(ended, Closed) else ended.tenant
             new = call_back(ended, tenant, table.now_us)

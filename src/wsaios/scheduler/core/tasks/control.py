@@ -127,7 +127,8 @@ class TaskControl:
     def _cancel_in_memory(self) -> frozenset[str]:
         if not self._cancels():
             return frozenset()
-        room, lanes = _CHUNK, set()
+        room = _CHUNK
+        lanes = set()
         covering: dict[int, list[Sweep]] = {}
         for task in list(self._table.tasks.values()):
             if task.shard not in covering:
@@ -189,7 +190,8 @@ class TaskControl:
 
     def _sweeps_covering(self, number: int) -> list[Sweep]:
         """Return the cancel sweeps in progress that cover a shard."""
-        shard, known = self._table.shards.get(number), self._cancels()
+        shard = self._table.shards.get(number)
+        known = self._cancels()
         if shard is None:
             return []
         scopes = Scope("all"), Scope("lane", name=self._lane(number)), Scope("batch", shard.batch)
@@ -200,7 +202,8 @@ class TaskControl:
         return lane_of(self._table.shards[number], self._table.executor.handlers)
 
     def _unknown(self, event: Act) -> bool:
-        table, scope = self._table, event.scope
+        table = self._table
+        scope = event.scope
         batch = table.batches.get(scope.number)
         if scope.kind == "batch" and batch is not None and batch.state != BatchState.SEALED:
             table.reply(event.token, error=UnknownBatch(encode(scope.number, "batch")))
@@ -225,7 +228,8 @@ class TaskControl:
 
     def _missing(self, outcomes: list[Outcome]) -> bool:
         """Load those batches of these outcomes that are not in memory. Return True if the caller must wait for any."""
-        shards, batches = self._table.shards, self._table.batches
+        shards = self._table.shards
+        batches = self._table.batches
         numbers = {shards[outcome.shard].batch for outcome in outcomes if outcome.shard in shards} - {0}
         missing = [number for number in numbers if number not in batches]
         for number in missing:
@@ -271,7 +275,8 @@ class TaskControl:
             self._table.reply(event.token, error=UnknownTask(name))
 
     def _act_on_task(self, event: Act, task: Task) -> None:
-        verb, table = event.verb, self._table
+        verb = event.verb
+        table = self._table
         state = State(task.state)
         if verb == "cancel":
             self.cancel(task, event.reason or "cancelled")
@@ -302,7 +307,8 @@ class TaskControl:
 
     def resume(self, task: Task) -> None:
         """Restore a paused task's previous state, or make it ready if it has nothing left to wait for."""
-        table, body = self._table, task.body
+        table = self._table
+        body = task.body
         target = State(body.resume_to or State.READY)
         over = task.due_us is None or task.due_us <= table.now_us
         if target in {State.PENDING, State.RETRYING} and over and not (body.dependencies_left or is_held(body.cascade)):
@@ -320,11 +326,13 @@ class TaskControl:
         if self._is_deleted(outcome):
             self._table.reply(event.token, error=UnknownTask(encode(outcome.id)))
         elif outcome.body.step is not None:
-            name, run = encode(outcome.id), encode(outcome.body.step[0], "run")
+            name = encode(outcome.id)
+            run = encode(outcome.body.step[0], "run")
             hint = f"it belongs to a workflow step; retry the run: {run}"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         elif parent := _parent_of(outcome):
-            name, hint = encode(outcome.id), f"it is a step of a durable function; replay that: {encode(parent)}"
+            name = encode(outcome.id)
+            hint = f"it is a step of a durable function; replay that: {encode(parent)}"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         elif outcome.state not in _REPLAYABLE or _has_unmet_dependencies(outcome):
             name = encode(outcome.id)
@@ -349,7 +357,8 @@ class TaskControl:
 
     def _pause_or_resume(self, event: Act) -> None:
         """Pause or resume a batch, a lane or everything, by writing a fact that dispatch checks. No task changes."""
-        table, key = self._table, event.scope.key
+        table = self._table
+        key = event.scope.key
         batch = table.batches.get(event.scope.number) if event.scope.kind == "batch" else None
         if event.restricted and batch is not None and OPERATOR_PAUSE in batch.meta:
             table.reply(event.token, 0)
@@ -418,7 +427,8 @@ class TaskControl:
     def _end(self, sweep: Sweep) -> None:
         del self._sweeps[sweep.key]
         self._table.commit.facts.append(("sweep", sweep.key, None))
-        self._by_scope, self._changed = None, True
+        self._by_scope = None
+        self._changed = True
         self._table.reply(sweep.token, sweep.met)
 
     def _next(self, sweep: Sweep) -> None:

@@ -64,7 +64,8 @@ class Dependencies:
     def _apply(
         self, propagation: Propagation, links: list[tuple[int, int]], children: dict[int, Task], *, complete: bool
     ) -> None:
-        table, parent = self._table, propagation.parent
+        table = self._table
+        parent = propagation.parent
         if table.propagations.get(parent) is not propagation:
             return
         for link in links:

@@ -53,7 +53,8 @@ class KeptAnswers:
             self._table.ask(query, partial(self._found, new))
 
     def _found(self, numbers: list[int], answer: Answer) -> None:
-        table, stored = self._table, {int(record.key): record.value for record in answer.records}
+        table = self._table
+        stored = {int(record.key): record.value for record in answer.records}
         self._asked.difference_update(numbers)
         for task in filter(None, map(table.tasks.get, numbers)):
             if task.state != State.READY or task.id in table.ended_now:
@@ -66,7 +67,8 @@ class KeptAnswers:
 
     def _use(self, task: Task, kept: KeptAnswer) -> None:
         """Finish the row's current stage. The history shows an attempt that took no time."""
-        table, shard = self._table, self._table.shards[task.shard]
+        table = self._table
+        shard = self._table.shards[task.shard]
         if shard.handler != kept.handler:
             return
         if kept.spend is not None:

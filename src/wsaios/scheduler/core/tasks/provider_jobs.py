@@ -81,20 +81,23 @@ class ProviderJobs:
             case ReportRows():
                 self._reports.take(action.reports)
             case AdoptRows():
-                inherited, self._inherited = self._inherited, []
+                inherited = self._inherited
+                self._inherited = []
                 self._give_back(ref for ref in inherited if ref not in action.refs)
             case StopSending():
                 self._stop(action)
         self._table.reply(event.token, reply)
 
     def _open(self, job: pb.Job, rows: Sequence[RowSize]) -> Admission:
-        cycle, shard = self._cycle, _shard_of(job)
+        cycle = self._cycle
+        shard = _shard_of(job)
         if job.token in self._rows.jobs:
             # The request is repeated because its commit seemed to fail.
             self._rows.inherited_jobs.discard(job.token)
             self._update(UpdateJob(job, close=True))
         live = [at for at, row in enumerate(rows) if self._rows.is_live(row.ref)]
-        spec, batch = self._table.executor.handlers.get(job.handler), self._table.batches.get(job.batch)
+        spec = self._table.executor.handlers.get(job.handler)
+        batch = self._table.batches.get(job.batch)
         if not live or batch is None:
             return Admission(None, [], [])
         left = cycle.caps.left(shard)
@@ -128,10 +131,14 @@ class ProviderJobs:
 
     def _fitting(self, job: pb.Job, rows: Sequence[RowSize], left: Sequence[Cap]) -> tuple[int, Spend, int]:
         """Return how many rows fit into what is `left` of the caps, what they reserve, and its `margin_tokens`."""
-        table, total, margin = self._table, NOTHING, 0
-        price, measured = table.executor.handlers[job.handler].price, measured_of(table.batches[job.batch], job.handler)
+        table = self._table
+        total = NOTHING
+        margin = 0
+        price = table.executor.handlers[job.handler].price
+        measured = measured_of(table.batches[job.batch], job.handler)
         own = [each for each in self._rows.jobs.values() if (each.batch, each.handler) == (job.batch, job.handler)]
-        sent, others = sum(each.rows - each.settled for each in own), self._rows.reserved(job.batch) or NOTHING
+        sent = sum(each.rows - each.settled for each in own)
+        others = self._rows.reserved(job.batch) or NOTHING
         for count, row in enumerate(rows):
             trusted = measured.covers(sent + count)
             read, written = measured.margin(row, trusted=trusted) if left else (0, 0)
@@ -140,14 +147,16 @@ class ProviderJobs:
             if any(cap.reached(total + total + others if is_bound else total) for cap in left):
                 return count, total, margin
             margin += read + written
-            read, written = read + row.input_tokens, written + (row.output_tokens or 0)
+            read = read + row.input_tokens
+            written = written + (row.output_tokens or 0)
             charge = Charge(job.handler, read, written, service_tier=BATCH_TIER)
             nanocost = price.most_nanocost(charge, table.now_us) if price is not None and left else 0
             total += Spend(tokens=read + written, nanocost=nanocost)
         return len(rows), total, margin
 
     def _update(self, update: UpdateJob) -> None:
-        job, commit = update.job, self._table.commit
+        job = update.job
+        commit = self._table.commit
         if update.close:
             self._rows.jobs.pop(job.token, None)
             self._rows.job_tasks.pop(job.token, None)
@@ -189,7 +198,8 @@ class ProviderJobs:
         self._table.touch_batch(batch)
 
     def _stop(self, action: StopSending) -> None:
-        table, batch = self._table, self._table.batches.get(action.batch)
+        table = self._table
+        batch = self._table.batches.get(action.batch)
         tokens = {job.token for job in self._rows.jobs.values() if job.batch == action.batch}
         for other in list(table.batches.values()) if action.cannot_collect else ():
             if not tokens.isdisjoint(other.meta.get(AWAITED_JOBS, ())):

@@ -115,7 +115,9 @@ class Reports:
 
     def take(self, reports: Sequence[Report]) -> None:  # noqa: C901, PLR0912  # a success takes no further call
         """Apply reports. A slot is freed exactly once, and an outcome counts only under the task's current fence."""
-        table, breakers, checks_caps = self._table, self._breakers, self._caps.active
+        table = self._table
+        breakers = self._breakers
+        checks_caps = self._caps.active
         for report in reports:
             if type(report) is not Ended:
                 self._other(report)
@@ -169,7 +171,8 @@ class Reports:
 
     def _learn(self, report: Ended) -> None:
         """Report a success, or a service's rejection for overload, to the adaptive limits."""
-        limiters, now_us = self._table.executor.slots.limiters, self._table.now_us
+        limiters = self._table.executor.slots.limiters
+        now_us = self._table.now_us
         if report.verdict == _SUCCEEDED:
             limiters.record_outcome((report.task, report.fence), None, now_us)
         elif report.verdict in _ASKED_TO_WAIT:
@@ -233,7 +236,8 @@ class Reports:
         if not report.freed:
             self._table.lineages.note_outliving(task)
         # The owner survived this attempt, so reset the task's crash count.
-        suspect, task.body.deaths = task.body.deaths >= SUSPECT_DEATHS, 0
+        suspect = task.body.deaths >= SUSPECT_DEATHS
+        task.body.deaths = 0
         task.body.worker_deaths = 0
         failure = _storable(report.failure or _NO_FAILURE)
         options = self._options(task)
@@ -286,7 +290,8 @@ class Reports:
                 overload = failure if report.cause == Cause.OVERLOAD else None
                 self._breakers.answered(task, succeeded=False, overload=overload)
             return False
-        fault, alone = ProviderFault(report.cause, failure), report.verdict != Verdict.FAILED_TOGETHER
+        fault = ProviderFault(report.cause, failure)
+        alone = report.verdict != Verdict.FAILED_TOGETHER
         if not self._breakers.failed(task, fault, alone=alone) or self._options(task).at_most_once:
             return False
         self._move_to_back(task)
@@ -298,7 +303,8 @@ class Reports:
         Such a retry does not use up an attempt. Return None for any other failure, or once the task is older than
         `CALL_OUTAGE_S`; the usual retry rules then apply.
         """
-        durable, table = task.body.durable, self._table
+        durable = task.body.durable
+        table = self._table
         if durable is None or not durable.parent or options.at_most_once or report.cause not in _PASSING:
             return None
         if report.verdict not in {Verdict.FAILED, Verdict.REFUSED} or not table.shards[task.shard].handler.startswith(
@@ -412,7 +418,8 @@ class Reports:
 
         An obsolete call is resumed instead, so that it can end.
         """
-        table, ref = self._table, (report.task, report.fence)
+        table = self._table
+        ref = (report.task, report.fence)
         if report.back:
             table.executor.yields.resume(ref, table.now_us)
             return

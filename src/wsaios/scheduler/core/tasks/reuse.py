@@ -81,8 +81,10 @@ class Reuse:
 
     def rows_allowed(self, window: ShardWindow) -> int:
         """Return how many rows at the front of a batch's window may start, and request a look-up for the next ones."""
-        shard, table = window.shard, self._table
-        spec, batch = table.executor.handlers.get(shard.handler), table.batches.get(shard.batch)
+        shard = window.shard
+        table = self._table
+        spec = table.executor.handlers.get(shard.handler)
+        batch = table.batches.get(shard.batch)
         if spec is None or not spec.fingerprints or batch is None:
             return MANY
         in_bulk = batch.meta.get(DEFINITION, {}).get("provider_batch")
@@ -114,8 +116,10 @@ class Reuse:
 
     def take(self, event: LookedUp) -> None:
         """Apply a look-up. If it has failed, stop the batch, so that it does not pay for answers that may exist."""
-        table, look_up = self._table, event.look_up
-        shard, batch = look_up.shard, table.batches.get(look_up.shard.batch)
+        table = self._table
+        look_up = event.look_up
+        shard = look_up.shard
+        batch = table.batches.get(look_up.shard.batch)
         table.reply(event.token)
         if self._asked.get(shard.batch) is not look_up:
             return
@@ -156,14 +160,16 @@ class Reuse:
         return task.looked_up != self._round and not (task.body.flags & Flag.LEFT_AT_PROVIDER and SHOWN in batch.meta)
 
     def _ask(self, window: ShardWindow, batch: Batch, spec: HandlerSpec) -> None:
-        table, shard = self._table, window.shard
+        table = self._table
+        shard = window.shard
         if shard.id in self._full:
             return
         self._waiting.setdefault(batch.id, set()).add(shard.id)
         if batch.id in self._asked or self._cycle.stops.stopped(batch):
             return
         front = window.front(max(spec.batch_size, LOOK_UP_ROWS))
-        tasks, definition = [task.id for task in front if self._needs_look_up(batch, task)], definition_of(batch.meta)
+        tasks = [task.id for task in front if self._needs_look_up(batch, task)]
+        definition = definition_of(batch.meta)
         expensive = table.executor.handlers.get(definition.expensive_handler)
         jobs = {token: self._cycle.provider_rows.jobs[token].origin for token in self.awaited.open_jobs(batch)}
         self._asked[batch.id] = look_up = LookUp(shard, tasks, self._round, definition, spec, expensive, jobs)
@@ -174,7 +180,8 @@ class Reuse:
         """Store which endpoints a model has, so that its entries are still found when it has others."""
         if fingerprints not in self._recorded:
             self._recorded.add(fingerprints)
-            model, ids = model_in(fingerprints)[0], [each.id for each in split_serving(fingerprints)[1].endpoints]
+            model = model_in(fingerprints)[0]
+            ids = [each.id for each in split_serving(fingerprints)[1].endpoints]
             if len(ids) > 1:
                 self._table.commit.facts.append((ENDPOINT_SETS, f"{model}/{'/'.join(ids):.400}", [model, ids]))
 
@@ -205,11 +212,17 @@ class Reuse:
 
     def _give(self, batch: Batch, shard: Shard, task: Task, row: FoundRow) -> None:
         """Complete a row's stage with a reused answer. Its history shows this as an attempt that took no time."""
-        table, body, entry, source = self._table, task.body, row.entry, row.source
+        table = self._table
+        body = task.body
+        entry = row.entry
+        source = row.source
         assert entry is not None and source is not None and source.completion is not None  # noqa: PT018
-        ended, reason = source.completion, f"reused the answer of {encode(source.task)}"
-        is_result, cascade = _gives_result(task), body.cascade
-        entry.token_limit, entry.data = source.token_limit, b"" if is_result else row.result
+        ended = source.completion
+        reason = f"reused the answer of {encode(source.task)}"
+        is_result = _gives_result(task)
+        cascade = body.cascade
+        entry.token_limit = source.token_limit
+        entry.data = b"" if is_result else row.result
         entry.completion = replace(ended, thinking="" if is_result else row.thinking)
         if entry.occurrence:
             self._note_origin(batch, ended.origin)
@@ -239,7 +252,8 @@ class Reuse:
 
 def answered_entry(batch: int, handler: str, report: Ended, *, is_result: bool) -> IndexEntry:
     """Return the change that adds an attempt's answer to its row's entry."""
-    spend, thinking = report.spend or NOTHING, "" if is_result else storable(report.thinking)
+    spend = report.spend or NOTHING
+    thinking = "" if is_result else storable(report.thinking)
     output_tokens = 0 if spend.estimated else spend.output_tokens
     ended = Completion(
         spend.finish_reason,

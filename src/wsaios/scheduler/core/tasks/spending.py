@@ -53,7 +53,8 @@ class Spending:
         Applying the outcome makes the attempt obsolete, so a report that is delivered twice is counted only once.
         """
         table = self._table
-        task, reservation = table.tasks.get(report.task), table.executor.slots.reservation((report.task, report.fence))
+        task = table.tasks.get(report.task)
+        reservation = table.executor.slots.reservation((report.task, report.fence))
         if task is not None and task.state == State.RUNNING and task.fence == report.fence:
             shard = table.shards[task.shard]
             spend = self._priced(shard.handler, report, spend)

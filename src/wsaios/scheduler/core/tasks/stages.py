@@ -21,7 +21,9 @@ class Stages:
 
     def pass_on(self, task: Task, result: bytes) -> None:
         """Pass the result of a handler that is not the last to the next one."""
-        table, before, handler = self._table, self._table.shards[task.shard], task.body.then[0]
+        table = self._table
+        before = self._table.shards[task.shard]
+        handler = task.body.then[0]
         template = NewTask(handler, b"", tenant=before.tenant, priority=task.body.priority, lineage=task.body.lineage)
         template.concurrency_key = self._key(before, handler)
         shard = table.shard(template, before.batch)

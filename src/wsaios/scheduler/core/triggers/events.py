@@ -132,7 +132,8 @@ class Events:
             self.deliver()
 
     def _deliver(self, pending: PendingEvent) -> None:
-        table, event = self._table, pending.event
+        table = self._table
+        event = pending.event
         try:
             matching = self._matching(event, may_refuse=not pending.stored) if self._fires else []
             if not pending.stored:
@@ -159,7 +160,8 @@ class Events:
 
     def _keep(self, pending: PendingEvent) -> None:
         """Store the event as a fact if triggers cannot fire here, and delete that fact once they have received it."""
-        event, facts = pending.event, self._table.commit.facts
+        event = pending.event
+        facts = self._table.commit.facts
         if not self._fires:
             stored = msgspec.structs.replace(event, heard=event.heard or bool(self.listeners))
             facts.append((_UNDELIVERED, str(event.id), msgspec.to_builtins(stored)))
@@ -176,7 +178,8 @@ class Events:
             self._firing.fire(trigger, Occurrence(event.at_us, f"{trigger.spec.name}!{event.id}", event=details))
 
     def _matching(self, event: EmittedEvent, *, may_refuse: bool) -> list[RegisteredTrigger]:
-        found, tenant = [], event.tenant or DEFAULT_TENANT
+        found = []
+        tenant = event.tenant or DEFAULT_TENANT
         until = self._registry.spent + MAX_FILTER_STEPS
         for trigger in self._registry.on_event(event.name):
             if trigger.status.since_us > event.at_us or (trigger.spec.owner or DEFAULT_TENANT) != tenant:

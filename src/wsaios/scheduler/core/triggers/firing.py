@@ -51,7 +51,8 @@ class Firing:
     def recover(self) -> None:
         """Resume tracking the work that triggers started, and repeat the cancellations that had not completed."""
         for trigger in self._registry:
-            status, name = trigger.status, trigger.spec.name
+            status = trigger.status
+            name = trigger.spec.name
             if trigger.waiting:
                 self._last_position = max(self._last_position, trigger.waiting[-1].place)
             if status.live and status.last.startswith(_RUN):
@@ -79,7 +80,8 @@ class Firing:
 
     def fire(self, trigger: RegisteredTrigger, moment: Occurrence) -> None:
         """Start the trigger's target, or queue or skip the firing according to the overlap policy."""
-        status, overlap = trigger.status, trigger.spec.overlap
+        status = trigger.status
+        overlap = trigger.spec.overlap
         self._registry.touch(trigger)
         held_back = overlap == "skip" and (status.live or trigger.waiting)
         if held_back or status.paused or trigger.compiled is None:
@@ -101,7 +103,9 @@ class Firing:
         self._spent.clear()
         if self.retry_us is None or self._table.now_us < self.retry_us:
             return False
-        names, self._postponed, self.retry_us = self._postponed, {}, None
+        names = self._postponed
+        self._postponed = {}
+        self.retry_us = None
         started = [self.next(trigger) for trigger in map(self._registry.get, names) if trigger is not None]
         return any(started)
 
@@ -111,11 +115,13 @@ class Firing:
         It waits if the tenant's quota has no room, or if the tenant's firings have used up their budget for this core
         step.
         """
-        owner, quotas = trigger.spec.owner, self._table.quotas
+        owner = trigger.spec.owner
+        quotas = self._table.quotas
         if not owner:
             return False
         tenant = trigger.spec.start.options.get("tenant") or owner
-        tasks, runs = self._tasks_needed.get(trigger.spec.name, 1), int(isinstance(trigger.spec.start, StartWorkflow))
+        tasks = self._tasks_needed.get(trigger.spec.name, 1)
+        runs = int(isinstance(trigger.spec.start, StartWorkflow))
         if self._spent[owner] < STEP_BUDGET and (quotas is None or quotas.has_room(tenant, tasks, runs)):
             return False
         self._postpone(trigger)
@@ -151,10 +157,14 @@ class Firing:
 
     def process_finished(self) -> bool:
         """Process the work that finished since the last call. Return whether a queued firing started as a result."""
-        effects, started = self._table.effects, False
+        effects = self._table.effects
+        started = False
         if effects is not self._effects:
-            self._effects, self._tasks_seen, self._runs_seen = effects, 0, 0
-        closed, self._tasks_seen = effects.closed[self._tasks_seen :] if self._tasks else (), len(effects.closed)
+            self._effects = effects
+            self._tasks_seen = 0
+            self._runs_seen = 0
+        closed = effects.closed[self._tasks_seen :] if self._tasks else ()
+        self._tasks_seen = len(effects.closed)
         for each in closed:
             name = self._tasks.pop(each.outcome.id, None)
             if name is not None:
@@ -164,7 +174,8 @@ class Firing:
             if batch is None or finished(batch):
                 del self._batches[number]
                 started = self._finished(name, number, encode(number, _BATCH)) or started
-        ended, self._runs_seen = effects.runs[self._runs_seen :] if self._runs else (), len(effects.runs)
+        ended = effects.runs[self._runs_seen :] if self._runs else ()
+        self._runs_seen = len(effects.runs)
         for run in ended:
             name = self._runs.pop(run.id, None)
             if name is not None:
@@ -206,7 +217,8 @@ class Firing:
     def _start(self, trigger: RegisteredTrigger, moment: Occurrence) -> bool:
         """Start the target of one firing. Return False if it must wait for room in its tenant's quota."""
         assert trigger.compiled is not None
-        name, budget = trigger.spec.name, self._registry.budget(trigger)
+        name = trigger.spec.name
+        budget = self._registry.budget(trigger)
         try:
             started, fault = self._launcher.start(trigger.compiled.ready, moment, name, budget)
         except NoRoom as lack:
@@ -224,7 +236,8 @@ class Firing:
         """Update the trigger's status after a firing, and track the work that it started."""
         status = trigger.status
         if not started:
-            status.skipped, status.fault = status.skipped + 1, fault
+            status.skipped = status.skipped + 1
+            status.fault = fault
             self._registry.touch(trigger)
             self._table.warn("a trigger has nothing to start", trigger=trigger.spec.name, reason=fault)
             return
@@ -233,7 +246,10 @@ class Firing:
         elif status.live:
             self._untrack(status.last)
         status.fired += 1
-        status.last, status.last_us, status.live, status.fault = started, moment.at_us, True, fault
+        status.last = started
+        status.last_us = moment.at_us
+        status.live = True
+        status.fault = fault
         self._registry.touch(trigger)
         self._track(trigger)
         if fault:
@@ -247,7 +263,8 @@ class Firing:
 
     def _track(self, trigger: RegisteredTrigger) -> None:
         """Track the completion of the work that the trigger started last."""
-        last, name = trigger.status.last, trigger.spec.name
+        last = trigger.status.last
+        name = trigger.spec.name
         tracked, number = self._tracker(last)
         tracked[number] = name
 
@@ -264,7 +281,8 @@ class Firing:
 
     def _replace(self, trigger: RegisteredTrigger) -> None:
         """Cancel the work that the trigger started last."""
-        status, reason = trigger.status, _replaced(trigger.spec.name)
+        status = trigger.status
+        reason = _replaced(trigger.spec.name)
         status.live = False
         if status.last.startswith(_RUN):
             # This commit records the cancellation in the run's row, so the trigger need not remember it.

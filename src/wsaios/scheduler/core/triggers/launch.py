@@ -63,7 +63,8 @@ class Launcher:
     def _submit(
         self, ready: PreparedTarget, start: StartTask | StartBatch, moment: Occurrence, name: str, budget: Budget | None
     ) -> tuple[str, str]:
-        spec, now_us = self._table.executor.handlers.get(start.handler), self._table.now_us
+        spec = self._table.executor.handlers.get(start.handler)
+        now_us = self._table.now_us
         try:
             if isinstance(start, StartBatch):
                 draft = batch_of(ready, moment, name, self._table.executor.handlers.get, now_us, budget)
@@ -94,7 +95,8 @@ class Launcher:
             filled = run_of(ready, moment, name, compiled.plan, budget)
             self._count(budget, filled.tenant, 0, len(filled.input), runs=1)
             new = filled
-            number, fault = self.runs.begin(check_run(new), f"trigger {moment.key}", compiled), ""
+            number = self.runs.begin(check_run(new), f"trigger {moment.key}", compiled)
+            fault = ""
         except (InvalidInput, ExpressionFailed, MissingExtra, QuotaExceeded) as error:
             fault = str(error)
             number = self.runs.refuse(new, Failure(type(error).__name__, fault))
@@ -117,7 +119,8 @@ class Launcher:
             raise UnknownLane(new.lane, list(lanes))
 
     def _record_rejected(self, what: StartTask | StartBatch, error: WsaiosError, name: str) -> str:
-        table, reason = self._table, str(error)
+        table = self._table
+        reason = str(error)
         tenant = what.options.get("tenant") or DEFAULT_TENANT
         new = NewTask(what.handler, b"{}", tenant=tenant, id=table.ids.one(table.now_us))
         new.callback = what.options.get("callback") or ""

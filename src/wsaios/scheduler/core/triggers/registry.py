@@ -149,14 +149,16 @@ class TriggerRegistry:
 
     def put(self, spec: TriggerSpec) -> RegisteredTrigger:
         """Add or update a trigger. An existing one keeps its state, and a new schedule applies from now on."""
-        found, now_us = self._triggers.get(spec.name), self._table.now_us
+        found = self._triggers.get(spec.name)
+        now_us = self._table.now_us
         if found is not None and found.spec == spec:
             return found
         if found is None:
             trigger = RegisteredTrigger(spec, TriggerState(now_us, first_through_us(spec.when, now_us)))
         else:
             trigger = RegisteredTrigger(spec, found.status)
-            trigger.waiting, trigger.waiting_bytes = found.waiting, found.waiting_bytes
+            trigger.waiting = found.waiting
+            trigger.waiting_bytes = found.waiting_bytes
         self._triggers[spec.name] = self._compile(trigger)
         if found is not None:
             self._renew(found, trigger)
@@ -166,7 +168,8 @@ class TriggerRegistry:
 
     def remove(self, name: str) -> None:
         """Delete a trigger and its queued firings. The work that it started continues."""
-        trigger, self._by_event = self._triggers.pop(name), None
+        trigger = self._triggers.pop(name)
+        self._by_event = None
         self._dirty.pop(name, None)
         gone = [(SPECS, name), (_STATES, name), *((_WAITING, each.moment.key) for each in trigger.waiting)]
         self._table.commit.facts.extend((component, key, None) for component, key in gone)
@@ -201,7 +204,9 @@ class TriggerRegistry:
         The new schedule fires for past times only if a firing was already due under the old one. A trigger that changes
         its kind, such as from cron to event, ignores the events that were emitted before the change.
         """
-        when, status, now_us = trigger.spec.when, trigger.status, self._table.now_us
+        when = trigger.spec.when
+        status = trigger.status
+        now_us = self._table.now_us
         if when == before.spec.when:
             return
         if type(when) is not type(before.spec.when):
@@ -226,7 +231,8 @@ class TriggerRegistry:
 
 def view(trigger: RegisteredTrigger) -> TriggerView:
     """Return the public view of a trigger."""
-    spec, status = trigger.spec, trigger.status
+    spec = trigger.spec
+    status = trigger.status
     over = isinstance(spec.when, OnTime) and status.through_us >= spec.when.at_us
     state = "paused" if status.paused else "broken" if trigger.fault else "done" if over else "active"
     return TriggerView(

@@ -77,7 +77,8 @@ class TriggerManager:
     def put(self, event: PutTrigger) -> None:
         """Add or update a trigger, after processing the firings that were due under its previous schedule."""
         self._due()
-        spec, found = event.spec, self._registry.get(event.spec.name)
+        spec = event.spec
+        found = self._registry.get(event.spec.name)
         if found is not None and found.spec.owner != spec.owner:
             if _is_a_tenants(spec):
                 error = NotPossible("declare", f"the trigger {spec.name!r}", "the owner's", "choose another name")
@@ -182,7 +183,9 @@ class TriggerManager:
 
     def _schedule(self, trigger: RegisteredTrigger) -> None:
         """Compute and schedule a trigger's next firing time."""
-        when, status, at_us = trigger.spec.when, trigger.status, None
+        when = trigger.spec.when
+        status = trigger.status
+        at_us = None
         if trigger.compiled is not None and not status.paused:
             if trigger.compiled.cron is not None:
                 if status.through_us > self._table.now_us:  # the ledger's time has been set back
@@ -196,7 +199,8 @@ class TriggerManager:
             heappush(self._times, (at_us, trigger.spec.name))
 
     def _due(self) -> None:
-        now_us, times = self._table.now_us, self._times
+        now_us = self._table.now_us
+        times = self._times
         while times and times[0][0] <= now_us:
             at_us, name = heappop(times)
             trigger = self._registry.get(name)
@@ -205,7 +209,9 @@ class TriggerManager:
                 self._schedule(trigger)
 
     def _decide(self, trigger: RegisteredTrigger) -> None:
-        now_us, when, status = self._table.now_us, trigger.spec.when, trigger.status
+        now_us = self._table.now_us
+        when = trigger.spec.when
+        status = trigger.status
         assert trigger.compiled is not None
         times = [trigger.due_us] if trigger.due_us is not None else []
         if trigger.compiled.cron is not None:
@@ -219,7 +225,8 @@ class TriggerManager:
 
     def _pause_or_resume(self, trigger: RegisteredTrigger, *, paused: bool) -> None:
         """Pause or resume a trigger. Cron times missed during the pause are skipped; a one-time trigger still fires."""
-        status, when = trigger.status, trigger.spec.when
+        status = trigger.status
+        when = trigger.spec.when
         if status.paused and not paused and not isinstance(when, OnTime):
             status.through_us = first_through_us(when, self._table.now_us)
         status.paused = paused

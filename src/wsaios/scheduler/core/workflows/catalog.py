@@ -45,7 +45,8 @@ class Catalog:
 
     def publish(self, event: Publish) -> None:
         """Publish a definition, by default for all new runs. One that was published before keeps its number."""
-        table, stored = self._table, event.definition
+        table = self._table
+        stored = event.definition
         stored.created_us = table.now_us
         reserved = ":" in stored.name and not event.by_tenant
         known = self._names.setdefault(stored.name, Published(stored.name, reserved=reserved))

@@ -29,7 +29,9 @@ class RunEventListener:
         if self._loading():
             return False
         if self._event is not event:
-            self._event, self._recipients, self._searched = event, None, False
+            self._event = event
+            self._recipients = None
+            self._searched = False
             self._waits.find_recipients(event, self._found)
         return self._searched
 
@@ -46,4 +48,5 @@ class RunEventListener:
         return bool(self._recipients)
 
     def _found(self, recipients: list[StepRef] | None) -> None:
-        self._recipients, self._searched = recipients, True
+        self._recipients = recipients
+        self._searched = True

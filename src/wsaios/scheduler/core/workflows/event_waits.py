@@ -92,7 +92,8 @@ class EventWaits:
             self.matcher.add(live_run.run.id, self._check_buffer(live_run, number))
 
     def _check_buffer(self, live_run: LiveRun, number: int) -> Search:
-        ref, step = (live_run.run.id, number), live_run.plan.steps[number]
+        ref = (live_run.run.id, number)
+        step = live_run.plan.steps[number]
         fetched: dict[int, bytes] = {}
         for item, early in list(live_run.early.items()):
             if not _meant_for(early.event, early.step, step):
@@ -119,7 +120,8 @@ class EventWaits:
 
         A timeout is postponed while an event that may have arrived in time is still being matched.
         """
-        table, deferred = self._table, self._deferred
+        table = self._table
+        deferred = self._deferred
         self._deferred = []
         for each in deferred:
             heappush(self._times, each)
@@ -211,7 +213,8 @@ class EventWaits:
         """
         if recipients is None:
             raise InvalidInput("event", "the filters of the steps that wait for it take too long; signal single runs")
-        quotas, size_bytes = self._table.quotas, len(data) * len(recipients)
+        quotas = self._table.quotas
+        size_bytes = len(data) * len(recipients)
         if quotas is None or not tenant or len(data) <= _FREE_BYTES:
             return
         if size_bytes > MAX_COPIED_BYTES:
@@ -307,7 +310,8 @@ class EventWaits:
 
     def _buffer(self, event: Signal, live_run: LiveRun, refused: list[StepRef]) -> None:
         """Buffer an event that no step accepts now, if a step of its run may accept it later. Otherwise reject it."""
-        hint, now = "", {number for _, number in refused}
+        hint = ""
+        now = {number for _, number in refused}
         # A step that started waiting in the meantime checks the buffer when its own search runs.
         if now.issuperset(self._among(live_run, event, StepState.PENDING, StepState.WAITING)):
             hint = "the step's filter rejects the event"
@@ -325,7 +329,8 @@ class EventWaits:
         self._acknowledge(event, 0)
 
     def _acknowledge(self, event: Signal, took: int) -> None:
-        table, token = self._table, event.client_token
+        table = self._table
+        token = event.client_token
         if token:
             self._replies[token] = took
             table.commit.keys.append(IdempotencyRow(SIGNALLED, token, took, "", table.now_us + CLIENT_WINDOW_US))
@@ -360,7 +365,8 @@ class EventWaits:
         if live_run.stopping:
             return []
         numbers = [live_run.plan.index[event.step]] if event.step else live_run.compiled.steps_waiting_for(event.event)
-        steps, states = live_run.plan.steps, live_run.states
+        steps = live_run.plan.steps
+        states = live_run.states
         return [number for number in numbers if states[number] in among and steps[number].wait_for is not None]
 
     def _in_time(self, ref: StepRef, arrived_us: int) -> bool:
@@ -379,7 +385,8 @@ class EventWaits:
 
     def _accepts(self, ref: StepRef, data: Any, fetched: FetchedResults) -> bool | list[int]:
         """Return whether a step's filter accepts an event, or the ids of the task results to fetch first."""
-        live_run, steps = self._live_runs[ref[0]], self._steps
+        live_run = self._live_runs[ref[0]]
+        steps = self._steps
         try:
             prepared = live_run.compiled.prepared(ref[1], steps.language)
         except (InvalidExpression, MissingExtra) as error:

@@ -233,7 +233,9 @@ class LiveRun:
         """Return whether a step or item would ask a model about the null in place of a failed or skipped element."""
         if prepared.step.model is None:
             return False
-        missing, aligned, own = set(), set(), self.fan_outs.get(number)
+        missing = set()
+        aligned = set()
+        own = self.fan_outs.get(number)
         for name in prepared.reads:
             other = self.fan_outs.get(self.plan.index[name])
             if other is None or not (other.bad or other.skipped):
@@ -268,7 +270,8 @@ class LiveRun:
         for name in reads:
             number = self.plan.index[name]
             state = self.states[number]
-            fan_out, value = self.fan_outs.get(number), None
+            fan_out = self.fan_outs.get(number)
+            value = None
             if fan_out is not None:
                 indexes = range(len(fan_out.items))
                 value = [result(fan_out.tasks[item]) if fan_out.tasks.get(item, 0) > 0 else None for item in indexes]

@@ -31,7 +31,8 @@ def restore(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]
         if row.item != WHOLE:
             items.append(row)
             continue
-        number, state = row.number, state_of(row)
+        number = row.number
+        state = state_of(row)
         live_run.states[number] = state
         if row.task:
             live_run.tasks[number] = row.task
@@ -65,7 +66,8 @@ def _restore_other(live_run: LiveRun, row: StepRow) -> None:
 def _restore_items(live_run: LiveRun, rows: list[StepRow]) -> None:
     begun: dict[int, set[int]] = {}
     for row in rows:
-        fan_out, state = live_run.fan_outs.get(row.number), state_of(row)
+        fan_out = live_run.fan_outs.get(row.number)
+        state = state_of(row)
         if fan_out is None:
             # The step finished without a fan-out, so its item rows are obsolete.
             continue
@@ -89,7 +91,8 @@ def _restore_items(live_run: LiveRun, rows: list[StepRow]) -> None:
 
 def _count(live_run: LiveRun) -> None:
     """Recompute the dependency counters and the run's failure from the states of its steps."""
-    steps, left = live_run.plan.steps, live_run.left
+    steps = live_run.plan.steps
+    left = live_run.left
     for number, state in enumerate(live_run.states):
         if state < ENDED:
             continue

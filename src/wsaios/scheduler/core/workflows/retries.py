@@ -74,12 +74,15 @@ def _earlier_children(plan: WorkflowPlan, rows: list[StepRow]) -> list[StepRow]:
 
 def _unchanged(before: NewRun, after: NewRun, language: Expressions) -> dict[int, int]:
     """Map old step numbers to new ones, for the steps whose definitions, inputs and dependencies are all unchanged."""
-    old, new = before.plan, after.plan
-    was, now = msgspec.json.decode(before.input), msgspec.json.decode(after.input)
+    old = before.plan
+    new = after.plan
+    was = msgspec.json.decode(before.input)
+    now = msgspec.json.decode(after.input)
     inputs = {name for name in was | now if _sorted(was.get(name)) != _sorted(now.get(name))}
     same: dict[int, int] = {}
     for number in new.order:
-        step, earlier = new.steps[number], old.index.get(new.steps[number].id)
+        step = new.steps[number]
+        earlier = old.index.get(new.steps[number].id)
         if earlier is None or not all(parent in same for parent in new.parents[number]):
             continue
         reads_changed = inputs and PreparedStep(step, language).reads_input(inputs)

@@ -47,7 +47,8 @@ class RunAccounts:
         """Query the terms of a run. They arrive before the answers of later queries."""
 
         def found(answer: Answer) -> None:
-            terms, early = statement_of(answer.records).terms, self.by_run.pop(run, None)
+            terms = statement_of(answer.records).terms
+            early = self.by_run.pop(run, None)
             if terms is not None:
                 self.by_run[run] = terms
                 self.stopped.update({run: terms.stopped_by} if terms.stopped_by else {})
@@ -62,7 +63,8 @@ class RunAccounts:
         self._table.ask(query, partial(self._change_cap, changed, event))
 
     def _change_cap(self, changed: Callable[[str], None], event: CapRun, answer: Answer) -> None:
-        name, stored = encode(event.run, "run"), statement_of(answer.records).terms
+        name = encode(event.run, "run")
+        stored = statement_of(answer.records).terms
         if stored is None or stored.max_cost is None:
             self._table.reply(event.token, error=InvalidInput("max_cost", f"{name} was started without one"))
             return
@@ -87,7 +89,8 @@ class RunAccounts:
             batch = self._table.batches.get(int(key.removeprefix("batch:")))
             if batch is None or (stop := stop_of(batch.meta)) is None:
                 continue
-            name, above = encode(batch.id, "batch"), lineage_in(batch.meta).above
+            name = encode(batch.id, "batch")
+            above = lineage_in(batch.meta).above
             if above and kind_of(above[-1]) == "run" and not over(batch):
                 runs = (decode(each, "run") for each in above if kind_of(each) == "run")
                 found.update(dict.fromkeys(runs, (name, f"{name} has stopped: {stop}")))
@@ -113,7 +116,8 @@ class RunAccounts:
         elif self.stopped.pop(run, None) is None:
             return
         terms = self.by_run.setdefault(run, Terms())
-        terms.stopped_by, terms.stop = account, reason
+        terms.stopped_by = account
+        terms.stop = reason
         self.store(run)
 
     def store(self, run: int) -> None:

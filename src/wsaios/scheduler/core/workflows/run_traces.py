@@ -34,7 +34,8 @@ class RunTraces:
 
     def end(self, run: int) -> None:
         """Add the trace context of a finished run to the effects, for the trace exporter, and let its record expire."""
-        table, traceparent = self._table, self.by_run.pop(run, None)
+        table = self._table
+        traceparent = self.by_run.pop(run, None)
         if traceparent is not None:
             table.effects.run_traces[run] = traceparent
             change = RecordChange(_COLLECTION, str(run), traceparent.encode(), table.now_us + _KEPT_US)

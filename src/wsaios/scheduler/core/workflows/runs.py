@@ -190,7 +190,8 @@ class Runs:
 
     def end(self, number: int, reason: str) -> None:
         """Cancel an unfinished run in the current commit."""
-        run, live_run = self._recovered.get(number), self._live_runs.get(number)
+        run = self._recovered.get(number)
+        live_run = self._live_runs.get(number)
         if run is not None:
             if number in self._parked and run.state != RunState.CANCELLING:
                 self._table.ask(
@@ -227,7 +228,8 @@ class Runs:
 
     def hold_risky(self, reason: str) -> None:
         """Pause the waiting and future tasks of risky steps for this reason or, if it is empty, resume them."""
-        before, self._steps.risky_held = self._steps.risky_held, reason
+        before = self._steps.risky_held
+        self._steps.risky_held = reason
         for live_run in self._live_runs.values() if bool(before) != bool(reason) else ():
             update_risky_tasks(self._steps, self._control, live_run)
 
@@ -250,13 +252,15 @@ class Runs:
         if self._loading:
             self._load()
         if self._deferred_signals and not self._deferred:
-            deferred, self._deferred_signals = self._deferred_signals, []
+            deferred = self._deferred_signals
+            self._deferred_signals = []
             for event in deferred:
                 self._waits.signal(event)
         if table.requeued_steps:
             self._update_requeued()
         if self._effects is not table.effects:
-            self._effects, self._outcomes_seen = table.effects, 0
+            self._effects = table.effects
+            self._outcomes_seen = 0
         if not self._live_runs and not self._recovered and not self._steps.more() and not self._steps.quotas.retry_us:
             self._outcomes_seen = len(table.effects.closed)
             return
@@ -285,7 +289,8 @@ class Runs:
 
     def _update_requeued(self) -> None:
         """Cancel or pause requeued tasks, and tasks at a new stage, if their run is now stopping or paused."""
-        requeued, self._table.requeued_steps = self._table.requeued_steps, []
+        requeued = self._table.requeued_steps
+        self._table.requeued_steps = []
         for task in requeued:
             number = task.body.step[0] if task.body.step is not None else 0
             live_run = self._live_runs.get(number)
@@ -306,7 +311,8 @@ class Runs:
 
     def settle(self) -> None:
         """Add all changed definitions, runs and step rows to the commit."""
-        commit, rows = self._table.commit, self._steps.rows
+        commit = self._table.commit
+        rows = self._steps.rows
         self._waits.settle()
         if self._definitions:
             commit.definitions.extend(self._definitions.values())
@@ -360,14 +366,16 @@ class Runs:
             self._table.reply(event.token, known.task)
 
     def _begin(self, event: StartRun, pairs: list[Pair], sent: list[Pair]) -> None:
-        table, plan = self._table, event.run.plan
+        table = self._table
+        plan = event.run.plan
         compiled = self._compiled_workflows.get(plan.version)
         if compiled is None:
             self._definitions[plan.version] = StoredDefinition(plan.version, plan.name, table.now_us, plan.content)
         table.reply(event.token, self._create(event.run, pairs, sent, compiled or CompiledWorkflow(plan)))
 
     def _create(self, new: NewRun, pairs: list[Pair], sent: list[Pair], compiled: CompiledWorkflow) -> int:
-        table, number = self._table, new.child_of or self._next()
+        table = self._table
+        number = new.child_of or self._next()
         table.active.workflows = True
         run = self._new_run(new, number)
         rows = [IdempotencyRow(*pair, number, new.digest, table.now_us + _WINDOW_US) for pair in pairs]
@@ -390,9 +398,11 @@ class Runs:
         return number
 
     def _new_run(self, new: NewRun, number: int) -> Run:
-        plan, now = new.plan, self._table.now_us
+        plan = new.plan
+        now = self._table.now_us
         run = Run(number, int(RunState.RUNNING), plan.version, plan.name, new.tenant, new.priority, now)
-        run.input, run.callback = new.input, new.callback
+        run.input = new.input
+        run.callback = new.callback
         self._steps.traces.begin(number, new.traceparent)
         self.accounts.begin(number, new)
         return run
@@ -403,7 +413,8 @@ class Runs:
         self._activate(live_run, restore(live_run, rows) if rows else [])
 
     def _activate(self, live_run: LiveRun, waiting: list[tuple[int, int]]) -> None:
-        run, compiled = live_run.run, live_run.compiled
+        run = live_run.run
+        compiled = live_run.compiled
         self._live_runs[run.id] = live_run
         self._compiled_workflows[run.version] = compiled
         compiled.users += 1
@@ -434,7 +445,8 @@ class Runs:
 
         If the definition is missing or unreadable, `compiled` is a string that gives the reason.
         """
-        version, compiled_workflows = run.version, self._compiled_workflows
+        version = run.version
+        compiled_workflows = self._compiled_workflows
         # Keep a reference until the answer arrives: the last other run of this version may finish before then.
         found: CompiledWorkflow | str = compiled_workflows.get(version) or "its definition is not in the ledger"
 
@@ -528,7 +540,8 @@ class Runs:
             alive = replace(
                 run, state=int(RunState.RUNNING), ended_us=0, tries=run.tries + 1, failure=None, output=None
             )
-            alive.version, alive.input = after.plan.version, after.input
+            alive.version = after.plan.version
+            alive.input = after.input
             live_run = LiveRun(alive, self._compiled_workflows.get(alive.version) or CompiledWorkflow(after.plan))
             waiting = restore(live_run, kept)
         except WsaiosError as error:
@@ -550,12 +563,14 @@ class Runs:
         self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]
     ) -> tuple[list[StepRow], NewRun]:
         """Validate a retry. Return the rows that the run keeps, and the plan and input with which it continues."""
-        name, word = encode(run.id, "run"), RunState(run.state).word
+        name = encode(run.id, "run")
+        word = RunState(run.state).word
         if isinstance(compiled, str):
             raise NotPossible("retry", name, word, compiled)
         if not rows and run.state == RunState.FAILED:
             raise NotPossible("retry", name, word, "it never started; start a new run")
-        before, succeeded = NewRun(compiled.plan, run.input), run.state == RunState.SUCCEEDED
+        before = NewRun(compiled.plan, run.input)
+        succeeded = run.state == RunState.SUCCEEDED
         after = event.latest or before
         start = self._start_of(event, run, after.plan)
         kept = rows_to_keep(
@@ -594,7 +609,8 @@ class Runs:
 
     def _pause_or_resume(self, event: Act, live_run: LiveRun) -> None:
         """Pause or resume a run. A pause lets running tasks continue and holds back the rest."""
-        paused, reason = event.verb == "pause", _pause_reason(live_run.run)
+        paused = event.verb == "pause"
+        reason = _pause_reason(live_run.run)
         if live_run.run.state != (RunState.RUNNING if paused else RunState.PAUSED):
             self._refuse(event, live_run.run, "")
             return
@@ -602,7 +618,8 @@ class Runs:
         if paused:
             self._steps.each_task(live_run.live_tasks(), partial(self._pause, reason=reason))
         else:
-            held, live_run.held = live_run.held, {}
+            held = live_run.held
+            live_run.held = {}
             for number in held:
                 self._steps.offer(live_run, number)
             self._steps.each_task(live_run.live_tasks(), partial(self._resume, reason=reason))

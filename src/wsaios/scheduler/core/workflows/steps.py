@@ -129,7 +129,8 @@ class Steps:
 
     def run(self) -> None:
         """Start queued steps, up to the budget of one core step."""
-        room, ready = _MAX_PER_STEP, self._ready
+        room = _MAX_PER_STEP
+        ready = self._ready
         ready.extendleft(reversed(self.quotas.release()))
         self._until = self.spent + STEP_BUDGET
         while ready and room > 0 and self.spent < self._until:
@@ -233,7 +234,8 @@ class Steps:
             self.over(live_run, number, StepState.FAILED, why)
             return
         fan_out.todo.extendleft(reversed(fan_out.drafted))
-        fan_out.draft, fan_out.drafted = None, []
+        fan_out.draft = None
+        fan_out.drafted = []
         for _ in range(min(len(fan_out.todo), _MAX_PER_STEP)):
             if live_run.stopping:
                 break
@@ -393,7 +395,8 @@ class Steps:
         self, live_run: LiveRun, number: int, prepared: PreparedStep, shared: dict[str, Any], room: int
     ) -> int:
         """Start as many `foreach` items as `max_parallel` and the budget allow. `shared` is their common context."""
-        fan_out, step = live_run.fan_outs[number], prepared.step
+        fan_out = live_run.fan_outs[number]
+        step = prepared.step
         if prepared.batch is not None and fan_out.draft is None:
             fan_out.draft = self._draft(live_run, number, prepared, shared)
         begun = 0
@@ -426,7 +429,9 @@ class Steps:
         self, live_run: LiveRun, number: int, item: int, prepared: PreparedStep, context: dict[str, Any]
     ) -> None:
         """Create the task of a step or an item, or add the item to its step's batch."""
-        step, fan_out, budget = prepared.step, live_run.fan_outs.get(number), self.budget(live_run.run)
+        step = prepared.step
+        fan_out = live_run.fan_outs.get(number)
+        budget = self.budget(live_run.run)
         if _evaluate("args", partial(live_run.lacks_input, number, prepared, context)):
             self._skip(live_run, number, item)
         elif fan_out is not None and fan_out.draft is not None:
@@ -461,12 +466,14 @@ class Steps:
     def _draft(self, live_run: LiveRun, number: int, prepared: PreparedStep, context: dict[str, Any]) -> Draft:
         """Return the batch of a step, still without rows. It spends from the run's account."""
         assert prepared.batch is not None
-        step, template = prepared.step, self._new_task(live_run, number, b"{}")
+        step = prepared.step
+        template = self._new_task(live_run, number, b"{}")
         template.lineage = template.lineage or Lineage((encode(live_run.run.id, "run"),))
         if step.max_parallel:
             template.concurrency_key = f"{live_run.name}/{step.id}"
             template.options = replace(template.options or Options(), concurrency_limit=step.max_parallel)
-        meta, specs = {"name": f"{live_run.run.name}/{step.id}"}, self._table.executor.handlers.get
+        meta = {"name": f"{live_run.run.name}/{step.id}"}
+        specs = self._table.executor.handlers.get
         try:
             return prepared.batch.draft(template, meta, context, specs, self.budget(live_run.run))
         except (InvalidInput, ExpressionFailed) as error:
@@ -475,7 +482,9 @@ class Steps:
     def _start_batch(self, live_run: LiveRun, number: int, fan_out: FanOut, draft: Draft) -> None:
         """Accept the batch of a step. Its rows are the tasks of the step's items. Raises as `RunQuotas.take`."""
         self.quotas.take(live_run.run, len(draft.rows), draft.size_bytes)
-        items, fan_out.draft, fan_out.drafted = fan_out.drafted, None, []
+        items = fan_out.drafted
+        fan_out.draft = None
+        fan_out.drafted = []
         for item, row in zip(items, self._batches.accept(draft), strict=True):
             row.body = replace(row.body, step=(live_run.run.id, number, item), history=list(row.body.history))
             self._note_task(live_run, number, item, row.id, None)
@@ -513,14 +522,17 @@ class Steps:
     def _ahead_us(self, live_run: LiveRun, number: int) -> int:
         """Return the duration of the longest path from a step to the end. Unmeasured steps count as equally long."""
         if not live_run.heights:
-            plan, run_us = live_run.plan, self._table.executor.run_us
+            plan = live_run.plan
+            run_us = self._table.executor.run_us
             times = [max(_SHORTEST_US, run_us(handler_of(step)) + sum(map(run_us, step.then))) for step in plan.steps]
             live_run.heights = heights(plan.order, plan.children, times)
         return int(live_run.heights[number])
 
     def _task(self, live_run: LiveRun, number: int, item: int, payload: bytes, event_json: str | None) -> None:
         """Create the task of a step or a `foreach` item in the current commit. Raises as `RunQuotas.take`."""
-        table, run, step = self._table, live_run.run, live_run.plan.steps[number]
+        table = self._table
+        run = live_run.run
+        step = live_run.plan.steps[number]
         if self.quotas.applies_to(run):
             self.quotas.take(run, 1, len(payload))
             self._moved += _TASK_UNITS * _BYTES_PER_UNIT
@@ -531,7 +543,9 @@ class Steps:
         self._note_task(live_run, number, item, task, event_json)
 
     def _new_task(self, live_run: LiveRun, number: int, payload: bytes) -> NewTask:
-        table, run, step = self._table, live_run.run, live_run.plan.steps[number]
+        table = self._table
+        run = live_run.run
+        step = live_run.plan.steps[number]
         name = handler_of(step)
         spec = table.executor.handlers.get(name)
         defaults = {} if spec is None else spec.calls
@@ -543,7 +557,8 @@ class Steps:
             new.deadline_us = run.created_us + round(step.deadline_s * 1e6)
         if step.then:
             new.then = tuple(Stage(handler) for handler in step.then)
-        new.path_us, new.elapsed_us = self._ahead_us(live_run, number), table.now_us - run.created_us
+        new.path_us = self._ahead_us(live_run, number)
+        new.elapsed_us = table.now_us - run.created_us
         return new
 
     def _note_task(self, live_run: LiveRun, number: int, item: int, task: int, event_json: str | None) -> None:

@@ -55,7 +55,8 @@ class FitService:
         self._turn = asyncio.Lock()
 
     async def _run(self, fit: Fit) -> None:
-        found, error = dict[int, Prediction](), ""
+        found = dict[int, Prediction]()
+        error = ""
         while self._loop.running():
             try:
                 async with self._turn:

@@ -52,7 +52,8 @@ class RolloutService:
 
     async def begin(self) -> None:
         """Continue the stored rollouts, and advance new ones from now on."""
-        self._leads, after = True, ""
+        self._leads = True
+        after = ""
         while page := await self._records.scan(_COLLECTION, "", after, _PAGE, descending=False):
             for record in page:
                 self._follow(msgspec.json.decode(record.value, type=Rollout))
@@ -88,7 +89,8 @@ class RolloutService:
             self._starting.discard(plan.name)
 
     async def _start(self, plan: WorkflowPlan, options: RolloutOptions, note: str, who: str) -> Rollout:
-        name, what = plan.name, f"workflow {plan.name!r}"
+        name = plan.name
+        what = f"workflow {plan.name!r}"
         try:
             known = await self._versions.published(name)
         except UnknownWorkflow:
@@ -178,14 +180,16 @@ class RolloutService:
         """
         options = rollout.options
         states = [run.state for run in await self._canary_runs(rollout, version)][: options.min_runs]
-        succeeded, failed = states.count(RunState.SUCCEEDED.word), states.count(RunState.FAILED.word)
+        succeeded = states.count(RunState.SUCCEEDED.word)
+        failed = states.count(RunState.FAILED.word)
         state: RolloutState = "rolled_back"
         if failed / options.min_runs > options.max_error_rate:
             reason = (
                 f"{failed} of its first {options.min_runs} runs failed, more than {options.max_error_rate * 100:g} %"
             )
         elif succeeded + failed == options.min_runs:
-            state, reason = "promoted", f"{succeeded} of its first {options.min_runs} runs succeeded"
+            state = "promoted"
+            reason = f"{succeeded} of its first {options.min_runs} runs succeeded"
         elif self._overdue(rollout):
             reason = f"only {succeeded + failed} of {options.min_runs} runs finished within {options.timeout_s:g} s"
         else:
@@ -199,7 +203,8 @@ class RolloutService:
     async def _canary_runs(self, rollout: Rollout, version: str) -> list[RunView]:
         """Return the candidate's runs since the canary began, oldest first, without cancelled ones."""
         found: list[RunView] = []
-        before, since = 0, rollout.canary_at or rollout.started_at
+        before = 0
+        since = rollout.canary_at or rollout.started_at
         while True:
             page = await self._workflows.runs((), before, _PAGE, workflow=rollout.name)
             found += [run for run in page if run.version == version and run.created_at >= since]

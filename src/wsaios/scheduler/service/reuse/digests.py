@@ -115,7 +115,8 @@ def is_valid_under(entry: IndexEntry, token_limit: int) -> bool:
     """
     if entry.token_limit == token_limit:
         return True
-    is_higher, ended = not token_limit or 0 < entry.token_limit < token_limit, entry.completion
+    is_higher = not token_limit or 0 < entry.token_limit < token_limit
+    ended = entry.completion
     if ended is None:
         return is_higher
     if ended.finish_reason is None and entry.token_limit and not 0 < ended.output_tokens < entry.token_limit:

@@ -71,14 +71,16 @@ class EarlierAnswers:
             for batch in (each for each in page if each.created_us <= self._until_us):
                 for handler in filter(None, (*handlers_of(batch), definition_of(batch.meta).cheap_handler)):
                     if periods := self._periods(batch, handler):
-                        ids, jobs = iter(walk([IdRange(*each) for each in batch.ranges])), self._jobs(batch, handler)
+                        ids = iter(walk([IdRange(*each) for each in batch.ranges]))
+                        jobs = self._jobs(batch, handler)
                         while some := tuple(islice(ids, _PAGE)):
                             yield Part(batch, handler, periods, some, jobs)
             where = msgspec.structs.replace(where, before=page[-1].id)
 
     def entries(self, part: Part) -> list[IndexEntry]:
         """Return the missing entries of some rows, without occurrence numbers."""
-        reads, batch = self._reads, part.batch
+        reads = self._reads
+        batch = part.batch
         # A row that finishes between these two reads is in both.
         rows: dict[int, tuple[Body, bytes]] = {each.id: (each.body, b"") for each in reads.asked(ById(part.ids)).tasks}
         rows |= {each.id: (each.body, result) for each, result, _ in reads.ends(part.ids)[0]}
@@ -107,9 +109,11 @@ class EarlierAnswers:
         return {ref[0]: each.key for each in records for ref, *_ in msgspec.msgpack.decode(each.value)["rows"]}
 
     def _entry(self, part: Part, payload: Payload, body: Body, result: bytes) -> IndexEntry | None:
-        handlers, definition = handlers_of(part.batch), definition_of(part.batch.meta)
+        handlers = handlers_of(part.batch)
+        definition = definition_of(part.batch.meta)
         stage = handlers.index(part.handler) if part.handler in handlers else 0
-        at, (row, *passed) = len(handlers) - 1 - len(body.then), payload.data.split(RESULT_SEPARATOR)
+        at = len(handlers) - 1 - len(body.then)
+        (row, *passed) = payload.data.split(RESULT_SEPARATOR)
         # A row that reused an answer has no results for the stages before that one.
         results = dict(enumerate(passed[:at])) if len(passed) >= at else {at - 1: passed[-1]} if passed else {}
         if stage > at or (stage and stage - 1 not in results) or (at and payload.codec != Codec.RAW):
@@ -128,7 +132,8 @@ class EarlierAnswers:
             entry.completion, entry.data = _cheap_answer(body, answer)
         elif answer and (stage or not is_kept(body.cascade)):
             later_models = any(name.startswith(MODEL) for name in handlers[stage + 1 : at + 1])
-            entry.completion, entry.data = _completion(body, is_last=not later_models), b"" if stage == at else answer
+            entry.completion = _completion(body, is_last=not later_models)
+            entry.data = b"" if stage == at else answer
         period = self._period_of(part, body)
         # Release 0.2.0 let rows succeed with answers that were empty, filtered or broken off.
         is_doubtful = answer in _EMPTY or (body.spend or NOTHING).finish_reason not in _COMPLETE

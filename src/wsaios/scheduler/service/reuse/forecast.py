@@ -23,7 +23,8 @@ NumberedRequest = tuple[tuple[str, int, dict[str, str]], int]
 
 def numbered_requests(rows: Iterable[Mapping[str, object]]) -> Iterator[list[NumberedRequest]]:
     """Yield the requests of a model's arguments, in lists of `PART_ROWS`."""
-    seen, requests = Counter[str](), map(request_of, rows)
+    seen = Counter[str]()
+    requests = map(request_of, rows)
     while part := list(islice(requests, PART_ROWS)):
         numbered: list[NumberedRequest] = []
         for request in part:
@@ -45,10 +46,12 @@ class Forecast:
             if other and waits_for_jobs(provider_batch=provider_batch, out=out, other_out=other.meta.get("out")):
                 self._jobs[job.token] = job.origin
         self._earlier: dict[str, list[IndexEntry]] = {}
-        earlier, seen = EarlierAnswers(reads, scope, {}), Counter[tuple[int, str]]()
+        earlier = EarlierAnswers(reads, scope, {})
+        seen = Counter[tuple[int, str]]()
         for part in earlier.parts():
             for entry in earlier.entries(part):
-                entry.occurrence, entry.data = seen[entry.batch, entry.digest], b""
+                entry.occurrence = seen[entry.batch, entry.digest]
+                entry.data = b""
                 seen[entry.batch, entry.digest] += 1
                 self._earlier.setdefault(entry.digest, []).append(entry)
 

@@ -32,8 +32,10 @@ Schema = dict[str, Any] | None
 
 def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     """Return what the index has for each row of a look-up, with the schema that the row's answer has to fit."""
-    shard, spec = look_up.shard, look_up.spec
-    scope, payloads = ModelScope(shard.tenant, spec.fingerprints), reads.payloads(look_up.tasks)
+    shard = look_up.shard
+    spec = look_up.spec
+    scope = ModelScope(shard.tenant, spec.fingerprints)
+    payloads = reads.payloads(look_up.tasks)
     origins = Origins(reads, scope, look_up.jobs)
     default = None if spec.model is None else spec.model.schema
     found: list[tuple[FoundRow, Schema]] = []
@@ -79,7 +81,8 @@ def number_entries(reads: Reads, entries: Sequence[IndexEntry], aliases: Mapping
     """
     if not entries:
         return
-    batch, handler = entries[0].batch, entries[0].handler
+    batch = entries[0].batch
+    handler = entries[0].handler
     stored = reads.asked(EntriesOfRows(batch, handler, tuple(each.task for each in entries))).entries
     own = {digest: each.digest for each in entries for digest in (each.digest, *aliases.get(each.digest, ()))}
     numbers = {(each.task, own.get(each.digest)): each.occurrence for each in stored}
@@ -128,7 +131,8 @@ def _take_answers(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]])
             entry = offered.pop(0)
             assert entry.completion is not None
             if found := (entry.data, entry.completion.thinking) if entry.data else results.get(entry.task):
-                row.source, (row.result, row.thinking) = entry, found
+                row.source = entry
+                (row.result, row.thinking) = found
 
 
 def _cascade_key(request: Request, occurrence: int) -> int:
@@ -149,7 +153,8 @@ def _take_roles(reads: Reads, rows: Sequence[FoundRow]) -> None:
     earlier = {each.id: each.body.cascade for each in found.tasks}
     earlier |= {each.id: each.body.cascade for each in found.outcomes}
     for row, source in sources:
-        cascade, before = cascades.get(source.batch), earlier.get(source.task)
+        cascade = cascades.get(source.batch)
+        before = earlier.get(source.task)
         if cascade is not None and not cascade.abandoned and before is not None and before.key:
             row.role = before.training
 

@@ -82,7 +82,8 @@ class ReuseService:
         return list(await self._read(forecast.answered, requests))
 
     async def _run(self, look_up: LookUp) -> None:
-        rows, error = list[FoundRow](), ""
+        rows = list[FoundRow]()
+        error = ""
         while self._loop.running():
             try:
                 rows = await self._find(look_up)
@@ -99,12 +100,14 @@ class ReuseService:
     async def _find(self, look_up: LookUp) -> list[FoundRow]:
         """Return the rows with their validated answers. If those are large, return only the first rows."""
         await self._index_earlier(ModelScope(look_up.shard.tenant, look_up.spec.fingerprints))
-        rows, size_bytes = [], 0
+        rows = []
+        size_bytes = 0
         for row, schema in await self._read(find_rows, self._reads, look_up):
             if row.result.startswith(STORED_RESULT):
                 row.result = await self._blobs.result(row.result)
             if row.source is not None and schema is not None and not await self._is_valid(row.result, schema):
-                row.source, row.result = None, b""
+                row.source = None
+                row.result = b""
             rows.append(row)
             if (size_bytes := size_bytes + len(row.result)) > MODEL_BYTES:
                 break

@@ -53,7 +53,8 @@ class BatchRequest(msgspec.Struct):
 @routes.add("POST", "/batches", Role.SUBMITTER, idempotent=True)
 async def openai_create_batch(call: Call, body: BatchRequest) -> BatchObject:
     """Create a batch. Errors in its file are found afterwards, and make its status `failed`."""
-    runner, token = call.gateway.openai, token_of(call, "openai batch")
+    runner = call.gateway.openai
+    token = token_of(call, "openai batch")
     if not token:
         return await _create(call, body, "", "")
     digest = sha256(msgspec.json.encode(body, order="sorted")).hexdigest()
@@ -85,7 +86,9 @@ async def openai_get_batch(call: Call, batch_id: str) -> BatchObject:
 @routes.add("POST", "/batches/{batch_id}/cancel", Role.SUBMITTER)
 async def openai_cancel_batch(call: Call, batch_id: str) -> BatchObject:
     """Cancel a batch. The lines that have finished stay in its output file."""
-    runner, job, now = call.gateway.openai, await _job_of(call, batch_id), time.time()
+    runner = call.gateway.openai
+    job = await _job_of(call, batch_id)
+    now = time.time()
     if job.batch.status not in ENDED and await runner.jobs.cancelling_at(job) is None:
         await runner.jobs.ask_to_cancel(job, now, now + KEPT_S)
         if call.identity.role >= Role.OPERATOR:
@@ -101,7 +104,9 @@ async def openai_cancel_batch(call: Call, batch_id: str) -> BatchObject:
 
 
 async def _create(call: Call, body: BatchRequest, token: str, digest: str) -> BatchObject:
-    runner, now, window_s = call.gateway.openai, time.time(), _seconds(body.completion_window)
+    runner = call.gateway.openai
+    now = time.time()
+    window_s = _seconds(body.completion_window)
     file = await file_of(call, body.input_file_id, "input_file_id")
     if file.purpose != "batch":
         raise InvalidInput("input_file_id", f"must be a file with the purpose 'batch', not {file.purpose!r}")

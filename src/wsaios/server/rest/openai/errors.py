@@ -72,7 +72,8 @@ def error_of(error: Exception) -> tuple[int, ErrorObject]:
         problem.detail, "invalid_request_error" if status < HTTPStatus.INTERNAL_SERVER_ERROR else "server_error"
     )
     if isinstance(error, Refusal):
-        detail.param, detail.code = error.param, error.code
+        detail.param = error.param
+        detail.code = error.code
     elif type(error) in _CODES:
         detail.type, detail.code = _CODES[type(error)]
     return status, ErrorObject(detail)

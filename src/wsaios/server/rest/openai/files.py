@@ -64,7 +64,8 @@ async def file_of(call: Call, file_id: str, param: str = "id") -> FileObject:
 @routes.add("POST", "/files", Role.SUBMITTER, consumes={"multipart/form-data": _FORM})
 async def openai_create_file(call: Call) -> FileObject:
     """Upload a file. Its lines are checked only when a batch uses it."""
-    store, tenant = call.gateway.openai.files, call.identity.tenant
+    store = call.gateway.openai.files
+    tenant = call.identity.tenant
     form = await bodies.form(call.request, _FORM_BYTES)
     try:
         upload = form.get("file")
@@ -90,7 +91,8 @@ async def openai_list_files(
     after: str = "",
 ) -> ListPage[FileObject]:
     """List files in order of creation."""
-    store, found = call.gateway.openai.files, list[FileObject]()
+    store = call.gateway.openai.files
+    found = list[FileObject]()
     async for file in store.listed(call.identity.tenant, check_after(after, FILE), descending=order == "desc"):
         if purpose in {"", file.purpose}:
             if len(found) == limit:
@@ -123,7 +125,9 @@ async def openai_delete_file(call: Call, file_id: str) -> DeletedFile:
 
 def _described(form: FormData, upload: UploadFile) -> FileObject:
     """Validate a form, and describe its file, which is still empty."""
-    purpose, name, now = form.get("purpose"), upload.filename or "", int(time.time())
+    purpose = form.get("purpose")
+    name = upload.filename or ""
+    now = int(time.time())
     if purpose is None:
         raise missing("purpose")
     if not isinstance(purpose, str) or purpose not in get_args(Purpose):

@@ -87,13 +87,15 @@ class InputLines:
             size_bytes += len(chunk[-1])
             if len(chunk) >= _CHUNK_ROWS or size_bytes >= _CHUNK_BYTES:
                 yield chunk
-                chunk, size_bytes = [], 0
+                chunk = []
+                size_bytes = 0
         if chunk:
             yield chunk
 
     def _numbered(self) -> Iterator[tuple[int, int, bytes]]:
         """Yield the number, offset and content of each line that is not blank. One that is too long is cut off."""
-        file, number = self._file, 0
+        file = self._file
+        number = 0
         file.seek(0)
         offset = file.seek(len(codecs.BOM_UTF8) if file.read(len(codecs.BOM_UTF8)) == codecs.BOM_UTF8 else 0)
         while data := file.readline(self._line_bytes + 1):

@@ -22,7 +22,8 @@ _RETRY_S: Final = 0.1
 @asynccontextmanager
 async def claimed(responder: Responder, name: str, lease_s: float) -> AsyncIterator[None]:
     """Claim a name during the block, once all other claims have ended. The caller holds the ledger's lock on it."""
-    claims, key = Records(responder.ask, CLAIMS), f"{name}/locked"
+    claims = Records(responder.ask, CLAIMS)
+    key = f"{name}/locked"
 
     async def write() -> None:
         await claims.put(key, b"", int((time.time() + lease_s) * 1e6))

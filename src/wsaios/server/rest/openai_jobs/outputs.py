@@ -57,7 +57,8 @@ class Outputs:
 
     async def write(self) -> list[RecordChange]:
         """Write each file that has lines, set its id in the job, and return the changes that publish the files."""
-        batch, changes = self._job.batch, []
+        batch = self._job.batch
+        changes = []
         if batch.request_counts.completed:
             batch.output_file_id, published = await self._write("output", self._output_lines())
             changes += published
@@ -67,7 +68,8 @@ class Outputs:
         return changes
 
     async def _write(self, kind: str, lines: AsyncIterator[bytes]) -> tuple[str, list[RecordChange]]:
-        job, now = self._job, int(time.time())
+        job = self._job
+        now = int(time.time())
         file = FileObject(new_id(FILE), f"{job.batch.id}_{kind}.jsonl", "batch_output", now, now + job.output_kept_s)
         return file.id, await self._files.write(job.creator.tenant, file, lines, job.key)
 
@@ -86,7 +88,8 @@ class Outputs:
     async def _rows(self) -> AsyncIterator[tuple[str, RowResult]]:
         job = self._job
         for first in range(0, job.batch.request_counts.total, IDS_PER_PAGE):
-            custom_ids, done = await self._jobs.custom_ids(job, first), 0
+            custom_ids = await self._jobs.custom_ids(job, first)
+            done = 0
             while done < len(custom_ids):
                 rows = await self._responder.ask(
                     requests.BatchResults(job.number, first + done, len(custom_ids) - done)

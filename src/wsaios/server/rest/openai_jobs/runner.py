@@ -138,7 +138,8 @@ class BatchRunner:
         return True
 
     async def _validate(self, job: Job, lock: LockHolder) -> None:
-        guard, batch = self._access.guard(job.creator), job.batch
+        guard = self._access.guard(job.creator)
+        batch = job.batch
         found = await guard.ask(requests.BatchFind(batch_key(job)))
         if found is not None and found.state == BatchState.STAGING:
             raise NotPossible("submit", batch.id, "still being submitted by another server")

@@ -61,7 +61,8 @@ async def _upload(job: Job, guard: Guard, lines: InputLines, lock: LockHolder) -
         f"{MODEL}{lines.model}", options, keep=True, meta={"name": job.batch.id}, key=batch_key(job)
     )
     guard.expect_upload(len(lines.lines), 0)
-    handle, chunks = await guard.ask(opening), lines.chunks()
+    handle = await guard.ask(opening)
+    chunks = lines.chunks()
     try:
         while (chunk := await in_turn(("lines", job.creator.tenant), next, chunks, None)) is not None:
             await guard.ask(requests.BatchRows(handle, chunk))

@@ -106,9 +106,8 @@ async def _estimate(
             )
             reused.update(at * PART_ROWS + each for each in await call.guard.ask(request))
     found = await in_thread(call, call.gateway.estimate, handler, calls(), reused, cheap)
-    price, first = call.guard.specs[handler].price, [each["messages"] for each in found.first]
-    tokens, currency = (
-        (found.estimated_input_tokens, found.max_output_tokens),
-        None if price is None else price.currency,
-    )
+    price = call.guard.specs[handler].price
+    first = [each["messages"] for each in found.first]
+    tokens = (found.estimated_input_tokens, found.max_output_tokens)
+    currency = None if price is None else price.currency
     return BatchEstimate(found.rows, *tokens, currency, found.ways, first, reused=found.reused)

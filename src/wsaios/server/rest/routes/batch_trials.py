@@ -89,7 +89,8 @@ async def list_trials(
 async def _trial(call: Call, batch: BatchView) -> Trial:
     asked = await call.guard.ask(requests.BatchDefinitionOf(decode(batch.id, "batch")))
     prompt = batch.prompt_start if "attach" in batch.meta else asked.prompt
-    summary, name = await call.gateway.summarize(call.guard.ask, batch), batch.meta.get("name")
+    summary = await call.gateway.summarize(call.guard.ask, batch)
+    name = batch.meta.get("name")
     try:
         form = _full_run(batch, asked, msgspec.convert(batch.meta, _UploadMeta))
     except msgspec.ValidationError:  # it is no upload

@@ -172,7 +172,8 @@ async def upload_form(call: Call, schema: Mapping[str, Any]) -> AsyncIterator[tu
     """Read a form that has the fields of this schema, and yield it with its options in the tenant's turn for files."""
     form = await bodies.form(call.request, bodies.UPLOAD_BYTES, files=_MAX_FILES + 1)
     try:
-        handler, needs_handler = _text(form, "handler"), "handler" in schema["required"]
+        handler = _text(form, "handler")
+        needs_handler = "handler" in schema["required"]
         files = [(each.file, each.filename or "") for each in form.getlist("file") if isinstance(each, UploadFile)]
         if (
             form.keys() - schema["properties"].keys()
@@ -185,7 +186,8 @@ async def upload_form(call: Call, schema: Mapping[str, Any]) -> AsyncIterator[tu
         if len(files) > _MAX_FILES or len(form.getlist("attachments")) > 1:
             raise InvalidInput("form", f"may have at most {_MAX_FILES} tables, and one file of attachments")
         given = _OPTIONS.decode(_text(form, "options").encode(errors="replace"))
-        attach, archive = tuple(filter(None, _texts(form, "attach"))), form.get("attachments")
+        attach = tuple(filter(None, _texts(form, "attach")))
+        archive = form.get("attachments")
         if archive is not None and not (attach and isinstance(archive, UploadFile)):
             reason = "must be a ZIP file, and `attach` must name the column that has its paths"
             raise InvalidInput("attachments", reason)
@@ -298,7 +300,8 @@ def warnings_about(given: BatchOptions) -> tuple[str, ...]:
 
 def _check_same_options(batch: Batch, options: Mapping[str, Any]) -> None:
     """Refuse a repeated submission that asks for another cap or hold, since only an operator may change those."""
-    definition, batch_id = definition_of(batch.meta), encode(batch.id, "batch")
+    definition = definition_of(batch.meta)
+    batch_id = encode(batch.id, "batch")
     for name, value in check_options({name: options.get(name) for name in CHANGEABLE}).items():
         if value != getattr(definition, name):
             hint = f"change it with PATCH /batches/{batch_id}"
@@ -328,7 +331,8 @@ async def _upload(call: Call, opening: requests.BatchOpen, chunks: Iterator[list
 def _chunks(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[bytes]]:
     encoded = map(msgspec.json.encode, rows)
     while True:
-        chunk, size_bytes = [], 0
+        chunk = []
+        size_bytes = 0
         for row in islice(encoded, _CHUNK_ROWS):
             chunk.append(row)
             size_bytes += len(row)

@@ -261,8 +261,10 @@ def _batch(view: BatchView) -> Batch:
 def _row(found: RowResult, *, has_ids: bool) -> Row:
     result = msgspec.Raw(found.result) if found.result else NULL
     input_id = found.input_id if has_ids else msgspec.UNSET
-    truncated, thinking = found.truncated or msgspec.UNSET, found.thinking or msgspec.UNSET
-    failure, model = error_of(found.failure), found.model or msgspec.UNSET
+    truncated = found.truncated or msgspec.UNSET
+    thinking = found.thinking or msgspec.UNSET
+    failure = error_of(found.failure)
+    model = found.model or msgspec.UNSET
     given = msgspec.Raw(found.arguments) if found.arguments else msgspec.UNSET
     warning = found.prompt_warning or msgspec.UNSET
     return Row(found.row, found.id, found.state, result, failure, input_id, truncated, thinking, model, given, warning)

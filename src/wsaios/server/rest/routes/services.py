@@ -102,7 +102,8 @@ def _url(call: Call, path: str) -> str:
 
 
 def _grpc(call: Call, method: str, fields: dict[str, str], values: str) -> dict[str, Address]:
-    address, host = call.gateway.protocols.grpc, call.request.url.hostname or ""
+    address = call.gateway.protocols.grpc
+    host = call.request.url.hostname or ""
     if address is None:
         return {}
     # Other machines cannot connect to the address that stands for all interfaces.
@@ -112,7 +113,8 @@ def _grpc(call: Call, method: str, fields: dict[str, str], values: str) -> dict[
 
 def _mqtt(call: Call, topic: str, values: str) -> dict[str, Address]:
     """Return the topic, unless its messages would be another tenant's or it would contain a wildcard."""
-    mqtt, caller = call.gateway.protocols.mqtt, call.identity
+    mqtt = call.gateway.protocols.mqtt
+    caller = call.identity
     if mqtt is None or not (caller.is_global or caller.tenant == mqtt.tenant) or {"+", "#"} & set(topic):
         return {}
     return {"mqtt": Address(mqtt.broker, topic=f"{mqtt.prefix}/{topic}", input=values)}

@@ -86,7 +86,8 @@ async def list_models(call: Call) -> Page[Model]:
 
 
 def _model(call: Call, handler: HandlerView) -> Model:
-    name, spec = handler.name.removeprefix(MODEL), call.guard.specs[handler.name]
+    name = handler.name.removeprefix(MODEL)
+    spec = call.guard.specs[handler.name]
     price = call.gateway.price_of(handler.name)
     return Model(
         name,

@@ -65,7 +65,8 @@ async def _waiting(call: Call, run: RunView, waits: Waits) -> list[WaitingStep]:
     for step in await call.guard.ask(requests.RunSteps(decode(run.id, "run"))):
         if step.state == "waiting" and step.id in waits:
             # A retry starts the timeout again, at a time that the step's view does not have.
-            since, timeout_s = step.began_at, None if run.tries else waits[step.id].get("timeout_s")
+            since = step.began_at
+            timeout_s = None if run.tries else waits[step.id].get("timeout_s")
             found.append(
                 WaitingStep(
                     run=run.id,

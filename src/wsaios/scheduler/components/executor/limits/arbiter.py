@@ -103,7 +103,8 @@ class LimitArbiter:
             return MANY
         # Stay below MANY, which would tell the caller that no limit applies. The caller has to know that one does,
         # because the tasks behind the first may need other amounts.
-        options, found = self._options(head, window.shard.handler), MANY - 1
+        options = self._options(head, window.shard.handler)
+        found = MANY - 1
         together = _together(window, options, spec.batch_size)
         for limiter in limiters:
             if limiter.rates or options.resources:
@@ -150,7 +151,8 @@ class LimitArbiter:
         for limiter in self.limiters.of(window.shard, window.lane):
             if limiter.forget(number) and limiter.queue:
                 self.limiters.dirty[limiter.name] = None
-                self.moved, self._again = True, False
+                self.moved = True
+                self._again = False
 
     def claim(self, window: ShardWindow, now_us: int) -> None:
         """Reserve the limit capacity that the window's first task needs.
@@ -191,8 +193,10 @@ class LimitArbiter:
 
         If none of them starts, the next call wakes twice as many.
         """
-        self._rounds, self._again = self._rounds + 1 if self._again else 0, False
-        dirty, times = self.limiters.dirty, self._times
+        self._rounds = self._rounds + 1 if self._again else 0
+        self._again = False
+        dirty = self.limiters.dirty
+        times = self._times
         if self._deferred:
             self._resume_checks(now_us)
         while times and times[0][0] <= now_us:
@@ -262,7 +266,8 @@ class LimitArbiter:
 
         That is so if it lacks concurrency or a resource, and not if it only waits for a rate.
         """
-        limiter, head = self._at.get(window.shard.id), window.head()
+        limiter = self._at.get(window.shard.id)
+        head = window.head()
         if limiter is None or head is None:
             return None
         lacks = limiter.lacks(self._options(head, window.shard.handler), now_us)
@@ -270,7 +275,8 @@ class LimitArbiter:
 
     def why(self, window: ShardWindow, now_us: int) -> LimitBlock | None:
         """Describe the limit that blocks the window's first task, or return None if no limit does."""
-        limiter, head = self._at.get(window.shard.id), window.head()
+        limiter = self._at.get(window.shard.id)
+        head = window.head()
         if limiter is None or head is None or window.parked != LIMIT:
             return None
         options = self._needs(limiter, window, head)
@@ -300,7 +306,8 @@ class LimitArbiter:
 
     def _needs(self, limiter: Limiter, window: ShardWindow, head: Task) -> Effective:
         """Return the options of the window's next call, with the costs of the micro-batch that it waits for."""
-        wait, options = limiter.queue.get(window.shard.id), self._options(head, window.shard.handler)
+        wait = limiter.queue.get(window.shard.id)
+        options = self._options(head, window.shard.handler)
         return options if wait is None else gathered(limiter, options, _together(window, options, wait.rows))
 
     def _wait(self, limiter: Limiter, window: ShardWindow, head: Task, rows: int, now_us: int) -> None:
@@ -346,11 +353,14 @@ class LimitArbiter:
         groups = self._groups(number for _, number in waiting)
         left = set(groups)
         counts: Counter[object] = Counter()
-        room, woken = False, []
+        room = False
+        woken = []
         for (place, number), group_key in zip(waiting, groups, strict=True):
             if group_key not in left:
                 continue
-            window, rows, needs = self._windows[number], 1, None
+            window = self._windows[number]
+            rows = 1
+            needs = None
             head = window.head()
             if head is not None:
                 options = self._needs(limiter, window, head)
@@ -372,7 +382,9 @@ class LimitArbiter:
 
     def _groups(self, numbers: Iterable[int]) -> list[tuple[str, int, int]]:
         """Return each window's group: its lane, its priority class and the magnitude of its handler's run time."""
-        windows, took, found = self._windows, dict[str, int](), []
+        windows = self._windows
+        took = dict[str, int]()
+        found = []
         for number in numbers:
             window = windows[number]
             handler = window.shard.handler
@@ -409,7 +421,8 @@ class LimitArbiter:
 
     def _goes_first(self, other: ShardWindow, best: Task, window: ShardWindow, head: Task) -> bool:
         """Return whether `best`, the head of `other`, starts before `head`, the head of `window`."""
-        theirs, mine = (best.key, best.id), (head.key, head.id)
+        theirs = (best.key, best.id)
+        mine = (head.key, head.id)
         if self.waiting.served is None or other.lane != window.lane:
             return theirs < mine
         served, own = map(self.waiting.served(window.lane), (other.shard.tenant, window.shard.tenant))
@@ -453,7 +466,8 @@ class LimitArbiter:
         self, limiter: Limiter, window: ShardWindow, head: Task, rows: int, now_us: int, *, single: bool
     ) -> int:
         """Return how many of `rows` may start without taking what earlier waiters need of this limit."""
-        mine, took_us = self._options(head, window.shard.handler), self.limiters.run_us(window.shard.handler)
+        mine = self._options(head, window.shard.handler)
+        took_us = self.limiters.run_us(window.shard.handler)
         for other, best in self._better(limiter, window, head):
             number = other.shard.id
             wait = limiter.queue[number]
@@ -486,7 +500,8 @@ class LimitArbiter:
 
         The call is assumed to start now and to run for `took_us`.
         """
-        wait, at = limiter.queue[other.shard.id], self._at.get(other.shard.id)
+        wait = limiter.queue[other.shard.id]
+        at = self._at.get(other.shard.id)
         if other.parked == LIMIT and at is not None:
             free_us = lacked_until_us(at, at.queue[other.shard.id], theirs, now_us, self.limiters.run_us)
         else:
@@ -542,7 +557,8 @@ def _left(
     limiter: Limiter, mine: Effective, theirs: Effective, lacks: Iterable[str], now_us: int, *, single: bool
 ) -> int:
     """Return how many tasks may start while leaving an earlier task what it needs of the units not in `lacks`."""
-    calls, rows = MANY if TASKS in lacks else limiter.most - limiter.running - 1, MANY
+    calls = MANY if TASKS in lacks else limiter.most - limiter.running - 1
+    rows = MANY
     asked = dict(theirs.resources)
     for unit, amount in mine.resources:
         most = limiter.capacity(unit)
@@ -552,5 +568,6 @@ def _left(
         cost = cost_of(mine, unit)
         if cost and unit not in lacks:
             fit = (rate.room(now_us) - cost_of(theirs, unit)) // cost
-            calls, rows = min(calls, fit), rows if unit == REQUESTS else min(rows, fit)
+            calls = min(calls, fit)
+            rows = rows if unit == REQUESTS else min(rows, fit)
     return calls if single or calls <= 0 else rows

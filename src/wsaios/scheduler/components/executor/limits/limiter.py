@@ -76,11 +76,13 @@ class Limiter:
         """Apply a new definition of the limit. `stored` returns the ledger's usage for a newly added rate, by unit."""
         if limit == self.limit:
             return
-        was, self.limit = self.limit, limit
+        was = self.limit
+        self.limit = limit
         self.capacities = {unit: millionths(most) for unit, most in limit.running.items() if unit != TASKS}
         self.varied = bool(self.capacities) or bool(limit.rates.keys() - {REQUESTS})
         self._tasks = int(limit.running.get(TASKS, MANY))
-        before, self.rates = self.rates, {}
+        before = self.rates
+        self.rates = {}
         for unit, rate in limit.rates.items():
             used = before[unit].used() if unit in before else stored(unit)
             self.rates[unit] = before[unit] if was.rates.get(unit) == rate else _counter(rate, used)
@@ -108,15 +110,18 @@ class Limiter:
         """Return how many tasks with these options may start now: one per call if `single`, else all in one call."""
         if self.adaptive is not None and self.adaptive.closed_us > now_us:
             return 0
-        calls, rows = self.most - self.running, MANY
+        calls = self.most - self.running
+        rows = MANY
         for unit, amount in options.resources:
             capacity = self.capacities.get(unit)
             if capacity is not None:
                 calls = min(calls, (capacity - self.used.get(unit, 0)) // amount)
         for unit, rate in self.rates.items():
-            cost, room = cost_of(options, unit), rate.room(now_us)
+            cost = cost_of(options, unit)
+            room = rate.room(now_us)
             fit = room // cost if cost else MANY if room > 0 else 0
-            calls, rows = min(calls, fit), rows if unit == REQUESTS else min(rows, fit)
+            calls = min(calls, fit)
+            rows = rows if unit == REQUESTS else min(rows, fit)
         return calls if single or calls <= 0 else rows
 
     def lacks(self, options: Effective, now_us: int) -> list[str]:
@@ -201,7 +206,8 @@ class Limiter:
 
 
 def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
-    amount, per_us = millionths(rate.amount), round(rate.per_s * MILLION)
+    amount = millionths(rate.amount)
+    per_us = round(rate.per_s * MILLION)
     return (
         SlidingWindow(amount, per_us, used)
         if rate.burst is None
@@ -245,7 +251,8 @@ def cost_of(options: Effective, unit: str) -> int:
 
 def fits_after(limiter: Limiter, options: Effective, over: Collection[object]) -> bool:
     """Return whether a task with these options fits the limit once the calls in `over` have finished."""
-    stay, kept = [reservation for reservation in limiter.reservations if reservation not in over], Counter[str]()
+    stay = [reservation for reservation in limiter.reservations if reservation not in over]
+    kept = Counter[str]()
     for reservation in stay:
         kept.update(dict(reservation.options.resources))
     enough = all(kept[unit] + amount <= limiter.capacities.get(unit, MANY) for unit, amount in options.resources)

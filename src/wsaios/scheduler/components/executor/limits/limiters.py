@@ -117,7 +117,8 @@ class Limiters:
                 _hold(limiter, reservation, 1)
                 if limiter.queue:
                     self.dirty[limiter.name] = None
-            reservation.delayed, reservation.paid = True, None
+            reservation.delayed = True
+            reservation.paid = None
         if begins_us is not None:
             self._release(reservation, begins_us)
 
@@ -159,7 +160,9 @@ class Limiters:
     def recount(self) -> None:
         """Rebuild all call and resource counts from the reservations."""
         for limiter in self.limiters.values():
-            limiter.running, limiter.used, limiter.reservations = 0, {}, {}
+            limiter.running = 0
+            limiter.used = {}
+            limiter.reservations = {}
             for rate in limiter.rates.values():
                 rate.held = 0
         for reservation in dict.fromkeys(self._reservations.values()):
@@ -200,7 +203,8 @@ class Limiters:
                 self.dirty[limiter.name] = None
 
     def _view(self, name: str, now_us: int) -> LimitView:
-        limit, limiter = self._limit(name) or Limit(name), None if name.endswith(f":{EACH}") else self._limiter(name)
+        limit = self._limit(name) or Limit(name)
+        limiter = None if name.endswith(f":{EACH}") else self._limiter(name)
         if limiter is None:
             return LimitView(limit)
         counted = {
@@ -215,7 +219,8 @@ class Limiters:
         )
 
     def _limit(self, name: str) -> Limit | None:
-        own, chosen = self._own.get(name), self._set.get(name)
+        own = self._own.get(name)
+        chosen = self._set.get(name)
         if chosen is not None:
             return chosen.over(own)
         every = self._set.get(f"{name.partition(':')[0]}:{EACH}")
@@ -227,7 +232,8 @@ class Limiters:
         return None if rate is None else round(rate.per_s * MILLION)
 
     def _limiter(self, name: str) -> Limiter | None:
-        limit, limiter = self._limit(name), self.limiters.get(name)
+        limit = self._limit(name)
+        limiter = self.limiters.get(name)
         if limit is None:
             return None
         if limiter is None:

@@ -35,7 +35,8 @@ def _lack(limiter: Limiter, options: Effective, unit: str, now_us: int) -> str:
         learned = limiter.adaptive is not None and limiter.most == limiter.adaptive.allowed
         return f"allows {limiter.most} at a time{' (learned)' if learned else ''}, with {limiter.running} running"
     if capacity is not None:
-        free, asked = capacity - limiter.used.get(unit, 0), dict(options.resources)[unit]
+        free = capacity - limiter.used.get(unit, 0)
+        asked = dict(options.resources)[unit]
         return f"has {shown(free)} of {shown(capacity)} {unit} left, and the task needs {shown(asked)}"
     rate = limiter.rates[unit]
     when_us = rate.when_us(max(1, cost_of(options, unit)), now_us)

@@ -80,7 +80,8 @@ class SlidingWindow:
 
     def leave(self, now_us: int) -> None:
         """Drop the expired cells."""
-        cells, latest_us = self._cells, self.leaves_us(now_us) - self.per_us
+        cells = self._cells
+        latest_us = self.leaves_us(now_us) - self.per_us
         # Cells inherited from a longer window end long after their amounts were taken, so move them forward.
         later = 0
         while next(reversed(cells), 0) > latest_us:

@@ -81,7 +81,8 @@ class TokenBucket:
     def leave(self, now_us: int) -> None:
         """Drop the layers if the bucket is full again."""
         if not self._missing_at(now_us):
-            self._missing, self._layers = 0, []
+            self._missing = 0
+            self._layers = []
 
     def _missing_at(self, now_us: int) -> int:
         if now_us < self._at_us:

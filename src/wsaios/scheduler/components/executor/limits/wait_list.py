@@ -111,7 +111,9 @@ class WaitList:
         if window.parked != LIMIT:
             self.remove(number)
             return
-        shard, head, needs = window.shard, window.head(), None
+        shard = window.shard
+        head = window.head()
+        needs = None
         if head is None:
             # Nothing reports when the first task is loaded, so reindex the shard next time too.
             self.changed(number)
@@ -121,10 +123,8 @@ class WaitList:
                 (unit, _magnitude(amount)) for unit, amount in options.resources if unit in limiter.capacities
             )
             needs = resources, tuple(unit for unit, cost in options.costs if cost), limiter.never(options)
-        group, tenant = (
-            WaitGroup(window.lane, shard.grade, shard.handler, needs),
-            "" if self.served is None else shard.tenant,
-        )
+        group = WaitGroup(window.lane, shard.grade, shard.handler, needs)
+        tenant = "" if self.served is None else shard.tenant
         self._indexed[number] = group, tenant, (place, number)
         insort(self._lines.setdefault(limiter, {}).setdefault(group, {}).setdefault(tenant, []), (place, number))
 

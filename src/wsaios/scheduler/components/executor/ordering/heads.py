@@ -35,7 +35,8 @@ class Heads:
 
     def best(self) -> Head | None:
         """Return the smallest head, or None. Stale entries on top of the heap are updated or dropped."""
-        heap, windows = self._heap, self._windows
+        heap = self._heap
+        windows = self._windows
         while heap:
             head = heap[0]
             key, number, shard = head
@@ -81,7 +82,8 @@ class Heads:
 
     def _shrink(self) -> None:
         """Drop all stale entries. A window leaves one behind each time its head moves forward."""
-        windows, valid = self._windows, {}
+        windows = self._windows
+        valid = {}
         for head in self._heap:
             window = windows.get(head[2])
             if window is not None and window.queued == head[:2] and window.lane == self._lane:

@@ -114,7 +114,8 @@ class LaneQueue:
 
         `room` returns how many slots a priority class may take now; None means no restriction.
         """
-        found, least = None, 0.0
+        found = None
+        least = 0.0
         # Highest class first.
         for grade in sorted(self._groups, reverse=True):
             group = self._groups[grade]
@@ -122,7 +123,10 @@ class LaneQueue:
                 continue
             head = group.best()
             if head is not None and (found is None or passes(head[:2], group.served, self._place, least)):
-                found, least, self._at, self._place = head, group.served, grade, head[:2]
+                found = head
+                least = group.served
+                self._at = grade
+                self._place = head[:2]
         return found
 
     def others(self) -> Iterator[int]:

@@ -81,8 +81,10 @@ class TimerWindow:
     def reset(self) -> list[Task]:
         """Remove and return all tasks, to force a reload after the ledger gained rows that were never in memory."""
         gone = list(self._tasks.values())
-        self._heap, self._tasks = [], {}
-        self.complete, self.bound = False, _FIRST
+        self._heap = []
+        self._tasks = {}
+        self.complete = False
+        self.bound = _FIRST
         return gone
 
     def due(self, now_us: int, most: int) -> Iterator[Task]:

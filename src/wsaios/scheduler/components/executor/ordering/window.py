@@ -66,7 +66,9 @@ class ShardWindow:
             if self.asked:
                 self.miss(task)
             return False
-        key, number, rows = task.key, task.id, self._rows
+        key = task.key
+        number = task.id
+        rows = self._rows
         row = (key, number, task)
         if not rows or rows[-1][0] < key or (rows[-1][0] == key and rows[-1][1] < number):
             rows.append(row)
@@ -89,7 +91,8 @@ class ShardWindow:
 
         `bound` is the last position read, or None if the ledger has no more.
         """
-        missed, self.missed = self.missed, None
+        missed = self.missed
+        self.missed = None
         rows = [(task.key, task.id, task) for task in tasks]
         if missed is not None and (bound is None or missed <= bound):
             rows = [row for row in rows if row[:2] < missed]
@@ -102,7 +105,8 @@ class ShardWindow:
 
     def head(self) -> Task | None:
         """Return the first ready task, or None if there is none in memory."""
-        rows, at = self._rows, self._at
+        rows = self._rows
+        at = self._at
         end = len(rows)
         while at < end:
             task = rows[at][2]
@@ -137,9 +141,11 @@ class ShardWindow:
         if first is None:
             return []
         taken = [first]
-        rows, at = self._rows, self._at + 1
+        rows = self._rows
+        at = self._at + 1
         if most > 1:
-            end, options = len(rows), first.body.options
+            end = len(rows)
+            options = first.body.options
             cap = first.body.cap or most
             most = min(most, cap)
             while len(taken) < most and at < end:
@@ -164,7 +170,8 @@ class ShardWindow:
         than the first, or was in flight during a scheduler crash.
         """
         taken: list[Task] = []
-        rows, at = self._rows, self._at
+        rows = self._rows
+        at = self._at
         for place in range(at, len(rows)):
             task = rows[place][2]
             if task.state == _READY:
