@@ -29,8 +29,10 @@ def answer_schema(given: object, field: str = "schema") -> dict[str, Any]:
     if isinstance(given, Mapping):
         return check_schema(field, dict(given))
     if not (isinstance(given, type) and _has_fields(given)):
-        found = f"the class {given.__name__}" if isinstance(given, type) else f"an instance of {type(given).__name__}"
-        raise InvalidInput(field, f"must be a pydantic class, a dataclass or a JSON Schema as a dict, not {found}")
+        described = (
+            f"the class {given.__name__}" if isinstance(given, type) else f"an instance of {type(given).__name__}"
+        )
+        raise InvalidInput(field, f"must be a pydantic class, a dataclass or a JSON Schema as a dict, not {described}")
     try:
         schema = _of_class(given)
     except Exception as error:  # this evaluates the annotations of the user's classes
@@ -56,8 +58,8 @@ def _unchecked_times(part: object, name: str, seen: set[int]) -> Iterator[str]:
         if not part.tz:
             yield name
     elif isinstance(part, tuple):
-        for each in part:
-            yield from _unchecked_times(each, name, seen)
+        for member in part:
+            yield from _unchecked_times(member, name, seen)
     elif isinstance(part, msgspec.Struct) and id(part) not in seen:
         seen.add(id(part))
         inner = part.name if isinstance(part, msgspec.inspect.Field) else name
@@ -81,8 +83,9 @@ def _of_class(kind: Any) -> dict[str, Any]:
 
 def _with_object_at_root(schema: dict[str, Any]) -> dict[str, Any]:
     """Replace a reference at the root by its target, because providers want ``"type": "object"`` there."""
+    reference = schema.get("$ref", "")
     for section in _DEFINITIONS:
-        reference, prefix = schema.get("$ref", ""), f"#/{section}/"
+        prefix = f"#/{section}/"
         if reference.startswith(prefix):
             definitions = dict(schema[section])
             name = reference.removeprefix(prefix)

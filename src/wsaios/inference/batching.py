@@ -75,7 +75,7 @@ class TokenLimited(Instance):
 
     async def embed(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
         """Request the vectors in as many requests as necessary, one after another."""
-        lengths = [estimate_tokens(each) for each in inputs]
+        lengths = [estimate_tokens(given) for given in inputs]
         if sum(lengths) <= self._max_tokens:
             return await self._model.embed(inputs)
         outputs: dict[int, ModelOutput | Exception] = {}

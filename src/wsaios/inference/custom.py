@@ -70,15 +70,17 @@ class CustomModel(Instance):
     async def _outputs(self, method: str, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         results = _plain(await self._call(getattr(self._instance, method), list(inputs)))
         if not isinstance(results, list | tuple) or len(results) != len(inputs):
-            found = f"{len(results)} outputs" if isinstance(results, list | tuple) else type(results).__name__
-            raise UnusableAnswer(f"{method} must return a list of {len(inputs)} outputs, but returned {found}")
-        return [each if isinstance(each, ModelOutput | Exception) else ModelOutput(_plain(each)) for each in results]
+            returned = f"{len(results)} outputs" if isinstance(results, list | tuple) else type(results).__name__
+            raise UnusableAnswer(f"{method} must return a list of {len(inputs)} outputs, but returned {returned}")
+        return [
+            output if isinstance(output, ModelOutput | Exception) else ModelOutput(_plain(output)) for output in results
+        ]
 
     async def _call(self, function: Callable[..., Any], *arguments: object) -> Any:
         if inspect.iscoroutinefunction(function):
             return await function(*arguments)
         call = self._threads.submit(_in_thread, function, *arguments)
-        self._busy = {each for each in self._busy if not each.done()} | {call}
+        self._busy = {running for running in self._busy if not running.done()} | {call}
         return await asyncio.wrap_future(call)
 
 

@@ -49,11 +49,11 @@ class MemoryBudget:
         """Return the instances to unload: idle ones before busy ones, and the least recently used first."""
         if self.limit_mib is None:
             return []
-        others = [each for each in self._sizes_mib if each is not instance]
-        excess_mib = size_mib + sum(self._sizes_mib[each] for each in others) - self.limit_mib
+        others = [other for other in self._sizes_mib if other is not instance]
+        excess_mib = size_mib + sum(self._sizes_mib[other] for other in others) - self.limit_mib
         victims = []
-        for each in sorted(others, key=lambda other: (other.calls > 0, other.used_s)):
+        for candidate in sorted(others, key=lambda other: (other.calls > 0, other.used_s)):
             if excess_mib > 0:
-                victims.append(each)
-                excess_mib -= self._sizes_mib[each]
+                victims.append(candidate)
+                excess_mib -= self._sizes_mib[candidate]
         return victims

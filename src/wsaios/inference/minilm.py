@@ -130,9 +130,9 @@ def _text(row: object) -> str:
     text = row.get("text", _MISSING) if isinstance(row, dict) else row
     if isinstance(text, str):
         return text
-    found = "is missing" if text is _MISSING else f"is {type(text).__name__}, not a string"
+    problem = "is missing" if text is _MISSING else f"is {type(text).__name__}, not a string"
     how = "a handler before the model must return a string or an object with `text`"
-    raise InvalidInput("text", f"{found}; {how}; for an input file, map a column to the argument `text`")
+    raise InvalidInput("text", f"{problem}; {how}; for an input file, map a column to the argument `text`")
 
 
 def _n_cores() -> int:

@@ -34,7 +34,7 @@ class Pool:
     @property
     def loaded(self) -> int:
         """The number of instances that are ready for a call."""
-        return sum(each.ready for each in self._instances)
+        return sum(instance.ready for instance in self._instances)
 
     async def load(self) -> None:
         """Load the instances that are not loaded. Concurrent callers share one attempt, which outlives them.
@@ -49,7 +49,7 @@ class Pool:
 
     async def unload(self) -> None:
         """Unload every instance, or abandon loading it. A failure is logged."""
-        await asyncio.gather(*(each.unload() for each in self._instances))
+        await asyncio.gather(*(instance.unload() for instance in self._instances))
 
     async def answer(self, inputs: Sequence[ModelInput], *, embeds: bool = False) -> Sequence[ModelOutput | Exception]:
         """Generate a text for each input or, with `embeds`, compute a vector."""
@@ -75,7 +75,7 @@ class Pool:
         """Lend the least busy instance for a block, after loading it if necessary."""
         if len(self._instances) == 1:
             return self._instances[0]
-        least_busy = min(self._instances, key=lambda each: (each.calls, not each.ready))
+        least_busy = min(self._instances, key=lambda instance: (instance.calls, not instance.ready))
         return least_busy  # noqa: RET504  # mypy would infer the lambda's argument from the return type
 
     def check_fit(self) -> None:

@@ -44,20 +44,20 @@ def published_price(base_url: str, model: str) -> PriceList | None:
 
     url = urlsplit(base_url)
     origin = f"https://{url.hostname}"
-    provider = next((each for each in providers if _is_at(each.api_pattern, origin, url.path)), None)
+    provider = next((provider for provider in providers if _is_at(provider.api_pattern, origin, url.path)), None)
     info = None if provider is None else provider.find_model(model, all_providers=providers)
     if provider is None or info is None:
         return None
-    periods = _periods(info, own=any(info is each for each in provider.models))
-    if not all(each.rates for each in periods):
+    periods = _periods(info, own=any(info is listed for listed in provider.models))
+    if not all(period.rates for period in periods):
         return None
     return PriceList(periods, USD, f"genai-prices {__version__} for {provider.name}'s {info.id}")
 
 
 def _is_at(pattern: str, origin: str, path: str) -> bool:
     """Return whether a provider's pattern covers the whole host, so that api.openai.com.example.org is not OpenAI."""
-    found = re.match(pattern, origin + path)
-    return found is not None and "." not in origin[found.end() :]
+    match = re.match(pattern, origin + path)
+    return match is not None and "." not in origin[match.end() :]
 
 
 def _periods(info: "ModelInfo", *, own: bool) -> tuple[PricePeriod, ...]:
@@ -67,13 +67,20 @@ def _periods(info: "ModelInfo", *, own: bool) -> tuple[PricePeriod, ...]:
     """
     variants = (info.price_variants or []) if own else []
     conditional = info.prices if isinstance(info.prices, list) else []
-    constraints: list[Any] = [each.constraint for each in conditional] + [each.constraint for each in variants]
+    constraints: list[Any] = [price.constraint for price in conditional] + [variant.constraint for variant in variants]
     today = datetime.now(UTC).date()
-    days = sorted({today, *(max(today, each.start_date) for each in constraints if hasattr(each, "start_date"))})
-    windows = [(each.start_time, each.end_time) for each in constraints if hasattr(each, "start_time")]
-    times = sorted({time(), *(_utc(each, today) for window in windows for each in window)})
+    days = sorted(
+        {today, *(max(today, constraint.start_date) for constraint in constraints if hasattr(constraint, "start_date"))}
+    )
+    windows = [
+        (constraint.start_time, constraint.end_time) for constraint in constraints if hasattr(constraint, "start_time")
+    ]
+    times = sorted({time(), *(_utc(boundary, today) for window in windows for boundary in window)})
     tiers = {"": None} | {
-        str(tier): each.when for each in variants if each.when.keys() in _TIER_NAMES for tier in each.when.values()
+        str(tier): variant.when
+        for variant in variants
+        if variant.when.keys() in _TIER_NAMES
+        for tier in variant.when.values()
     }
     return tuple(
         PricePeriod(
@@ -96,12 +103,12 @@ def _rates(prices: "ModelPrice") -> tuple[Rates, ...]:
     if given and "input_mtok" not in given:
         return ()
     starts = sorted({0, *(tier.start for value in given.values() for tier in getattr(value, "tiers", ()))})
-    found = []
+    all_rates = []
     for start in starts:
         rate = {key: _rate_above(value, start) for key, value in given.items()}
         read = rate.get("input_mtok", 0.0)
         written = rate.get("output_mtok", 0.0)
-        found.append(
+        all_rates.append(
             Rates(
                 input=read,
                 output=written,
@@ -113,7 +120,7 @@ def _rates(prices: "ModelPrice") -> tuple[Rates, ...]:
                 long_cache_write=rate.get("cache_write_1h_mtok"),
             )
         )
-    return tuple(found)
+    return tuple(all_rates)
 
 
 def _rate_above(value: Any, input_tokens: int) -> float:

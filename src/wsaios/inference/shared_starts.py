@@ -29,6 +29,7 @@ _WORTH_WAITING_CHARS: Final = 2000
 _WAIT_S: Final = 5.0
 _REMEMBERED_WRITES: Final = 1000
 _THINKING: Final = ("thinking", "redacted_thinking")
+_TEXTUAL: Final = ("text", "tool_use", "tool_result")
 
 
 class _Shared(NamedTuple):
@@ -112,28 +113,39 @@ class SharedStarts:
         encoded = msgspec.json.encode(preamble)
         prefix = hash(encoded)
         chars = len(encoded)
-        matching = True
+        all_shared = True  # whether every block before this one is shared as a whole
         markers = []
         for number, place in enumerate(places):
             role, blocks, at = place
             block = blocks[at]
-            in_system = self._expects_system and role == "system"
-            text = block["text"] if block["type"] == "text" else str(hash(msgspec.json.encode(block)))
+            text = _comparable_text(block)
             shared = self._compare(hash((prefix, role, text[:_START_CHARS])), text)
-            if in_system and not at:
-                self._new_systems = self._new_systems + 1 if shared is None else 0
-            expected = shared is None and in_system and self._new_systems <= _UNSHARED_SYSTEMS
-            whole = expected or (shared is not None and shared.whole)
-            # A request that equals an earlier one to its end is probably a retry.
-            if matching and whole and number < len(places) - 1 and block["type"] not in _THINKING:
-                size = len(text) if block["type"] in {"text", "tool_use", "tool_result"} else _WORTH_WAITING_CHARS
-                markers.append(Marker(place, None, hash((prefix, role, text)), chars + size))
-            elif may_divide and matching and shared is not None and not whole and (cut := _cut(shared.text, text)):
+            is_whole = self._is_wholly_shared(place, shared)
+            prefix_with_block = hash((prefix, role, text))
+
+            if all_shared and is_whole:
+                # A request that equals an earlier one to its end is probably a retry, so its last block gets no marker.
+                is_last = number == len(places) - 1
+                if not is_last and block["type"] not in _THINKING:
+                    size = len(text) if block["type"] in _TEXTUAL else _WORTH_WAITING_CHARS
+                    markers.append(Marker(place, None, prefix_with_block, chars + size))
+            elif all_shared and may_divide and shared is not None and (cut := _cut(shared.text, text)):
                 markers.append(Marker(place, cut, hash((prefix, role, text[:cut])), chars + cut))
-            prefix = hash((prefix, role, text))
-            chars = chars + len(text)
-            matching = matching and whole
+
+            prefix = prefix_with_block
+            chars += len(text)
+            all_shared = all_shared and is_whole
         return markers
+
+    def _is_wholly_shared(self, place: Place, shared: _Shared | None) -> bool:
+        """Return whether all of a block is shared, or is expected to be. Counts the system texts that are new."""
+        role, _, at = place
+        in_system = self._expects_system and role == "system"
+        if in_system and at == 0:
+            self._new_systems = self._new_systems + 1 if shared is None else 0
+        if shared is not None:
+            return shared.whole
+        return in_system and self._new_systems <= _UNSHARED_SYSTEMS
 
     def _compare(self, key: int, text: str) -> _Shared | None:
         """Add a text to those with this key, and return what they share; None if it is the first."""
@@ -150,6 +162,11 @@ class SharedStarts:
         while self._chars > _REMEMBERED_CHARS:
             self._chars -= len(self._seen.popitem(last=False)[1].text) + _ENTRY_CHARS
         return None if before is None else shared
+
+
+def _comparable_text(block: Block) -> str:
+    """Return a block's text, or a hash that stands for a block of another type."""
+    return str(block["text"] if block["type"] == "text" else hash(msgspec.json.encode(block)))
 
 
 def _cut(shared: str, text: str) -> int:

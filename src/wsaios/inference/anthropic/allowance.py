@@ -43,7 +43,7 @@ class Allowance:
         read = usage["prompt_tokens"] - usage["prompt_tokens_details"]["cached_tokens"]
         written = usage["completion_tokens"]
         row = {"all": usage["total_tokens"], "tokens": read + written, "input-tokens": read, "output-tokens": written}
-        used = self._used = {name: each * (1 - 1 / _AVERAGED_ROWS) + row[name] for name, each in self._used.items()}
+        used = self._used = {name: tokens * (1 - 1 / _AVERAGED_ROWS) + row[name] for name, tokens in self._used.items()}
         # The header for all tokens repeats the tighter of the two limits, so it counts only if they are missing.
         names = self._limits.keys() & {"input-tokens", "output-tokens"} or self._limits.keys() & {"tokens"}
         totals = [self._limits[name] * used["all"] / used[name] for name in names if used[name] > 0]

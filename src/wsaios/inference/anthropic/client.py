@@ -90,7 +90,7 @@ class MessagesClient(HttpClient):
         ):
             raise UnusableAnswer(server.key.redact(problem), replace(summary_of(last), value=""))
         if blocks := (choice.get("message") or choice["delta"]).get("thinking_blocks"):
-            for key in translation.keys_of([each for each in content if each["type"] == "tool_use"]):
+            for key in translation.keys_of([block for block in content if block["type"] == "tool_use"]):
                 caller.remember(key, blocks)
 
     def _read_limits(self, response: aiohttp.ClientResponse) -> None:
@@ -101,5 +101,5 @@ class MessagesClient(HttpClient):
 def _remove_code_fences(message: dict[str, Any]) -> None:
     """Leave only the JSON of an answer that was asked for in words."""
     for block in message["content"] if isinstance(message.get("content"), list) else ():
-        if isinstance(block, dict) and (found := _FENCED.fullmatch(str(block.get("text")).strip())):
-            block["text"] = found[1].strip()
+        if isinstance(block, dict) and (match := _FENCED.fullmatch(str(block.get("text")).strip())):
+            block["text"] = match[1].strip()

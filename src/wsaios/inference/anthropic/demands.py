@@ -41,19 +41,19 @@ class Demands(msgspec.Struct):
 
     async def problem_of(self, content: list[dict[str, Any]], caller: Caller) -> str | None:
         """Return what is wrong with the blocks of a whole answer, if anything."""
-        calls = [each for each in content if each["type"] == "tool_use"]
+        calls = [block for block in content if block["type"] == "tool_use"]
         if self.call and not calls:
             return "the model called no tool although tool_choice demands it, and it cannot be forced to"
-        if others := [each["name"] for each in calls if self.allowed is not None and each["name"] not in self.allowed]:
+        if others := [call["name"] for call in calls if self.allowed is not None and call["name"] not in self.allowed]:
             return f"the model called {others[0]}, which tool_choice does not allow"
         if caller.mismatch_of is None:
             return None
-        for each in calls:
-            text = msgspec.json.encode(each.get("input") or {}).decode()
-            schema = self.arguments.get(each["name"])
+        for call in calls:
+            text = msgspec.json.encode(call.get("input") or {}).decode()
+            schema = self.arguments.get(call["name"])
             if schema is not None and (mismatch := await caller.mismatch_of(text, schema)):
-                return f"the arguments for the strict tool {each['name']} do not fit its schema: {mismatch}"
+                return f"the arguments for the strict tool {call['name']} do not fit its schema: {mismatch}"
         if calls or self.answer is None or caller.checks_answer:
             return None
-        mismatch = await caller.mismatch_of("".join(each.get("text", "") for each in content), self.answer)
+        mismatch = await caller.mismatch_of("".join(block.get("text", "") for block in content), self.answer)
         return mismatch and f"the answer does not fit the response_format: {mismatch}"

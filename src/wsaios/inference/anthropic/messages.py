@@ -39,7 +39,7 @@ def conversation_of(messages: list[dict[str, Any]]) -> tuple[list[Block], list[d
         elif message["role"] == "user":
             raise InvalidRequest(f"messages[{at}]: the prompt is empty")
         # A blank part is left out, but its marker is not.
-        marked = any("cache_control" in each for each in blocks)
+        marked = any("cache_control" in block for block in blocks)
         parts = message["content"] if isinstance(message.get("content"), list) and not marked else ()
         for owner in (*parts, message):
             add_marker(turns[-1]["content"] if turns else system, owner)
@@ -56,7 +56,7 @@ def _rename_repeated_ids(turns: list[dict[str, Any]]) -> None:
     """Number the later uses of a call's id. The API refuses them, and other providers count from 0 in each turn."""
     uses = Counter[str]()
     unanswered: dict[str, list[str]] = {}
-    for block in (each for turn in turns for each in turn["content"]):
+    for block in (block for turn in turns for block in turn["content"]):
         if block["type"] == "tool_use" and isinstance(given := block.get("id"), str):
             uses[given] += 1
             block["id"] = given if uses[given] == 1 else f"{given}-use-{uses[given]}"
@@ -86,11 +86,11 @@ def _turn(message: dict[str, Any], *, first: bool) -> tuple[str, list[Block]]:
     blocks = _blocks(message.get("content"))
     match role:
         case "system" | "developer":
-            if any(each["type"] != "text" for each in blocks):
+            if any(block["type"] != "text" for block in blocks):
                 raise InvalidRequest("a system message can hold only text")
             if first:
                 return "system", blocks
-            return "user", [each | {"text": f"<system>\n{each['text']}\n</system>"} for each in blocks]
+            return "user", [block | {"text": f"<system>\n{block['text']}\n</system>"} for block in blocks]
         case "user":
             return role, blocks
         case "tool":
@@ -98,7 +98,7 @@ def _turn(message: dict[str, Any], *, first: bool) -> tuple[str, list[Block]]:
         case "assistant":
             if message.get("function_call"):
                 raise InvalidRequest("Anthropic has no function_call; use tool_calls")
-            thinking = [{"type": each["type"], **each} for each in message.get("thinking_blocks") or ()]
+            thinking = [{"type": block["type"], **block} for block in message.get("thinking_blocks") or ()]
             blocks = [*thinking, *(blocks or _blocks(message.get("refusal")))]
             for call in message.get("tool_calls") or ():
                 blocks.append(_tool_use(call))
@@ -108,9 +108,9 @@ def _turn(message: dict[str, Any], *, first: bool) -> tuple[str, list[Block]]:
 
 
 def _blocks(content: Any) -> list[Block]:
-    parts = [{"type": "text", "text": content}] if isinstance(content, str) else [] if content is None else content
+    parts = [{"type": "text", "text": content}] if isinstance(content, str) else content
     blocks: list[Block] = []
-    for part in parts:
+    for part in () if parts is None else parts:
         block = _block(part)
         # The API refuses a text that is empty or only white space.
         if block["type"] != "text" or block["text"].strip():
@@ -168,9 +168,9 @@ def _is_on_web(url: str) -> bool:
 def _tool_result(message: dict[str, Any], blocks: list[Block]) -> Block:
     result: Block = {"type": "tool_result", "tool_use_id": _tool_id(message["tool_call_id"])}
     # The API takes a marker on the result, but not inside it.
-    for each in blocks:
-        add_marker([result], each)
-        each.pop("cache_control", None)
+    for block in blocks:
+        add_marker([result], block)
+        block.pop("cache_control", None)
     return result | {"content": blocks} if blocks else result
 
 

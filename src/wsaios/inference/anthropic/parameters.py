@@ -20,30 +20,51 @@ def thinks(request: dict[str, Any], rules: Rules) -> bool:
 
 def fit_thinking(request: dict[str, Any], effort: str | None, model: str, rules: Rules) -> None:
     """Set ``thinking`` and ``output_config.effort`` in the form that the model accepts. Raises `InvalidRequest`."""
-    off = next((each for each in _OFF if each in rules.thinking), None)
+    off_type = next((kind for kind in _OFF if kind in rules.thinking), None)
     if effort == "none":
-        effort = None if off else "low"
-        if off and thinks({}, rules):
-            request.setdefault("thinking", {"type": off})
+        # A model that cannot stop thinking gets the lowest effort instead.
+        effort = None if off_type else "low"
+        if off_type and thinks({}, rules):
+            request.setdefault("thinking", {"type": off_type})
     if effort is not None and effort not in _BUDGETS:
         raise InvalidRequest(f"'reasoning_effort' must be none, {', '.join(_BUDGETS)}, but is {effort!r:.40}")
+
     given = request.get("thinking", {})
     kind = given.get("type")
-    if kind in _OFF and off:
-        request["thinking"] = given | {"type": kind if kind in rules.thinking else off}
-    elif kind == "enabled" and kind not in rules.thinking and "adaptive" in rules.thinking:
-        request["thinking"] = {name: each for name, each in given.items() if name != "budget_tokens"}
-        request["thinking"]["type"] = "adaptive"
-        effort = effort or next((name for name, most in _BUDGETS.items() if given["budget_tokens"] <= most), "max")
-    elif (kind == "adaptive" and kind not in rules.thinking) or (effort and not kind and not rules.efforts):
-        request["thinking"] = given | {"type": "enabled", "budget_tokens": _budget(request, effort, model, rules)}
-    elif kind and kind not in rules.thinking:
+    lacks_kind = bool(kind) and kind not in rules.thinking
+    effort_needs_budget = bool(effort) and not kind and not rules.efforts
+    if lacks_kind and kind in _OFF and off_type:
+        request["thinking"] = given | {"type": off_type}
+    elif lacks_kind and kind == "enabled" and "adaptive" in rules.thinking:
+        without_budget = {name: setting for name, setting in given.items() if name != "budget_tokens"}
+        request["thinking"] = without_budget | {"type": "adaptive"}
+        effort = effort or _effort_for(given["budget_tokens"])
+    elif (lacks_kind and kind == "adaptive") or effort_needs_budget:
+        _think_with_budget(request, effort, model, rules)
+    elif lacks_kind:
         raise InvalidRequest(f"{model} has no 'thinking' of the type {kind!r:.40}; use 'reasoning_effort'")
+
     if effort and rules.efforts:
-        level = next(each for each in (effort, *_NEAREST_EFFORTS.get(effort, ())) if each in rules.efforts)
-        if rules.top_effort_needs_thinking and level in {"xhigh", "max"} and not thinks(request, rules):
-            raise InvalidRequest(f"{model} takes the effort {level!r} only with 'thinking'")
-        request["output_config"] = request.get("output_config", {}) | {"effort": level}
+        _set_effort(request, effort, model, rules)
+
+
+def _effort_for(budget_tokens: int) -> str:
+    """Return the lowest effort that stands for at least this many thinking tokens."""
+    return next((effort for effort, tokens in _BUDGETS.items() if budget_tokens <= tokens), "max")
+
+
+def _set_effort(request: dict[str, Any], effort: str, model: str, rules: Rules) -> None:
+    """Set ``output_config.effort`` to the nearest level that the model has."""
+    candidates = (effort, *_NEAREST_EFFORTS.get(effort, ()))
+    level = next(candidate for candidate in candidates if candidate in rules.efforts)
+    if rules.top_effort_needs_thinking and level in {"xhigh", "max"} and not thinks(request, rules):
+        raise InvalidRequest(f"{model} takes the effort {level!r} only with 'thinking'")
+    request["output_config"] = request.get("output_config", {}) | {"effort": level}
+
+
+def _think_with_budget(request: dict[str, Any], effort: str | None, model: str, rules: Rules) -> None:
+    budget = _budget(request, effort, model, rules)
+    request["thinking"] = request.get("thinking", {}) | {"type": "enabled", "budget_tokens": budget}
 
 
 def _budget(request: dict[str, Any], effort: str | None, model: str, rules: Rules) -> int:
@@ -66,7 +87,7 @@ def fit_sampling(request: dict[str, Any], model: str, rules: Rules) -> None:
     if rules.sampling == "none" or thinking or (both and rules.sampling == "one"):
         for name in [name for name, neutral in NEUTRAL_SAMPLING.items() if request.get(name) == neutral]:
             request.pop(name, None)
-    for name in (each for each in NEUTRAL_SAMPLING if each in request):
+    for name in (name for name in NEUTRAL_SAMPLING if name in request):
         if rules.sampling == "none":
             raise InvalidRequest(f"{model} has no parameter {name!r}; leave it out")
         if thinking and not (name == "top_p" and request[name] >= _MIN_TOP_P_WHILE_THINKING):

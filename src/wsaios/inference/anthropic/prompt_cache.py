@@ -29,8 +29,8 @@ class PromptCache(SharedStarts):
             for block in in_messages[:-1][: max(0, len(marked) - MAX_MARKERS)]:
                 del block["cache_control"]
             return None
-        found = self.markers(request.get("tools"), places, may_divide=may_divide)
-        markers = list({each.place[0] == "system": each for each in found}.values())
+        candidates = self.markers(request.get("tools"), places, may_divide=may_divide)
+        markers = list({marker.place[0] == "system": marker for marker in candidates}.values())
         for marker in reversed(markers):
             marker.put("cache_control", {"type": "ephemeral"})
         return awaited_prefix(markers)
@@ -38,7 +38,7 @@ class PromptCache(SharedStarts):
 
 def _marked(owners: Iterable[object]) -> Iterator[Block]:
     """Yield the blocks that have a marker, also those inside other blocks."""
-    for owner in (each for each in owners if isinstance(each, dict)):
+    for owner in (owner for owner in owners if isinstance(owner, dict)):
         if isinstance(inner := owner.get("content"), list):
             yield from _marked(inner)
         if owner.get("cache_control"):
@@ -47,7 +47,7 @@ def _marked(owners: Iterable[object]) -> Iterator[Block]:
 
 def _places(request: dict[str, Any]) -> Iterator[Place]:
     """Yield the role, the list and the index of each block, in the order in which the model reads them."""
-    turns = ((each["role"], each["content"]) for each in request["messages"])
+    turns = ((message["role"], message["content"]) for message in request["messages"])
     for role, blocks in (("system", request.get("system", [])), *turns):
         for at in range(len(blocks)):
             yield role, blocks, at

@@ -67,17 +67,19 @@ def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: No
     if "system" in request:
         raise InvalidRequest("'system' cannot be a parameter; give it as the system text or as a message")
     system, turns = conversation_of(request["messages"])
-    request["messages"], schemas, binds = turns, StrictSchemas(rules), rules is not None and rules.binds_thinking
+    request["messages"] = turns
+    schemas = StrictSchemas(rules)
+    binds = rules is not None and rules.binds_thinking
     try:
         _translate_limits(request, body.get("reasoning_effort"), model, rules)
-        with_tools = "tools" in request or any(each.get("tool_calls") for each in body["messages"])
+        with_tools = "tools" in request or any(message.get("tool_calls") for message in body["messages"])
         if (wanted := _translate_format(request, schemas, demands)) and with_tools:
             # The format may change between requests, and the thinking before a call is bound to the system text.
             demands.format_instruction = f"In this response, unless you call a tool, answer {wanted}"
         elif wanted:
             system.append({"type": "text", "text": f"Answer {wanted}"})
         if "tools" in request:
-            request["tools"] = [_tool(each, schemas, demands) for each in request["tools"]]
+            request["tools"] = [_tool(tool, schemas, demands) for tool in request["tools"]]
         _translate_tool_choice(request, rules, demands)
         request |= {"system": system} if system else {}
         conversation = restore_turns(request, recall, binds=binds) if with_tools else b""
@@ -91,7 +93,7 @@ def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: No
         _require_validator(model)
     if demands.instruction:
         # An assistant's message at the end is the start of the answer, so the words go before it.
-        last = next((each for each in reversed(turns) if each["role"] == "user"), turns[-1])
+        last = next((turn for turn in reversed(turns) if turn["role"] == "user"), turns[-1])
         last["content"].append({"type": "text", "text": demands.instruction})
     return Translation(request | _account_fields(body), demands, conversation, binds)
 
@@ -147,14 +149,16 @@ def _translate_tool_choice(request: dict[str, Any], rules: Rules | None, demands
     if choice is None and parallel:
         return
     if isinstance(choice, dict) and choice["type"] == "allowed_tools":
-        demands.allowed = [each["function"]["name"] for each in choice["allowed_tools"]["tools"]]
+        demands.allowed = [tool["function"]["name"] for tool in choice["allowed_tools"]["tools"]]
         choice = choice["allowed_tools"]["mode"]
     chosen = _tool_choice(choice or "auto")
     has_budget = request.get("thinking", {}).get("type") == "enabled"
     if chosen["type"] in {"any", "tool"} and rules is not None and (has_budget or not rules.forced_tools):
-        demands.call, demands.allowed = True, [chosen["name"]] if "name" in chosen else demands.allowed
-        chosen = {name: each for name, each in chosen.items() if name != "name"} | {"type": "auto"}
-    names = {each.get("name") for each in request.get("tools", ())}
+        demands.call = True
+        if "name" in chosen:
+            demands.allowed = [chosen["name"]]
+        chosen = {name: setting for name, setting in chosen.items() if name != "name"} | {"type": "auto"}
+    names = {tool.get("name") for tool in request.get("tools", ())}
     if demands.tool_instruction and not (names and names.issuperset(demands.allowed or ())):
         raise InvalidRequest("'tool_choice' demands a tool that is not among the 'tools'")
     one_call = not parallel and chosen["type"] != "none"

@@ -86,10 +86,10 @@ def chat_response(document: object, created_s: int, instruction: str = "") -> di
     """
     answer = _convert(document, _Message)
     blocks = answer.content
-    text = "".join(each.text or "" for each in blocks if each.type == "text")
-    calls = [_tool_call(each, _arguments(each)) for each in blocks if each.type == "tool_use"]
+    text = "".join(block.text or "" for block in blocks if block.type == "text")
+    calls = [_tool_call(block, _arguments(block)) for block in blocks if block.type == "tool_use"]
     message: dict[str, Any] = {"role": "assistant", "content": text or (None if calls else ""), "refusal": None}
-    if thinking := "\n\n".join(each.thinking for each in blocks if each.thinking):
+    if thinking := "\n\n".join(block.thinking for block in blocks if block.thinking):
         message["reasoning_content"] = thinking
     if calls:
         message |= {"tool_calls": calls, **_thinking_blocks(msgspec.to_builtins(blocks), instruction)}
@@ -120,7 +120,7 @@ class ChatChunks:
 
     def content(self) -> list[Block]:
         """Return the blocks that have arrived. A call whose arguments are incomplete has none."""
-        blocks: dict[int, Block] = {index: msgspec.to_builtins(each) for index, each in self._blocks.items()}
+        blocks: dict[int, Block] = {index: msgspec.to_builtins(block) for index, block in self._blocks.items()}
         for index, pieces in self._pieces.items():
             if index in self._calls:
                 with suppress(msgspec.MsgspecError):
@@ -176,7 +176,7 @@ class ChatChunks:
     def _end(self, last: _Delta, usage: _Usage | None) -> dict[str, Any] | None:
         if usage is not None:
             # The counts are cumulative, and those that have not changed may be left out.
-            counted = {name: each for name, each in msgspec.structs.asdict(usage).items() if each is not None}
+            counted = {name: count for name, count in msgspec.structs.asdict(usage).items() if count is not None}
             self._usage = msgspec.structs.replace(self._usage or usage, **counted)
         if last.stop_reason is None:
             return None
@@ -191,7 +191,7 @@ class ChatChunks:
 
 
 def _texts(text: str | None, thinking: str | None) -> dict[str, Any]:
-    return {name: each for name, each in (("content", text), ("reasoning_content", thinking)) if each}
+    return {name: piece for name, piece in (("content", text), ("reasoning_content", thinking)) if piece}
 
 
 def _tool_call(block: _Block, arguments: str) -> dict[str, Any]:
@@ -241,7 +241,7 @@ def _usage(usage: _Usage | None) -> dict[str, Any]:
 def _input_usage(usage: _Usage | None) -> dict[str, Any]:
     """Return the field ``usage`` with only the input, which is paid for even if the stream breaks off."""
     fields = _usage(usage)
-    return fields and fields | {"usage": {name: each for name, each in fields["usage"].items() if name in _OF_INPUT}}
+    return fields and fields | {"usage": {name: count for name, count in fields["usage"].items() if name in _OF_INPUT}}
 
 
 def _convert(document: object, kind: type[T]) -> T:

@@ -66,6 +66,6 @@ _NAME: Final = re.compile(r"claude-(.+?)(?:-\d{8}|-latest)?(?:-v\d+)?(?:[@:\[].*
 
 def rules_of(model: str) -> Rules | None:
     """Return a model's rules, or None if it is not Claude. A cloud's prefix and version are ignored."""
-    found = _NAME.search(model)
-    known = RULES.get(found[1].replace(".", "-")) if found else None
+    match = _NAME.search(model)
+    known = RULES.get(match[1].replace(".", "-")) if match else None
     return known or (_NEWEST if model.startswith("claude-") else None)

@@ -35,9 +35,9 @@ class StrictSchemas:
             return False
         tools, optional, unions = self._used
         for node in nodes:
-            for name, each in node.get("properties", {}).items():
+            for name, child in node.get("properties", {}).items():
                 optional += name not in (node.get("required") or ())
-                unions += "anyOf" in each or isinstance(each.get("type"), list)
+                unions += "anyOf" in child or isinstance(child.get("type"), list)
         used = (tools + is_tool, optional, unions)
         if any(count > limit for count, limit in zip(used, self._rules.schemas, strict=True)):
             return False
@@ -48,27 +48,33 @@ class StrictSchemas:
 def _nodes(node: dict[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield a reduced schema and all schemas in it."""
     yield node
-    named = (each for key in _WITH_SCHEMAS for each in node.get(key, {}).values())
-    for each in (*named, *node.get("anyOf", ()), *node.get("allOf", ()), *filter(None, [node.get("items")])):
-        yield from _nodes(each)
+    named = (child for key in _WITH_SCHEMAS for child in node.get(key, {}).values())
+    for child in (*named, *node.get("anyOf", ()), *node.get("allOf", ()), *filter(None, [node.get("items")])):
+        yield from _nodes(child)
 
 
 def _mixes_keywords(node: dict[str, Any]) -> bool:
     """Return whether a schema combines ``anyOf`` or ``allOf`` with others in a way that the API refuses."""
     joined = node.get("allOf", ())
-    nested = len(joined) > 1 and any(each.keys() & {"$ref", "anyOf", "allOf"} for each in joined)
+    nested = len(joined) > 1 and any(branch.keys() & {"$ref", "anyOf", "allOf"} for branch in joined)
     return nested or ("anyOf" in node and bool(node.keys() & {"type", "properties"}))
 
 
 def _has_plain_references(schema: dict[str, Any]) -> bool:
     """Return whether all references lead to definitions, and none of those is recursive."""
-    named = {f"#/{key}/{name}": each for key in ("$defs", "definitions") for name, each in schema.get(key, {}).items()}
-    graph = {name: {str(one["$ref"]) for one in _nodes(each) if "$ref" in one} for name, each in named.items()}
+    named = {
+        f"#/{key}/{name}": definition
+        for key in ("$defs", "definitions")
+        for name, definition in schema.get(key, {}).items()
+    }
+    graph = {
+        name: {str(one["$ref"]) for one in _nodes(definition) if "$ref" in one} for name, definition in named.items()
+    }
     try:
         TopologicalSorter(graph).prepare()
     except CycleError:
         return False
-    return all(str(each["$ref"]) in named for each in _nodes(schema) if "$ref" in each)
+    return all(str(node["$ref"]) in named for node in _nodes(schema) if "$ref" in node)
 
 
 def enforceable(schema: object) -> dict[str, Any] | None:
@@ -89,9 +95,9 @@ def _reduced(node: object) -> dict[str, Any]:
     described = {}
     for key, value in node.items():
         if key in _WITH_SCHEMAS and isinstance(value, dict):
-            reduced[key] = {name: _reduced(each) for name, each in value.items()}
+            reduced[key] = {name: _reduced(child) for name, child in value.items()}
         elif key in {"anyOf", "oneOf", "allOf"} and isinstance(value, list):
-            reduced["allOf" if key == "allOf" else "anyOf"] = [_reduced(each) for each in value]
+            reduced["allOf" if key == "allOf" else "anyOf"] = [_reduced(branch) for branch in value]
         elif key == "items":
             reduced[key] = _reduced(value)
         elif _is_supported(key, value):
@@ -137,7 +143,7 @@ def _closed(node: dict[str, Any], reduced: dict[str, Any]) -> dict[str, Any]:
 def _is_supported(key: str, value: Any) -> bool:
     match key:
         case "enum":
-            return isinstance(value, list) and not any(isinstance(each, dict | list) for each in value)
+            return isinstance(value, list) and not any(isinstance(member, dict | list) for member in value)
         case "const":
             return not isinstance(value, dict | list)
         case "format":

@@ -22,13 +22,13 @@ _RANDOM_ID: Final = re.compile(r"[A-Za-z0-9]{20,}")
 def thinking_blocks(content: list[Block], instruction: str) -> list[Block]:
     """Return what is needed to rebuild an answer from its text and its calls. `instruction` may be empty."""
     kinds = (*THINKING, "tool_use")
-    blocks = [each for each in content if each["type"] in kinds or each.get("text", "").strip()]
-    ranks = [0 if each["type"] in THINKING else 1 if each["type"] == "text" else 2 for each in blocks]
+    blocks = [block for block in content if block["type"] in kinds or block.get("text", "").strip()]
+    ranks = [_rank(block) for block in blocks]
     carried: list[Block] = [{"type": "instruction", "text": instruction}] if instruction else []
     if 0 not in ranks or (ranks == sorted(ranks) and ranks.count(1) <= 1):
-        return carried + [each for each in blocks if each["type"] in THINKING]
+        return carried + [block for block in blocks if block["type"] in THINKING]
     return carried + [
-        each if each["type"] in THINKING else {"type": "position", "text": each.get("text")} for each in blocks
+        block if block["type"] in THINKING else {"type": "position", "text": block.get("text")} for block in blocks
     ]
 
 
@@ -38,12 +38,12 @@ def restore_turns(request: dict[str, Any], recall: Recall, *, binds: bool) -> by
     before: list[Block] = []
     for turn in request["messages"]:
         content = turn["content"]
-        calls = [each for each in content if each["type"] == "tool_use"]
-        if calls and not any(each["type"] in _CARRIED for each in content):
+        calls = [block for block in content if block["type"] == "tool_use"]
+        if calls and not any(block["type"] in _CARRIED for block in content):
             kept = filter(None, map(recall, keys_of(digest.digest(), calls, binds=binds)))
             content = [*next(kept, ()), *content]
-        before += [{"type": "text", "text": each["text"]} for each in content if each["type"] == "instruction"]
-        before = turn["content"] = _arranged([each for each in content if each["type"] != "instruction"])
+        before += [{"type": "text", "text": block["text"]} for block in content if block["type"] == "instruction"]
+        before = turn["content"] = _arranged([block for block in content if block["type"] != "instruction"])
         digest.update(_encoded(before))
     return digest.digest()
 
@@ -55,34 +55,41 @@ def keys_of(conversation: bytes, calls: Iterable[Block], *, binds: bool) -> list
     from a server that numbers its calls, because other conversations have the same ids. The translation may change
     such an id, so the call's arguments stand for it.
     """
-    made = [(each["name"], _RANDOM_ID.findall(str(each["id"])), each.get("input") or {}) for each in calls]
+    made = [(call["name"], _RANDOM_ID.findall(str(call["id"])), call.get("input") or {}) for call in calls]
     scopes = (conversation, b"") if not binds and all(ids for _, ids, _ in made) else (conversation,)
     encoded = msgspec.json.encode([(name, ids or arguments) for name, ids, arguments in made], order="sorted")
-    return [hashlib.sha256(each + encoded).hexdigest() for each in scopes]
+    return [hashlib.sha256(scope + encoded).hexdigest() for scope in scopes]
+
+
+def _rank(block: Block) -> int:
+    """Return a block's place in the usual order of an answer: thinking, then text, then tool calls."""
+    if block["type"] in THINKING:
+        return 0
+    return 1 if block["type"] == "text" else 2
 
 
 def _arranged(content: list[Block]) -> list[Block]:
     """Put the texts and the calls into their positions. A position without a text is that of a call."""
-    written = [each["text"] for each in content if each["type"] == "position" and each.get("text")]
-    if not any(each["type"] == "position" for each in content):
+    written = [block["text"] for block in content if block["type"] == "position" and block.get("text")]
+    if not any(block["type"] == "position" for block in content):
         return content
-    texts = [each for each in content if each["type"] == "text"]
-    others = [each for each in content if each["type"] not in {*_CARRIED, "text"}]
-    if "".join("".join(written).split()) == "".join("".join(each["text"] for each in texts).split()):
+    texts = [block for block in content if block["type"] == "text"]
+    others = [block for block in content if block["type"] not in {*_CARRIED, "text"}]
+    if "".join("".join(written).split()) == "".join("".join(block["text"] for block in texts).split()):
         given = texts
-        texts = [{"type": "text", "text": each} for each in written]
-        for each in given:
-            add_marker(texts, each)
+        texts = [{"type": "text", "text": text} for text in written]
+        for block in given:
+            add_marker(texts, block)
     arranged = []
-    for each in content:
-        if each["type"] in THINKING:
-            arranged.append(each)
-        elif each["type"] == "position" and (source := texts if each.get("text") else others):
+    for block in content:
+        if block["type"] in THINKING:
+            arranged.append(block)
+        elif block["type"] == "position" and (source := texts if block.get("text") else others):
             arranged.append(source.pop(0))
     return arranged + texts + others
 
 
 def _encoded(blocks: list[Block]) -> bytes:
     """Encode blocks without their cache markers, which may move."""
-    plain = [{name: value for name, value in each.items() if name != "cache_control"} for each in blocks]
+    plain = [{name: value for name, value in block.items() if name != "cache_control"} for block in blocks]
     return msgspec.json.encode(plain, order="sorted")

@@ -78,11 +78,11 @@ class ChunkWriter:
     def _complete(self, choices: list[dict[str, Any]]) -> None:
         for at, choice in enumerate(choices):
             index = choice.get("index", at)
-            message = {name: each for name, each in (choice.get("message") or {}).items() if each and name != "role"}
+            message = {name: field for name, field in (choice.get("message") or {}).items() if field and name != "role"}
             if isinstance(message.get("content"), str | None):
                 self.text(index, (message.pop("content", "") or choice.get("text") or "")[self._written[index] :])
             if "tool_calls" in message:
-                message["tool_calls"] = [{"index": n, **each} for n, each in enumerate(message["tool_calls"])]
+                message["tool_calls"] = [{"index": n, **call} for n, call in enumerate(message["tool_calls"])]
             if message:
                 self._begin(index)
                 self._choice(index, {"delta": message})

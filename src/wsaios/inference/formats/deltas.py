@@ -9,7 +9,7 @@ _LABELS: Final = frozenset({"role", "type", "index"})
 def has_content(value: object) -> bool:
     """Return whether a message, a delta or a tool call holds anything that the model has generated."""
     if isinstance(value, dict):
-        return any(has_content(each) for name, each in value.items() if name not in _LABELS)
+        return any(has_content(member) for name, member in value.items() if name not in _LABELS)
     return any(map(has_content, value)) if isinstance(value, list) else bool(value)
 
 

@@ -69,7 +69,11 @@ def ending_of(output: ModelOutput) -> Ending:
     """Classify an answer. Some providers end a tool call or a refusal with ``stop``, so its content counts too."""
     if output.finish_reason == "stop" and not (output.refusal or output.tool_calls):
         return Ending.WHOLE
-    by_content = Ending.REFUSED if output.refusal else Ending.TOOL_CALL if output.tool_calls else Ending.WHOLE
+    by_content = Ending.WHOLE
+    if output.refusal:
+        by_content = Ending.REFUSED
+    elif output.tool_calls:
+        by_content = Ending.TOOL_CALL
     return max(by_content, ending_of_reason(output.finish_reason))
 
 

@@ -18,7 +18,7 @@ def instruction_first(messages: list[dict[str, Any]], schema: dict[str, Any]) ->
     text = instruction_for(schema)
     if estimate_text_tokens(text) < _MIN_TOKENS:
         return messages
-    users = [at for at, each in enumerate(messages) if each["role"] == "user"]
+    users = [at for at, message in enumerate(messages) if message["role"] == "user"]
     # Requests for a correction may follow the message that has it.
     for at in users:
         if (rest := _without(messages[at].get("content"), text)) is not None:
@@ -44,8 +44,12 @@ def _without(content: object, text: str) -> str | list[Any] | None:
 
 
 def _joined(*contents: str | list[Any]) -> str | list[Any]:
-    given = [each for each in contents if each]
-    texts = [each for each in given if isinstance(each, str)]
+    given = [content for content in contents if content]
+    texts = [content for content in given if isinstance(content, str)]
     if len(texts) == len(given):
         return "\n\n".join(texts)
-    return [part for each in given for part in ([{"type": "text", "text": each}] if isinstance(each, str) else each)]
+    return [
+        part
+        for content in given
+        for part in ([{"type": "text", "text": content}] if isinstance(content, str) else content)
+    ]

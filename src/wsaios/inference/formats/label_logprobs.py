@@ -19,19 +19,19 @@ def label_logprobs(logprobs: Any, label: str, labels: Collection[str]) -> Any:
     `logprobs` may have the format of the chat API or of the completions API.
     """
     try:
-        tokens = logprobs.get("tokens") or [each["token"] for each in logprobs["content"]]
-        texts = [" " if _SPECIAL_TOKEN.fullmatch(each) else each for each in tokens]
+        tokens = logprobs.get("tokens") or [entry["token"] for entry in logprobs["content"]]
+        texts = [" " if _SPECIAL_TOKEN.fullmatch(token) else token for token in tokens]
     except (AttributeError, KeyError, TypeError):
         return logprobs
     text = "".join(texts)
     words = r"\s+".join(map(re.escape, label.split()))
     # Tokens may split or escape a character, so the label's own spelling is not always among them.
-    found = [*re.finditer(rf"(?<!\w)({words})(?!\w)", text, re.IGNORECASE)] or [*_IN_OBJECT.finditer(text)]
-    if not found:
+    matches = [*re.finditer(rf"(?<!\w)({words})(?!\w)", text, re.IGNORECASE)] or [*_IN_OBJECT.finditer(text)]
+    if not matches:
         return logprobs
-    start, end = found[-1].span(1)
+    start, end = matches[-1].span(1)
     # If a longer label begins with this one, the next token decides between them.
-    end += any(each != label and each.casefold().startswith(label.casefold()) for each in labels)
+    end += any(other != label and other.casefold().startswith(label.casefold()) for other in labels)
     ends = list(accumulate(map(len, texts)))
     # A server may give no text for a token with the first bytes of a character, although that token makes the choice.
     first = min(bisect_right(ends, start), bisect_left([0, *ends], start))

@@ -49,5 +49,9 @@ def effective_params(params: Mapping[str, Any]) -> dict[str, Any]:
         del given["stop"]
     if "tools" not in given and "functions" not in given:
         given.pop("parallel_tool_calls", None)
-        return {name: each for name, each in given.items() if name not in _TOOL_CHOICES or each not in ("none", "auto")}
+        return {
+            name: setting
+            for name, setting in given.items()
+            if name not in _TOOL_CHOICES or setting not in ("none", "auto")
+        }
     return given

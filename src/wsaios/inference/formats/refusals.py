@@ -27,7 +27,7 @@ def refused_field(error: ErrorResponse) -> str | None:
         return BREAKPOINT
     if param and isinstance(param, str):
         return param
-    return found[0] if (found := _NAMED.search(text)) else ""
+    return match[0] if (match := _NAMED.search(text)) else ""
 
 
 def is_vague(error: ErrorResponse) -> bool:

@@ -86,7 +86,7 @@ def request_input(row: Mapping[str, Any], *, system: str | None, params: Mapping
     if request.url == CHAT:
         messages = body[field] = with_system(body[field], system)
     else:
-        messages = [{"role": "user", "content": each} for each in _items(body[field])]
+        messages = [{"role": "user", "content": content} for content in _items(body[field])]
     own = {name: value for name, value in body.items() if name != field}
     return ModelInput(messages, own, request=ApiRequest(request.url, body))
 
@@ -129,8 +129,8 @@ def parts_of(given: ModelInput, *, embeds: bool) -> list[ModelInput]:
     url = request.url
     if embeds != (url == EMBEDDINGS):
         raise InvalidInput("url", f"this model computes {'vectors' if embeds else 'text'}, so it cannot answer {url}")
-    conversations = [given.messages] if url == CHAT else [[each] for each in given.messages]
-    if url != CHAT and not all(isinstance(each["content"], str) for each in given.messages):
+    conversations = [given.messages] if url == CHAT else [[message] for message in given.messages]
+    if url != CHAT and not all(isinstance(message["content"], str) for message in given.messages):
         raise InvalidInput(f"body.{INPUT_FIELDS[url]}", "this model takes text, not token ids")
     choices = choices_of(request)
     if outputs_of(request) > _MAX_OUTPUTS:
@@ -139,7 +139,7 @@ def parts_of(given: ModelInput, *, embeds: bool) -> list[ModelInput]:
     # With one seed, all choices would be the same.
     seed = params.get("seed")
     variants = [params | {"seed": seed + at} if isinstance(seed, int) else params for at in range(choices)]
-    return [replace(given, messages=one, params=each, request=None) for one in conversations for each in variants]
+    return [replace(given, messages=one, params=params, request=None) for one in conversations for params in variants]
 
 
 def choices_of(request: ApiRequest) -> int:

@@ -27,12 +27,12 @@ def response_formats(schema: dict[str, Any], params: Mapping[str, Any]) -> list[
         formats = [_exact(schema), {"type": "json_object"}]
     else:
         formats = [_exact(schema), _exact(_wrapped(schema, WRAPPER_KEY))]
-    return [*({"response_format": each} for each in formats), {}]
+    return [*({"response_format": response_format} for response_format in formats), {}]
 
 
 def _has_room_for_object(labels: Iterable[str], params: Mapping[str, Any]) -> bool:
     """Return whether the token limit allows an object around the label. A user may have set it for the label alone."""
-    needed = _OBJECT_TOKENS + max(len(each.encode()) for each in labels) // 2
+    needed = _OBJECT_TOKENS + max(len(label.encode()) for label in labels) // 2
     return all(params[name] >= needed for name in TOKEN_LIMITS if type(params.get(name)) is int)
 
 
@@ -49,12 +49,13 @@ def _wrapped(schema: dict[str, Any], key: str) -> dict[str, Any]:
 def _moved(node: Any, root: str) -> Any:
     """Return a copy of a schema whose references work when it stands at `root`, and its definitions at the top."""
     if isinstance(node, list):
-        return [_moved(each, root) for each in node]
+        return [_moved(child, root) for child in node]
     if not isinstance(node, dict):
         return node
-    copy = {name: _moved(each, root) for name, each in node.items()}
+    copy = {name: _moved(child, root) for name, child in node.items()}
     if isinstance(reference := copy.get("$ref"), str):
-        start, section, *_ = *reference.split("/"), ""
+        start, _, path = reference.partition("/")
+        section = path.partition("/")[0]
         if start == "#" and section not in _AT_ROOT:
             copy["$ref"] = root + reference[1:]
     return copy

@@ -39,16 +39,16 @@ def response_of(
         UnusableAnswer: a value is not a text or a vector, as the request requires.
     """
     # A prompt is counted once, however many choices it has.
-    read = sum(each.input_tokens or 0 for each in outputs[:: choices_of(request)])
-    written = sum(each.output_tokens or 0 for each in outputs)
+    read = sum(output.input_tokens or 0 for output in outputs[:: choices_of(request)])
+    written = sum(output.output_tokens or 0 for output in outputs)
     usage = {"prompt_tokens": read, "total_tokens": read + written}
     # Zeros would pass for a count.
-    counted = any(each.input_tokens is not None or each.output_tokens is not None for each in outputs)
+    counted = any(output.input_tokens is not None or output.output_tokens is not None for output in outputs)
     if request.url == EMBEDDINGS:
         packed = request.body.get("encoding_format") == "base64"
         data = [
-            {"object": "embedding", "index": at, "embedding": _vector(each.value, packed=packed)}
-            for at, each in enumerate(outputs)
+            {"object": "embedding", "index": at, "embedding": _vector(output.value, packed=packed)}
+            for at, output in enumerate(outputs)
         ]
         return ModelOutput(
             {"object": "list", "data": data, "model": model} | ({"usage": usage} if counted else {}), None, read
@@ -59,10 +59,10 @@ def response_of(
         "object": "chat.completion" if chat else "text_completion",
         "created": created_s,
         "model": model,
-        "choices": [_choice(at, each, chat=chat) for at, each in enumerate(outputs)],
+        "choices": [_choice(at, output, chat=chat) for at, output in enumerate(outputs)],
         "usage": usage | {"completion_tokens": written} if counted else None,
     }
-    return ModelOutput(response, worst_reason(each.finish_reason for each in outputs) or "stop", read, written)
+    return ModelOutput(response, worst_reason(output.finish_reason for output in outputs) or "stop", read, written)
 
 
 def error_response(kind: str, message: str, traceback: str) -> tuple[int, dict[str, Any]]:
@@ -98,10 +98,12 @@ def _completion_logprobs(logprobs: Any) -> Any:
         return logprobs
     entries = logprobs["content"]
     return {
-        "tokens": [each["token"] for each in entries],
-        "token_logprobs": [each["logprob"] for each in entries],
-        "top_logprobs": [{one["token"]: one["logprob"] for one in (*each["top_logprobs"], each)} for each in entries],
-        "text_offset": list(accumulate((len(each["token"]) for each in entries), initial=0))[:-1],
+        "tokens": [entry["token"] for entry in entries],
+        "token_logprobs": [entry["logprob"] for entry in entries],
+        "top_logprobs": [
+            {one["token"]: one["logprob"] for one in (*entry["top_logprobs"], entry)} for entry in entries
+        ],
+        "text_offset": list(accumulate((len(entry["token"]) for entry in entries), initial=0))[:-1],
     }
 
 

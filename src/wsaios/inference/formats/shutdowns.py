@@ -60,8 +60,8 @@ def shutdown_of(model: str, *, on_azure: bool = False) -> Shutdown | None:
 
 def shutdown_warning(model: str, today: date, *, on_azure: bool = False) -> str | None:
     """Return a warning if a model has been shut down, or will be within 90 days."""
-    found = shutdown_of(model, on_azure=on_azure)
-    if found is None or found.day > today + _NOTICE:
+    shutdown = shutdown_of(model, on_azure=on_azure)
+    if shutdown is None or shutdown.day > today + _NOTICE:
         return None
-    text = f"{found.provider} {'shut' if found.day <= today else 'will shut'} down {model} on {found.day}"
-    return f"{text}; its successor is {found.successor}" if found.successor else text
+    text = f"{shutdown.provider} {'shut' if shutdown.day <= today else 'will shut'} down {model} on {shutdown.day}"
+    return f"{text}; its successor is {shutdown.successor}" if shutdown.successor else text

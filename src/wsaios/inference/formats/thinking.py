@@ -42,7 +42,8 @@ class ThinkingSplitter:
         self._held = ""
         if self._place == "start":
             if text.lstrip().startswith(_OPENING):
-                self._place, text = "thinking", text.lstrip().removeprefix(_OPENING)
+                self._place = "thinking"
+                text = text.lstrip().removeprefix(_OPENING)
             elif _OPENING.startswith(text.lstrip()):
                 self._held = text
                 return "", ""

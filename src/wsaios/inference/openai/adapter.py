@@ -123,7 +123,7 @@ class Adapter:
                 self.report(prepared)
                 return result
         # If no other form helped, a vague refusal was about the row, and those that followed were about our guesses.
-        refusal, sent = next((each for each in refusals.values() if is_vague(each[0])), refusals[rules])
+        refusal, sent = next((attempt for attempt in refusals.values() if is_vague(attempt[0])), refusals[rules])
         raise refusal if whole else explained(refusal, rules, sent)
 
     def accept(self, added: Collection[str]) -> None:
@@ -200,11 +200,11 @@ class Adapters:
             raise InvalidInput(key_path(key_path("models", name), "family"), reason)
         self._warn = warn
         self._said: set[str] = set()
-        self.all = [Adapter(config, each, self._say) for each in endpoints]
+        self.all = [Adapter(config, endpoint, self._say) for endpoint in endpoints]
         self._by_server = {
-            (each.base_url, each.model): adapter
+            (variant.base_url, variant.model): adapter
             for endpoint, adapter in zip(endpoints, self.all, strict=True)
-            for each in (endpoint, for_online_calls(endpoint))
+            for variant in (endpoint, for_online_calls(endpoint))
         }
 
     def of(self, server: Server | EndpointConfig) -> Adapter:

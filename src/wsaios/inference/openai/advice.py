@@ -30,7 +30,7 @@ def advice_for(server: Server, status: int, body: object) -> str:
         advice.append(f"check the key in {server.key_setting}")
     if may_be_proxy or (server.proxy and status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED):
         advice.append(proxy_advice(server, status))
-    return "".join(f"; {each}" for each in advice)
+    return "".join(f"; {sentence}" for sentence in advice)
 
 
 def proxy_advice(server: Server, status: int = 0) -> str:

@@ -18,12 +18,12 @@ _UNANNOUNCED_PERIODS_S: Final = {("api.groq.com", REQUESTS): 86_400.0}
 
 def allowance_of(headers: Mapping[str, str], host: str | None = None) -> dict[str, float]:
     """Return the requests and tokens per minute. Values that are not limits, such as -1 for "none", are left out."""
-    found = {}
+    per_minute = {}
     for unit, name in _NAMES.items():
         if (text := headers.get(f"x-ratelimit-limit-{name}")) is not None:
             usual_s = _UNANNOUNCED_PERIODS_S.get((host or "", unit), _MINUTE_S)
             with suppress(ValueError):
                 period_s = float(headers.get(f"x-ratelimit-renewalperiod-{name}") or usual_s)
                 if 1 <= float(text) <= _LARGEST and 1 <= period_s <= _LONGEST_PERIOD_S:
-                    found[unit] = float(text) * _MINUTE_S / period_s
-    return found
+                    per_minute[unit] = float(text) * _MINUTE_S / period_s
+    return per_minute

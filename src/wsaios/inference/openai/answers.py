@@ -128,7 +128,7 @@ def summary_of(document: dict[str, Any]) -> ModelOutput:
     """Return a response or a chunk as an output, with its finish reason and token counts. Raises `UnusableAnswer`."""
     completion = _convert(document, _Completion)
     choices = completion.choices or [_Choice()]
-    reason = worst_reason(each.reason for each in choices)
+    reason = worst_reason(choice.reason for choice in choices)
     output = counted(document, reason, completion.usage or choices[0].usage, completion.service_tier)
     return replace(output, origin=completion.origin)
 
@@ -144,8 +144,8 @@ def vectors_of(document: object, texts: Sequence[str], *, packed: bool = False) 
     response = _convert(document, _Embeddings)
     total = counted(None, None, response.usage).input_tokens
     vectors = {
-        at if each.index is None else each.index: each.embedding if packed else _numbers(each.embedding)
-        for at, each in enumerate(response.data)
+        at if row.index is None else row.index: row.embedding if packed else _numbers(row.embedding)
+        for at, row in enumerate(response.data)
     }
     if len(response.data) != len(texts) or not all(vectors.get(at) for at in range(len(texts))):
         message = f"the response does not have one vector for each of the {len(texts)} texts"

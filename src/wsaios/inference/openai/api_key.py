@@ -57,16 +57,16 @@ class ApiKey:
         return False
 
     def _hide(self, secrets: Collection[str], private: Collection[str]) -> None:
-        self._secrets = _longest_first(each for each in secrets if len(each) >= _SECRET_CHARS)
-        patterns = [_pattern(each) for each in _longest_first((*secrets, *private))]
+        self._secrets = _longest_first(secret for secret in secrets if len(secret) >= _SECRET_CHARS)
+        patterns = [_pattern(secret) for secret in _longest_first((*secrets, *private))]
         self._pattern = re.compile("|".join(patterns)) if patterns else None
 
     def redact_error(self, value: Any) -> Any:
         """Return a copy of a JSON value without the secrets and the private values."""
         if isinstance(value, dict):
-            return {self.redact_error(name): self.redact_error(each) for name, each in value.items()}
+            return {self.redact_error(name): self.redact_error(member) for name, member in value.items()}
         if isinstance(value, list):
-            return [self.redact_error(each) for each in value]
+            return [self.redact_error(member) for member in value]
         return self._pattern.sub(_REDACTED, value) if self._pattern and isinstance(value, str) else value
 
     def redact(self, text: str) -> str:
@@ -78,7 +78,7 @@ class ApiKey:
     def redact_response(self, document: Any) -> Any:
         """Return a successful response without the secrets, on the same terms as `redact`."""
         encoded = msgspec.json.encode(document) if self._secrets else b""
-        return self.redact_error(document) if any(each.encode() in encoded for each in self._secrets) else document
+        return self.redact_error(document) if any(secret.encode() in encoded for secret in self._secrets) else document
 
     def split(self, text: str) -> tuple[str, str]:
         """Split streamed text into a redacted part, and an ending that may be the start of a secret."""
@@ -97,7 +97,7 @@ def credentials_of(
 ) -> tuple[dict[str, str], list[str], list[str]]:
     """Return the arguments of an `ApiKey` for a key, which may be empty, for extra headers and for a base URL."""
     url = urlsplit(base_url)
-    pairs = (each.partition("=") for each in url.query.split("&"))
+    pairs = (pair.partition("=") for pair in url.query.split("&"))
     query = [(name, value) if equals else ("", name) for name, equals, value in pairs]
     # A header's value may start with a scheme, as in "Bearer TOKEN".
     named = [*((name, form) for name, value in query for form in (value, unquote(value))), *headers.items()]
@@ -109,7 +109,7 @@ def credentials_of(
 
 def hide_credentials(error: ApiError, params: Iterable[object]) -> None:
     """Remove from a server's error the credentials among the parameters of its request, which it may quote."""
-    if secrets := [value for each in params for _, value in credentials_in(each)]:
+    if secrets := [value for given in params for _, value in credentials_in(given)]:
         message, error.body = ApiKey({}, secrets).redact_error([str(error), error.body])
         error.args = (message, error.status_code, error.headers, error.body)
 
@@ -146,7 +146,7 @@ def _longest_first(values: Iterable[str]) -> list[str]:
 
 def _pattern(secret: str) -> str:
     """Return a pattern for a secret as it is, and as a URL, JSON or HTML escapes it."""
-    text = "".join(each if each.isascii() and each.isalnum() else _escaped(each) for each in secret)
+    text = "".join(char if char.isascii() and char.isalnum() else _escaped(char) for char in secret)
     return text if len(secret) >= _SECRET_CHARS else rf"(?:(?<!\w)|(?<=%3[Dd])){text}(?!\w)"
 
 

@@ -34,21 +34,21 @@ def with_breakpoints(body: dict[str, Any], starts: SharedStarts) -> tuple[dict[s
     turn reads what the provider writes by default.
     """
     messages = body["messages"]
-    if CACHE_OPTIONS in body or is_short(body) or any(each["role"] == "tool" for each in messages):
+    if CACHE_OPTIONS in body or is_short(body) or any(message["role"] == "tool" for message in messages):
         return body, []
     places = places_of(messages)
     if not all(is_plain(parts[at]) for _, parts, at in places):
         return body, []
     # A conversation that grows is read at the marker of its turn before, so there may be several.
-    found = starts.markers(preamble_of(body), places, may_divide=True)
-    markers = [each for each in found if each.place[1][each.place[2]].get("text") != ""][-MAX_MARKERS:]
+    candidates = starts.markers(preamble_of(body), places, may_divide=True)
+    markers = [marker for marker in candidates if marker.place[1][marker.place[2]].get("text") != ""][-MAX_MARKERS:]
     for marker in reversed(markers):
         marker.put(BREAKPOINT, {"mode": "explicit"})
     contents = (parts for _, parts, at in places if not at)
     marked = []
     for message in messages:
         parts = [] if message.get("content") == [] else next(contents)
-        marked.append(message | {"content": parts} if any(BREAKPOINT in each for each in parts) else message)
+        marked.append(message | {"content": parts} if any(BREAKPOINT in part for part in parts) else message)
     return body | {"messages": marked, CACHE_OPTIONS: {"mode": "explicit"}}, markers
 
 

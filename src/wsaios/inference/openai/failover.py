@@ -64,7 +64,7 @@ class Failover:
         self._balancer = Balancer(weights, time.monotonic)
         self._warn = warn
         self._cause_of = cause_of
-        targets = [Target(each.url("/models"), each.key.headers, each.proxy, each.tls) for each in servers]
+        targets = [Target(server.url("/models"), server.key.headers, server.proxy, server.tls) for server in servers]
         self.checker = Checker(health, lambda: dict(enumerate(targets)), self._health_changed)
 
     async def call(
@@ -81,7 +81,7 @@ class Failover:
                 return await send(self._servers[0])
             return await self._call_several(send, inputs, at_most_once=at_most_once)
         except ApiError as error:
-            hide_credentials(error, [each.params for each in inputs])
+            hide_credentials(error, [given.params for given in inputs])
             raise
 
     async def _call_several(
@@ -99,11 +99,11 @@ class Failover:
         try:
             return await self._in_turn(attempt, at_most_once=at_most_once)
         except Exception as error:
-            failed = [each for each in failed if each is not error]
+            failed = [failure for failure in failed if failure is not error]
             raise
         finally:
-            for each in failed:
-                on_unanswered.get()(inputs, each)
+            for failure in failed:
+                on_unanswered.get()(inputs, failure)
 
     async def _in_turn(self, send: Callable[[Server], Awaitable[T]], *, at_most_once: bool) -> T:
         skipped = await self._skipped()

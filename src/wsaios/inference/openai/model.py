@@ -34,6 +34,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 TIMEOUT_S: Final = 600.0
 
+_HEALTH: Final = {None: "unchecked", "": "healthy"}
+"""An endpoint's health by the problem that its last check reported. Any other problem means unhealthy."""
+
 
 class OpenAiModel(Backend, Instance):
     """Implements `Model` with one request per generated text, and one per list of texts to embed.
@@ -50,7 +53,7 @@ class OpenAiModel(Backend, Instance):
     ) -> None:
         self.key_function = key_function
         self.endpoints = endpoints_of(name, config)
-        self.names = sorted({str(each.model) for each in self.endpoints})
+        self.names = sorted({str(endpoint.model) for endpoint in self.endpoints})
         self._api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
         self.batch_size = BATCH_SIZE if self.api == "embeddings" else 1
         self.chat_model = f"{config.backend}:{config.family or self.endpoints[0].model}" if self.api == "chat" else ""
@@ -82,32 +85,32 @@ class OpenAiModel(Backend, Instance):
 
     def revision(self) -> Revision:
         """Return the addresses of the servers."""
-        return "address", sorted({each.base_url.rstrip("/") for each in self.endpoints})
+        return "address", sorted({endpoint.base_url.rstrip("/") for endpoint in self.endpoints})
 
     def servers(self) -> list[Server]:
         """Read keys, proxies and certificates from the environment. Raises `ModelUnavailable` if one is invalid."""
         return [
             msgspec.structs.replace(
-                server_of(self._name, for_online_calls(each), self._provider, self.key_function),
-                origin=origin_of(each, self.endpoints),
+                server_of(self._name, for_online_calls(endpoint), self._provider, self.key_function),
+                origin=origin_of(endpoint, self.endpoints),
             )
-            for each in self.endpoints
+            for endpoint in self.endpoints
         ]
 
     def accounts(self) -> list[object]:
         """Return the key and the proxy of each endpoint."""
-        return [(each.key.account, each.proxy) for each in self.servers()]
+        return [(server.key.account, server.proxy) for server in self.servers()]
 
     def is_portable(self) -> bool:
         """Return whether the key comes from neither a function nor an address."""
-        in_address = any(each.key.redact_error(each.base_url) != each.base_url for each in self.servers())
+        in_address = any(server.key.redact_error(server.base_url) != server.base_url for server in self.servers())
         return self.key_function is None and not in_address
 
     def health(self) -> list[str]:
         """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
         verdicts = {} if self._checking is None else self._failover.checker.verdicts
         problems = [verdicts.get(index) for index in range(len(self.endpoints))]
-        return ["unchecked" if each is None else "unhealthy" if each else "healthy" for each in problems]
+        return [_HEALTH.get(problem, "unhealthy") for problem in problems]
 
     def warn_of_shutdowns(self) -> None:
         """Warn once for each model behind the endpoints."""
@@ -117,7 +120,7 @@ class OpenAiModel(Backend, Instance):
     def reasons(self, params: Mapping[str, Any]) -> bool | None:
         """Return whether the model reasons about a request with these parameters, on any of its servers."""
         # That a server has renamed the token limit, or bills cache writes, does not show whether its model reasons.
-        every = [each.rules for each in self.adapters.all]
+        every = [adapter.rules for adapter in self.adapters.all]
         known = [rules for rules in every if rules.provider or rules.reasons or params.get(EFFORT)]
         return any(will_reason(apply_rules(params, rules), rules) for rules in known) if known else None
 
@@ -127,7 +130,7 @@ class OpenAiModel(Backend, Instance):
 
     async def load(self) -> None:
         """Create the connection pool, and schedule the health checks. Sends nothing yet."""
-        weights = [each.weight for each in self.endpoints]
+        weights = [endpoint.weight for endpoint in self.endpoints]
         servers = self.servers()
         for server in servers:
             await server.key.refresh()
@@ -148,7 +151,7 @@ class OpenAiModel(Backend, Instance):
     async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Request all texts concurrently. With the parameter ``stream``, a text is streamed and then joined."""
         if len(inputs) != 1:
-            return [each for (each,) in await asyncio.gather(*(self.generate([given]) for given in inputs))]
+            return [output for (output,) in await asyncio.gather(*(self.generate([given]) for given in inputs))]
         try:
             send = partial(self._generate, inputs[0])
             return [await self._failover.call(send, inputs, at_most_once=inputs[0].at_most_once)]
@@ -206,7 +209,7 @@ class OpenAiModel(Backend, Instance):
 
         document, server = await self._failover.call(send, inputs, at_most_once=inputs[0].at_most_once)
         vectors = vectors_of(document, texts, packed=inputs[0].params.get("encoding_format") == "base64")
-        return [answered_by(each, server.origin) for each in vectors]
+        return [answered_by(vector, server.origin) for vector in vectors]
 
     async def _generate(self, given: ModelInput, server: Server) -> ModelOutput:
         if given.request is not None:

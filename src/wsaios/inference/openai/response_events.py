@@ -22,12 +22,12 @@ class NotAResponse(UnusableAnswer):
 def output_of(response: Any) -> ModelOutput:
     """Return an output whose value is the response, with its token counts and a finish reason in chat's terms."""
     items = response.get("output") if isinstance(response, dict) else None
-    if not (isinstance(items, list) and all(isinstance(each, dict) for each in items)):
+    if not (isinstance(items, list) and all(isinstance(item, dict) for item in items)):
         raise NotAResponse("the response is not in the format of the Responses API: it has no list of output items")
     reason = str(response.get("status") or "completed")
     details = response.get("incomplete_details")
     if reason == "completed":
-        reason = "tool_calls" if any(each.get("type") == "function_call" for each in items) else "stop"
+        reason = "tool_calls" if any(item.get("type") == "function_call" for item in items) else "stop"
     elif reason == "incomplete" and isinstance(details, dict):
         reason = str(details.get("reason") or reason)
     return counted(response, _REASONS.get(reason, reason), response.get("usage"), response.get("service_tier"))

@@ -77,16 +77,16 @@ def endpoints_of(name: str, config: ModelConfig) -> list[EndpointConfig]:
     default = config.base_url or os.environ.get(provider.url_variable) or f"https://{provider.host}/v1"
     return [
         msgspec.structs.replace(
-            each,
-            base_url=each.base_url if config.backend == OPENAI else _with_version(each.base_url),
-            model=each.model or config.model or name,
-            online_model=each.online_model or (None if each.model else config.online_model),
-            api_key_env=each.api_key_env or (None if each.api_key_file else config.api_key_env),
-            api_key_file=each.api_key_file or (None if each.api_key_env else config.api_key_file),
-            api_key_header=each.api_key_header or config.api_key_header,
-            headers_env=config.headers_env if each.headers_env is None else each.headers_env,
+            endpoint,
+            base_url=endpoint.base_url if config.backend == OPENAI else _with_version(endpoint.base_url),
+            model=endpoint.model or config.model or name,
+            online_model=endpoint.online_model or (None if endpoint.model else config.online_model),
+            api_key_env=endpoint.api_key_env or (None if endpoint.api_key_file else config.api_key_env),
+            api_key_file=endpoint.api_key_file or (None if endpoint.api_key_env else config.api_key_file),
+            api_key_header=endpoint.api_key_header or config.api_key_header,
+            headers_env=config.headers_env if endpoint.headers_env is None else endpoint.headers_env,
         )
-        for each in config.endpoints or (EndpointConfig(base_url=default),)
+        for endpoint in config.endpoints or (EndpointConfig(base_url=default),)
     ]
 
 

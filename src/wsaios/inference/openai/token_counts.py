@@ -57,10 +57,10 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
 
 
 def _count(parts: list[dict[str, Any]], names: tuple[str, ...]) -> int | None:
-    found: int | None = None
+    largest: int | None = None
     for part in parts:
         for name in names:
             count = part.get(name)
-            if isinstance(count, int | float) and count >= (found or 0):
-                found = int(count)
-    return found
+            if isinstance(count, int | float) and count >= (largest or 0):
+                largest = int(count)
+    return largest

@@ -80,9 +80,9 @@ class GeminiBatches:
 
     async def find(self, job: Job, others: Container[str]) -> Search:  # noqa: ARG002  # the token decides
         """Page through all jobs, since their order is not documented."""
-        async for each in self._listed("/batches", "operations"):
-            if (each.get("metadata") or {}).get("displayName") == _display_name(job):
-                return Search(self._status(each))
+        async for operation in self._listed("/batches", "operations"):
+            if (operation.get("metadata") or {}).get("displayName") == _display_name(job):
+                return Search(self._status(operation))
         return Search()
 
     async def status(self, batch: str) -> Status:
@@ -97,8 +97,8 @@ class GeminiBatches:
 
     async def download(self, status: Status, file: IO[bytes]) -> None:
         """Write the file of responses, which also has the errors."""
-        for each in status.files:
-            path = f"/{self._version}{_path(each)}:download"
+        for name in status.files:
+            path = f"/{self._version}{_path(name)}:download"
             try:
                 await self._http.download(self._root, path, file, alt="media")
             except ApiError as error:
@@ -125,10 +125,10 @@ class GeminiBatches:
         files = list(job.files)
         if not files:
             listed = self._listed("/files", "files")
-            files = [each["name"] async for each in listed if each.get("displayName") == _display_name(job)]
-        for each in filter(None, (*files, job.id)):
+            files = [file["name"] async for file in listed if file.get("displayName") == _display_name(job)]
+        for name in filter(None, (*files, job.id)):
             try:
-                await self._http.delete(self.server, _path(each))
+                await self._http.delete(self.server, _path(name))
             except ApiError as error:
                 # A file that is gone gives 403. The name of a file of responses is too long for this route.
                 if not re.search("may not exist|cannot be more than", str(error)):
@@ -138,8 +138,8 @@ class GeminiBatches:
         after: dict[str, str] = {}
         while True:
             page = await self._http.get(self.server, path, pageSize="100", **after)
-            for each in page.get(field) or ():
-                yield each
+            for resource in page.get(field) or ():
+                yield resource
             if not page.get("nextPageToken"):
                 return
             after = {"pageToken": page["nextPageToken"]}
@@ -172,7 +172,7 @@ class GeminiBatches:
 def _in_snake_case(value: Any) -> Any:
     """Return a result with OpenAI's field names. In a batch, Gemini writes them like ``promptTokens``."""
     if isinstance(value, dict):
-        return {_CAPITAL.sub(r"_\g<0>", name).lower(): _in_snake_case(each) for name, each in value.items()}
+        return {_CAPITAL.sub(r"_\g<0>", name).lower(): _in_snake_case(member) for name, member in value.items()}
     return list(map(_in_snake_case, value)) if isinstance(value, list) else value
 
 

@@ -60,7 +60,7 @@ class Account(NamedTuple):
 def adapter_of(model: ServedModel) -> Adapter:
     """Return what prepares the requests to the endpoint that gets the batches of a model with a batch API."""
     backend = cast("OpenAiModel", model.backend)
-    return backend.adapters.of(next(each for each in backend.endpoints if each.weight))
+    return backend.adapters.of(next(endpoint for endpoint in backend.endpoints if endpoint.weight))
 
 
 class Host:
@@ -91,7 +91,7 @@ class Host:
     def endpoints(self, handler: str) -> list[EndpointConfig]:
         """Return the endpoints of a handler's model, those that are only for failover last."""
         model = self.model(handler)
-        return [] if model is None else sorted(model.backend.endpoints, key=lambda each: not each.weight)
+        return [] if model is None else sorted(model.backend.endpoints, key=lambda endpoint: not endpoint.weight)
 
     def account(self, handler: str, backend: str, endpoint: EndpointConfig) -> Account:
         """Return an endpoint's batch API. Raises `ModelUnavailable` if its key is missing."""
@@ -112,16 +112,16 @@ class Host:
     def account_of(self, job: Job) -> Account:
         """Return the account that has a job or, if the settings have changed, the likeliest one."""
         stored = [] if job.endpoint is None else [msgspec.convert(job.endpoint, EndpointConfig)]
-        found = []
+        accounts = []
         problem = ModelUnavailable(job.handler.removeprefix(MODEL), "this process does not have its settings")
         for endpoint in (*stored, *self.endpoints(job.handler)):
             try:
-                found.append(self.account(job.handler, job.backend, endpoint))
+                accounts.append(self.account(job.handler, job.backend, endpoint))
             except ModelUnavailable as error:
                 problem = error
-        if not found:
+        if not accounts:
             raise problem
-        return next((each for each in found if each.digest == job.account), found[0])
+        return next((account for account in accounts if account.digest == job.account), accounts[0])
 
     def jobs(self) -> list[Job]:
         """Return the open jobs."""
@@ -194,7 +194,9 @@ class Failures:
         definition = host.definition(self._batch)
         stop = None
         if cause in {Cause.ACCOUNT, Cause.REQUEST} or (not isinstance(error, OSError) and cause == Cause.NONE):
-            reason = "not_found" if hint else "account" if cause == Cause.ACCOUNT else "provider_batch"
+            reason = "account" if cause == Cause.ACCOUNT else "provider_batch"
+            if hint:
+                reason = "not_found"
             stop = Stop(reason, f"{error}{hint}") if self.count >= _ACCOUNT_FAILURES else None
         elif cause != Cause.RATE_LIMIT and time.monotonic() - self._since_s >= definition.outage_timeout_s:
             stop = Stop("outage", str(error)) if sending or definition.on_stop == "pause" else None

@@ -194,34 +194,48 @@ class RunningJob:
     async def _poll(self, api: BatchApi, status: Status | None) -> Status:
         """Return the status once the batch has ended, cancelling it if it is no longer wanted."""
         wait_s = FIRST_POLL_S
-        polls = 0
+        polls_while_cancelling = 0
         output_due_s = None
         while True:
             status = status or await api.status(self.job.id)
             # A download that fails is repeated from here, and its failures have to add up.
             if not status.ended or safe_name(status.state) != self.job.state:
                 self._failures.count = 0
+
             if not status.ended and self._has_to_cancel() and await self._may_cancel():
-                if not self._is_cancelling:
+                if self._is_cancelling:
+                    polls_while_cancelling += 1
+                else:
                     self._is_cancelling = True
                     wait_s = FIRST_POLL_S
-                elif (polls := polls + 1) == 1 and not self._is_abandoned():
-                    self._warn("waiting for the provider to confirm a cancellation, so that no row is paid for twice")
-                if status.state not in CANCELLING:
-                    # It is refused if the batch has ended meanwhile, and is repeated if not.
-                    with suppress(ApiError):
-                        status = await api.cancel(self.job.id)
+                status = await self._request_cancellation(api, status, warn=polls_while_cancelling == 1)
             await self._save(status)
+
             if status.lacks_output and output_due_s is None:
-                output_due_s = time.monotonic() + LISTING_DELAY_S
-                self._warn(
-                    "a provider's batch has ended without its output file; waiting for that before sending again"
-                )
-            if status.ended and not (status.lacks_output and time.monotonic() < (output_due_s or 0)):
+                output_due_s = self._start_wait_for_output()
+            awaits_output = status.lacks_output and time.monotonic() < (output_due_s or 0)
+            if status.ended and not awaits_output:
                 return status
+
             await self._rest(wait_s, busy=status.ended, cancels=not (self._is_cancelling or status.ended))
             status = None
-            wait_s = min(_CANCELLING_POLL_S if self._is_cancelling else LAST_POLL_S, wait_s * BACKOFF)
+            longest_wait_s = _CANCELLING_POLL_S if self._is_cancelling else LAST_POLL_S
+            wait_s = min(longest_wait_s, wait_s * BACKOFF)
+
+    async def _request_cancellation(self, api: BatchApi, status: Status, *, warn: bool) -> Status:
+        """Ask the provider to cancel the batch, unless it already is doing so. Return the newest status."""
+        if warn and not self._is_abandoned():
+            self._warn("waiting for the provider to confirm a cancellation, so that no row is paid for twice")
+        if status.state not in CANCELLING:
+            # The request is refused if the batch has ended meanwhile. Otherwise the next poll repeats it.
+            with suppress(ApiError):
+                return await api.cancel(self.job.id)
+        return status
+
+    def _start_wait_for_output(self) -> float:
+        """Warn of a missing output file, and return the monotonic time until which it may still appear."""
+        self._warn("a provider's batch has ended without its output file; waiting for that before sending again")
+        return time.monotonic() + LISTING_DELAY_S
 
     async def _delete(self, api: BatchApi) -> None:
         for tries in range(1, _DELETE_TRIES + 1):

@@ -41,7 +41,7 @@ async def online_refusal(host: Host, handler: str, *, always_ask: bool) -> str:
     if model is None or model.config.backend != OPENAI:
         return ""
     hint = f"set online_model in the settings of {model.name} to a deployment of the same model that takes them"
-    is_named = any(each.online_model for each in endpoints)
+    is_named = any(endpoint.online_model for endpoint in endpoints)
     if not is_named and len(endpoints) == 1 and re.search(AZURE_URL, endpoints[0].base_url):
         return f"Azure's batch deployments refuse online calls; {hint}"
     url = _URLS[model.backend.api]

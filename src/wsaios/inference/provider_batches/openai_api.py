@@ -52,7 +52,7 @@ class OpenAiBatches:
 
     def __init__(self, http: BatchHttp, server: Server) -> None:
         self._http = http
-        self._dialect = next(each for each in DIALECTS if re.search(each.url, server.base_url))
+        self._dialect = next(dialect for dialect in DIALECTS if re.search(dialect.url, server.base_url))
         self._model = server.model
         # Azure has files and batches beside its deployments.
         self.server = replace(server, base_url=DEPLOYMENT.sub("/openai", server.base_url))
@@ -104,7 +104,7 @@ class OpenAiBatches:
                 token = (batch.get("metadata") or {}).get(_TOKEN_KEY)
                 if token == job.token or batch.get("input_file_id") in job.files:
                     return Search(self._status(batch))
-            times = [each.get("created_at") or 0 for each in batches]
+            times = [batch.get("created_at") or 0 for batch in batches]
             # Only a page that is sorted shows that all later ones are older.
             is_past = times and times[0] > times[-1] > 0 and times[-1] < job.creating_us / 1e6 - CLOCK_SKEW_S
             if is_past or not (batches and page.get("has_more")):
@@ -121,8 +121,8 @@ class OpenAiBatches:
 
     async def download(self, status: Status, file: IO[bytes]) -> None:
         """Write the output file and the error file."""
-        for each in status.files:
-            await self._http.download(self.server, _path("files", each) + "/content", file)
+        for file_id in status.files:
+            await self._http.download(self.server, _path("files", file_id) + "/content", file)
 
     def succeeded(self, line: dict[str, Any]) -> bool:
         """Return whether a result line has an answer."""
@@ -137,9 +137,9 @@ class OpenAiBatches:
         files = list(job.files)
         if not files:
             listed = (await self._http.get(self.server, "/files", purpose="batch"))["data"] or []
-            files = [each["id"] for each in listed if each.get("filename") == _file_name(job)]
-        for each in files:
-            await self._http.delete(self.server, _path("files", each))
+            files = [file["id"] for file in listed if file.get("filename") == _file_name(job)]
+        for file_id in files:
+            await self._http.delete(self.server, _path("files", file_id))
 
     def _status(self, batch: dict[str, Any]) -> Status:
         state = str(batch["status"])
@@ -155,8 +155,8 @@ class OpenAiBatches:
             done=int(done or 0),
             files=tuple(str(batch[name]) for name in ("output_file_id", "error_file_id") if batch.get(name)),
             errors=tuple(
-                (each["line"] - 1 if type(each.get("line")) is int else None, error_of(self.server, 400, each))
-                for each in errors or [{"message": "the batch has failed"}] * (state == "failed")
+                (error["line"] - 1 if type(error.get("line")) is int else None, error_of(self.server, 400, error))
+                for error in errors or [{"message": "the batch has failed"}] * (state == "failed")
             ),
             lacks_output=state in _ENDED and has_answers and not batch.get("output_file_id"),
         )

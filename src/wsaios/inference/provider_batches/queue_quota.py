@@ -39,8 +39,8 @@ def is_queue_full(error: ApiError) -> bool:
 
 def stated_limit(error: ApiError) -> int | None:
     """Return the limit in tokens that a refusal names."""
-    found = _STATED.search(str(error))
-    return int(found[1].replace(",", "")) if found else None
+    match = _STATED.search(str(error))
+    return int(match[1].replace(",", "")) if match else None
 
 
 class QueueQuota:
@@ -66,8 +66,8 @@ class QueueQuota:
         if stated := stated_limit(error):
             self.stated = round(stated * _OF_STATED)
         explains = self.stated is not None and self.stated < tokens + others
-        found = self.stated if explains and self.stated else others + tokens // 2
-        self.tokens = max(1, min(found, self.tokens or found))
+        estimate = self.stated if explains and self.stated else others + tokens // 2
+        self.tokens = max(1, min(estimate, self.tokens or estimate))
         if not others:
             self.not_before_s = time.monotonic() + min(MAX_WAIT_S, FIRST_WAIT_S * (2 ** min(self._refusals, 9) - 1))
             self._refusals += 1
@@ -92,7 +92,7 @@ class QueueQuotas:
         key = f"{account}/{handler}"
         if key not in self._loaded:
             try:
-                stored = [msgspec.json.decode(each.value) for each in await self._records.get(_COLLECTION, [key])]
+                stored = [msgspec.json.decode(record.value) for record in await self._records.get(_COLLECTION, [key])]
             except LedgerUnavailable:
                 stored = []
             self._loaded.setdefault(key, QueueQuota(*stored[0]) if stored else QueueQuota())

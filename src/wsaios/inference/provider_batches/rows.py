@@ -150,9 +150,9 @@ def _held_once(reading: bytes) -> bytes:
 
 def sent_rows(lines: Sequence[Line]) -> SentRows:
     """Return the record for the lines of a job."""
-    readings = {each: at for at, each in enumerate(dict.fromkeys(line.reading for line in lines))}
+    readings = {reading: at for at, reading in enumerate(dict.fromkeys(line.reading for line in lines))}
     return SentRows(
-        [msgspec.json.decode(each, type=Reading) for each in readings],
+        [msgspec.json.decode(reading, type=Reading) for reading in readings],
         [SentRow(line.size.ref, readings[line.reading], line.size.input_tokens, line.cache_key) for line in lines],
     )
 
@@ -201,7 +201,9 @@ class AnswerReader:
                 return self._failed(row, reading, error)
         if response is None:
             return Outcome([Returned(*row.ref)])
-        self._answered, self._charges, given = True, [], _input_of(reading)
+        self._answered = True
+        self._charges = []
+        given = _input_of(reading)
 
         async def call(_: object) -> list[Answer]:
             return [self._output(row, reading, given, response)]
@@ -291,7 +293,7 @@ def _request(given: ModelInput, kind: str) -> tuple[str, dict[str, Any]]:
 
 def _attachments_of(given: ModelInput) -> tuple[int, int, int]:
     """Return the number of images, the number of other attachments, and the size of all in bytes."""
-    contents = (each["content"] for each in given.messages if isinstance(each.get("content"), list))
+    contents = (message["content"] for message in given.messages if isinstance(message.get("content"), list))
     parts = [part for content in contents for part in content if isinstance(part, dict) and "text" not in part]
     images = sum("image_url" in part for part in parts)
     return images, len(parts) - images, sum(len(msgspec.json.encode(part)) for part in parts)

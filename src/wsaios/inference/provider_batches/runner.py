@@ -63,9 +63,11 @@ class ProviderBatchRunner:
         if core is None or self._adopting or core.reuse.is_busy(batch) or batch not in core.table.batches:
             return False
         awaited = core.table.batches[batch].meta.get(AWAITED_JOBS, ())
-        jobs = [each for each in self._jobs.values() if each.job.batch == batch or each.job.token in awaited]
+        jobs = [
+            running for running in self._jobs.values() if running.job.batch == batch or running.job.token in awaited
+        ]
         senders = [sender for (number, _), sender in self._senders.items() if number == batch]
-        if not jobs or not all(each.waits for each in (*jobs, *senders)):  # type: ignore[attr-defined]
+        if not jobs or not all(worker.waits for worker in (*jobs, *senders)):  # type: ignore[attr-defined]
             return False
         if not senders and core.cycle.provider_rows.has_ready(batch):
             return False
@@ -105,7 +107,7 @@ class ProviderBatchRunner:
                     raise
                 except (LedgerUnavailable, Unacknowledged):
                     await host.sleep(FIRST_POLL_S)
-            refs = {row.ref for each in self._jobs.values() for row in each.sent.rows}
+            refs = {row.ref for running in self._jobs.values() for row in running.sent.rows}
             await host.act(AdoptRows(refs.union(*(sender.refs for sender in self._senders.values()))))
         except NotRunning:
             pass

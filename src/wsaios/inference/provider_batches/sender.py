@@ -92,7 +92,7 @@ class Sender:
     def add(self, attempts: Sequence[Attempt]) -> None:
         """Accept attempts."""
         self._inbox += attempts
-        self.refs.update((each.task, each.fence) for each in attempts)
+        self.refs.update((attempt.task, attempt.fence) for attempt in attempts)
 
     async def run(self) -> None:
         """Send the rows. Those that cannot be sent are given back."""
@@ -154,7 +154,11 @@ class Sender:
             host.log.warning(message, batch=encode(self._batch, "batch"), reason=refusal)
             return
         await host.act(StartOnline(self._batch, name))
-        self._inbox, self._lines, self._size_bytes, self._cache_keys, self._repeats = [], [], 0, set(), []
+        self._inbox = []
+        self._lines = []
+        self._size_bytes = 0
+        self._cache_keys = set()
+        self._repeats = []
         await self._report([Returned(*ref) for ref in self.refs])
 
     async def _gets_more(self) -> bool:
@@ -174,9 +178,9 @@ class Sender:
         attempts = self._inbox
         self._inbox = []
         self.waits = False
-        largest = max(len(each.payload) for each in attempts)
+        largest = max(len(attempt.payload) for attempt in attempts)
         self._step_rows = max(1, min(_STEP_ROWS, _STEP_BYTES // (largest + 1)))
-        if any(each.number > 1 or each.saved for each in attempts):
+        if any(attempt.number > 1 or attempt.saved for attempt in attempts):
             self._linger_s = RETRY_LINGER_S
         reports: list[Report] = []
         inputs: list[tuple[Attempt, ModelInput]] = []
@@ -236,9 +240,9 @@ class Sender:
             account=account.digest,
             origin=account.origin,
         )
-        admission: Admission = await host.act(OpenJob(job, [each.size for each in lines])) if lines else _NO_ROOM
-        gone = {each.size.ref for each in lines} - {lines[at].size.ref for at in admission.waiting}
-        self._lines = [each for each in self._lines if each.size.ref not in gone]
+        admission: Admission = await host.act(OpenJob(job, [line.size for line in lines])) if lines else _NO_ROOM
+        gone = {line.size.ref for line in lines} - {lines[at].size.ref for at in admission.waiting}
+        self._lines = [line for line in self._lines if line.size.ref not in gone]
         self._size_bytes = sum(map(_bytes_of, self._lines))
         self.refs -= gone
         if admission.job is not None:
@@ -273,7 +277,7 @@ class Sender:
         size_bytes = 0
         record_bytes = 0
         tokens = 0
-        for line in (each for each in self._lines if each.path == self._lines[0].path):
+        for line in (line for line in self._lines if line.path == self._lines[0].path):
             size_bytes = size_bytes + _bytes_of(line)
             tokens = tokens + line.size.input_tokens
             record_bytes += _ID_BYTES // 2 + len(line.cache_key) + len(line.reading) * (line.reading not in readings)
@@ -293,7 +297,7 @@ class Sender:
         if error is None:
             self._failures.count = 0
         elif isinstance(error, ApiError) and (is_queue_full(error) or self._is_limited_by_size(job, error)):
-            others = sum(each.input_tokens for each in self._unsettled() if each.token != job.token)
+            others = sum(other.input_tokens for other in self._unsettled() if other.token != job.token)
             await host.quotas.refused(job, error, others)
         elif isinstance(error, ApiError) and error.status_code in _NO_API:
             stop = Stop("provider_batch", f"the server seems to have none, so send the rows online instead: {error}")
@@ -311,7 +315,9 @@ class Sender:
         await self._host.sleep(LAST_POLL_S, lambda: self._inbox or not self._own_jobs())
         self.waits = False
         if not self._own_jobs():
-            repeats, self._repeats, self._cache_keys = self._repeats, [], set()
+            repeats = self._repeats
+            self._repeats = []
+            self._cache_keys = set()
             await self._report([Returned(*ref) for ref in repeats])
 
     def _may_send(self) -> bool:
@@ -327,7 +333,7 @@ class Sender:
     async def _report(self, reports: list[Report]) -> None:
         if reports:
             await self._host.act(ReportRows(reports))
-            self.refs -= {(each.task, each.fence) for each in reports}  # type: ignore[union-attr]
+            self.refs -= {(report.task, report.fence) for report in reports}  # type: ignore[union-attr]
 
 
 _NO_ROOM: Final = Admission(None, [], [])

@@ -33,7 +33,7 @@ class _Choice(msgspec.Struct):
 def request_of(given: ModelInput) -> dict[str, Any]:
     """Return the body, without its model, for an input that has passed `check_decision_input`."""
     labels = labels_in(given.schema) or {}
-    turns = [{"role": each["role"], "content": ModelInput([each]).text} for each in given.messages]
+    turns = [{"role": message["role"], "content": ModelInput([message]).text} for message in given.messages]
     # The question lists the labels, so the text that lists them for a chat model would only be paid for.
     turns[-1]["content"] = turns[-1]["content"].removesuffix(label_instruction(labels)).removesuffix("\n\n")
     instructions = turns.pop(0)["content"] if starts_with_system(turns) else ""
@@ -49,7 +49,7 @@ def shown_request(given: ModelInput) -> dict[str, Any]:
     body = request_of(given)
     question = body["questions"][LABEL_KEY]
     parts = {"instructions": question["instructions"], "state": body["state"], "criteria": question["criteria"]}
-    texts = (each if isinstance(each, str) else json.dumps(each, ensure_ascii=False) for each in parts.values())
+    texts = (part if isinstance(part, str) else json.dumps(part, ensure_ascii=False) for part in parts.values())
     return {
         "messages": [{"role": name, "content": text} for name, text in zip(parts, texts, strict=True)],
         "params": {},
@@ -71,9 +71,9 @@ def output_of(document: dict[str, Any], given: ModelInput) -> ModelOutput:
         raise UnusableAnswer(f"the response has no choice in the System One format: {error}", paid) from None
     if answer.choice not in (labels_in(given.schema) or {}) or answer.choice not in answer.probabilities:
         raise UnusableAnswer("the model's choice is none of the labels, or has no probability", paid)
-    likeliest = sorted(answer.probabilities.items(), key=lambda each: -each[1])[: given.params.get("top_logprobs") or 0]
+    likeliest = sorted(answer.probabilities.items(), key=lambda pair: -pair[1])[: given.params.get("top_logprobs") or 0]
     token = _token(answer.choice, answer.probabilities[answer.choice])
-    logprobs = {"content": [token | {"top_logprobs": [_token(*each) for each in likeliest]}]}
+    logprobs = {"content": [token | {"top_logprobs": [_token(*pair) for pair in likeliest]}]}
     return replace(paid, value=answer.choice, logprobs=logprobs)
 
 

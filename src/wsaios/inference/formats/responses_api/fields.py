@@ -31,8 +31,8 @@ def optional(field: str, value: object, kind: type[T]) -> T:
 
 def objects(field: str, value: object) -> list[tuple[str, dict[str, Any]]]:
     """Return the path and the value of each object in an optional list."""
-    paths = ((f"{field}[{at}]", each) for at, each in enumerate(optional(field, value, list)))
-    return [(path, required(path, each, dict)) for path, each in paths]
+    paths = ((f"{field}[{at}]", member) for at, member in enumerate(optional(field, value, list)))
+    return [(path, required(path, member, dict)) for path, member in paths]
 
 
 def without_nulls(values: dict[str, Any]) -> dict[str, Any]:

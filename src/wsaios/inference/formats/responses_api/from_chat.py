@@ -61,7 +61,7 @@ def _settings(body: dict[str, Any]) -> dict[str, Any]:
         reasoning = {"effort": effort if effort in _EFFORTS else None, "summary": reasoning.get("summary")}
     function = {"type": "function", **dict.fromkeys(("description", "parameters", "strict"))}
     return {
-        "tools": [function | each.function for each in known_tools(body).values()],
+        "tools": [function | tool.function for tool in known_tools(body).values()],
         "tool_choice": choice,
         "text": without_nulls(text) | {"format": {"type": "text"} | defaults | without_nulls(wanted)},
         "reasoning": reasoning,

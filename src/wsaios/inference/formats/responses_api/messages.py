@@ -45,11 +45,11 @@ def plain_messages(messages: list[Message]) -> list[Message]:
     for at, given in enumerate(messages):
         plain.append(message := {name: value for name, value in given.items() if name != "thinking_blocks"})
         parts = message["content"] if message["role"] == "tool" and isinstance(message["content"], list) else []
-        if others := [each for each in parts if each["type"] != "text"]:
-            texts = [each["text"] for each in parts if each["type"] == "text"]
+        if others := [part for part in parts if part["type"] != "text"]:
+            texts = [part["text"] for part in parts if part["type"] == "text"]
             message["content"] = "\n".join(texts) or "The result is attached to the next message."
             attached += [{"type": "text", "text": f"From the result of {message['tool_call_id']}:"}, *others]
-        if attached and [each["role"] for each in messages[at + 1 : at + 2]] != ["tool"]:
+        if attached and [following["role"] for following in messages[at + 1 : at + 2]] != ["tool"]:
             plain.append({"role": "user", "content": attached})
             attached = []
     return plain
@@ -92,9 +92,9 @@ class _Conversation:
         if role is None:
             raise InvalidInput(f"{path}.role", f"must be one of {', '.join(_ROLES)}")
         content = (_content if role == "user" else _text)(f"{path}.content", item.get("content"))
-        if role == "assistant" and isinstance(content, str) and (found := _ONLY_THINKING.fullmatch(content.strip())):
+        if role == "assistant" and isinstance(content, str) and (match := _ONLY_THINKING.fullmatch(content.strip())):
             # This is how Pydantic AI returns a reasoning item that it knows only by its summary.
-            self._reasoning += found[1].strip()
+            self._reasoning += match[1].strip()
             return
         last = self.messages[-1] if self.messages else {}
         if role != "assistant":
@@ -145,7 +145,7 @@ def item_type(item: dict[str, Any]) -> object:
 def _content(path: str, content: object) -> str | list[dict[str, Any]]:
     if not isinstance(content, list):
         return required(path, content, str)
-    parts = [_part(at, each) | _marker(each) for at, each in objects(path, content)]
+    parts = [_part(at, part) | _marker(part) for at, part in objects(path, content)]
     return _joined(parts) if len(parts) == 1 else parts
 
 
@@ -158,8 +158,8 @@ def _text(path: str, content: object) -> str | list[dict[str, Any]]:
 
 def _joined(content: str | list[dict[str, Any]]) -> str | list[dict[str, Any]]:
     """Return parts as one text, unless one is more than a text."""
-    if isinstance(content, list) and all(each.keys() == {"type", "text"} for each in content):
-        return "\n".join(each["text"] for each in content)
+    if isinstance(content, list) and all(part.keys() == {"type", "text"} for part in content):
+        return "\n".join(part["text"] for part in content)
     return content
 
 

@@ -105,7 +105,7 @@ class Output:
         fields: dict[str, Any] = {"delta": text}
         if kind == "output_text":
             self.answer_chars += len(text)
-            fields["logprobs"] = [_logprob(each) | {"top_logprobs": _alternatives(each)} for each in logprobs]
+            fields["logprobs"] = [_logprob(token) | {"top_logprobs": _alternatives(token)} for token in logprobs]
             part["logprobs"] += fields["logprobs"]
         _add_to_part(self._emit, self._place(), kind, fields)
 
@@ -267,7 +267,7 @@ def _logprobs_of(part: Item) -> dict[str, Any]:
 
 
 def _alternatives(token: dict[str, Any]) -> list[dict[str, Any]]:
-    return [_logprob(each) for each in token.get("top_logprobs") or ()]
+    return [_logprob(alternative) for alternative in token.get("top_logprobs") or ()]
 
 
 def _logprob(token: dict[str, Any]) -> dict[str, Any]:

@@ -14,13 +14,13 @@ def created_ids(response: dict[str, Any]) -> set[str]:
     ids = [response.get("id")]
     for item in response["output"]:
         ids += (item.get("id"), item.get("container_id"), _member(item.get("environment"), "container_id"))
-    return {each for each in ids if isinstance(each, str)}
+    return {identifier for identifier in ids if isinstance(identifier, str)}
 
 
 def mentioned_ids(body: dict[str, Any]) -> set[str]:
     """Return all ids in a request by which a server might look something up."""
     ids = [*(value for _, value in _references(body)), *(item.get("id") for item in _items(body))]
-    return {each for each in ids if isinstance(each, str)}
+    return {identifier for identifier in ids if isinstance(identifier, str)}
 
 
 def confined(body: dict[str, Any], own: Collection[str]) -> dict[str, Any]:
@@ -53,17 +53,17 @@ def _has_thinking(item: dict[str, Any]) -> bool:
 def _references(body: dict[str, Any]) -> Iterator[tuple[str, object]]:
     """Yield the field and the id of each reference that the request cannot do without."""
     comparison = _member(body.get("prompt_cache_options"), "comparison_response_id")
-    found = {"previous_response_id": body.get("previous_response_id")}
-    found["prompt_cache_options.comparison_response_id"] = comparison
+    references = {"previous_response_id": body.get("previous_response_id")}
+    references["prompt_cache_options.comparison_response_id"] = comparison
     for at, tool in enumerate(body.get("tools") or ()):
         container = _member(tool, "container")
-        found[f"tools[{at}].container"] = None if isinstance(container, dict) else container
-        found[f"tools[{at}].environment.container_id"] = _member(_member(tool, "environment"), "container_id")
+        references[f"tools[{at}].container"] = None if isinstance(container, dict) else container
+        references[f"tools[{at}].environment.container_id"] = _member(_member(tool, "environment"), "container_id")
     for at, item in enumerate(_items(body)):
-        found[f"input[{at}].id"] = item.get("id") if item_type(item) == "item_reference" else None
-        found[f"input[{at}].container_id"] = item.get("container_id")
-        found[f"input[{at}].approval_request_id"] = item.get("approval_request_id")
-    return ((field, value) for field, value in found.items() if value is not None)
+        references[f"input[{at}].id"] = item.get("id") if item_type(item) == "item_reference" else None
+        references[f"input[{at}].container_id"] = item.get("container_id")
+        references[f"input[{at}].approval_request_id"] = item.get("approval_request_id")
+    return ((field, value) for field, value in references.items() if value is not None)
 
 
 def _items(body: dict[str, Any]) -> list[dict[str, Any]]:

@@ -40,7 +40,7 @@ def with_defaults(body: dict[str, Any], system: str | None, params: Mapping[str,
     """Return a request with a model's system text and its chat parameters, as far as Responses has them."""
     defaults = {name: value for name, value in params.items() if name not in _RENAMED and name not in _ONLY_CHAT}
     if tools := params.get("tools"):
-        defaults["tools"] = [_flattened(each, "function") for each in tools] if isinstance(tools, list) else tools
+        defaults["tools"] = [_flattened(tool, "function") for tool in tools] if isinstance(tools, list) else tools
     if choice := params.get("tool_choice"):
         defaults["tool_choice"] = _flattened(choice, "function")
     if limit := params.get("max_completion_tokens") or params.get("max_tokens"):

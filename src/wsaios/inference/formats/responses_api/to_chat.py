@@ -51,8 +51,8 @@ def _tools(body: dict[str, Any], *, keeps_tools: bool) -> dict[str, Any]:
     tools = tools_of(body)
     choice = body.get("tool_choice")
     if isinstance(choice, dict) and choice.get("type") == "allowed_tools":
-        names = [each.get("name") or "" for _, each in objects("tool_choice.tools", choice.get("tools"))]
-        allowed = {name: each for name, each in tools.items() if each.name in names or each.namespace in names}
+        names = [tool.get("name") or "" for _, tool in objects("tool_choice.tools", choice.get("tools"))]
+        allowed = {name: tool for name, tool in tools.items() if tool.name in names or tool.namespace in names}
         choice = choice.get("mode")
         if keeps_tools and 0 < len(allowed) < len(tools):
             listed = [{"type": "function", "function": {"name": name}} for name in allowed]
@@ -64,13 +64,13 @@ def _tools(body: dict[str, Any], *, keeps_tools: bool) -> dict[str, Any]:
             raise untranslatable("tool_choice.type", f"a tool of the type {choice.get('type')!r:.80}")
         name = function_name("tool_choice", choice)
         if name not in tools:
-            name = next((known for known, each in tools.items() if each.name == name), name)
+            name = next((known for known, tool in tools.items() if tool.name == name), name)
         choice = {"type": "function", "function": {"name": name}}
     if not tools and choice in (None, "auto", "none"):
         return {}
     functions = [
-        without_nulls({"type": "function", "function": each.function, "cache_control": each.cache_control})
-        for each in tools.values()
+        without_nulls({"type": "function", "function": tool.function, "cache_control": tool.cache_control})
+        for tool in tools.values()
     ]
     parallel = body.get("parallel_tool_calls")
     return without_nulls({"tools": functions, "tool_choice": choice, "parallel_tool_calls": parallel})
@@ -105,9 +105,9 @@ def _reasoning(body: dict[str, Any]) -> dict[str, Any]:
 
 def _logprobs(body: dict[str, Any]) -> dict[str, Any]:
     include = optional("include", body.get("include"), list)
-    for at, each in enumerate(include):
-        if each not in (_LOGPROBS, _ENCRYPTED_REASONING):
-            raise untranslatable(f"include[{at}]", f"{each!r:.80}")
+    for at, included in enumerate(include):
+        if included not in (_LOGPROBS, _ENCRYPTED_REASONING):
+            raise untranslatable(f"include[{at}]", f"{included!r:.80}")
     if top := body.get("top_logprobs"):
         return {"logprobs": True, "top_logprobs": top}
     return {"logprobs": True} if _LOGPROBS in include else {}

@@ -85,6 +85,6 @@ def _tool(path: str, tool: dict[str, Any], namespace: dict[str, Any]) -> Tool:
     fields = {"parameters": _TEXT_PARAMETERS} if custom else {name: tool.get(name) for name in ("parameters", "strict")}
     if custom and (grammar := optional(f"{path}.format", tool.get("format"), dict)).get("definition"):
         texts.append(f"The input must match this {grammar.get('syntax')} grammar:\n{grammar['definition']}")
-    description = "\n\n".join(str(each) for each in texts if each) or None
+    description = "\n\n".join(str(text) for text in texts if text) or None
     fields = without_nulls({**function, "description": description, **fields})
     return Tool(tool["name"], namespace.get("name"), custom, fields, tool.get("cache_control"))
