@@ -76,10 +76,10 @@ def copy(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, fai
             listener.phase("verify", total)
             _compare(source, target, listener, counts)
             failpoint("copy.compared")
-            found = target.check()
-            if found:
+            inconsistencies = target.check()
+            if inconsistencies:
                 # The two ledgers were just found to be equal, so the source has the same problems.
-                problem = f"the ledger is inconsistent: {'; '.join(found)}"
+                problem = f"the ledger is inconsistent: {'; '.join(inconsistencies)}"
                 raise LedgerBroken(source.name, f"{problem}; the identical copy in {target.name} is unfinished")
         # Detect a takeover by another owner before the copy is marked complete.
         source.renew()

@@ -121,8 +121,10 @@ def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
 
 def record_changes(batch: Commit) -> tuple[list[RecordChange], list[RecordChange]]:
     """Return the records that a commit stores and those that it deletes, going by the last change of each key."""
-    latest = {(each.collection, each.key): each for each in batch.records}.values()
-    return [each for each in latest if each.value is not None], [each for each in latest if each.value is None]
+    latest = {(change.collection, change.key): change for change in batch.records}.values()
+    return [change for change in latest if change.value is not None], [
+        change for change in latest if change.value is None
+    ]
 
 
 def entries_of(rows: Iterable[Sequence[Any]]) -> list[IndexEntry]:
@@ -135,9 +137,11 @@ def entries_of(rows: Iterable[Sequence[Any]]) -> list[IndexEntry]:
 
 def entry_changes(batch: Commit) -> list[tuple[str, list[IndexEntry]]]:
     """Return the statements that write a commit's entries of the index of answers, each with its distinct entries."""
-    put = {(each.task, each.handler): each for each in batch.entries if each.digest}
-    changed = {(each.task, each.handler): each for each in batch.entries if not each.digest}
-    return [(name, [*each.values()]) for name, each in (("answers_put", put), ("answers_change", changed)) if each]
+    put = {(entry.task, entry.handler): entry for entry in batch.entries if entry.digest}
+    changed = {(entry.task, entry.handler): entry for entry in batch.entries if not entry.digest}
+    return [
+        (name, [*entries.values()]) for name, entries in (("answers_put", put), ("answers_change", changed)) if entries
+    ]
 
 
 def check_row_count(ledger: str, write: Write, changed: int) -> None:

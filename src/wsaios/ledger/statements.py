@@ -25,16 +25,16 @@ def statements(database: str, *names: str) -> Mapping[str, str]:
     Raises:
         ValueError: two statements have the same name.
     """
-    found: dict[str, str] = {}
+    queries: dict[str, str] = {}
     folder = files("wsaios.ledger") / database / "queries"
     for name in names:
         text = (folder / f"{name}.sql").read_text("utf-8")
         for part in text.split(_MARK)[1:]:
             title, _, rest = part.partition("\n")
-            if title in found:
+            if title in queries:
                 raise ValueError(f"two statements are named {title!r}")
-            found[title] = "\n".join(line for line in rest.splitlines() if line and not line.startswith("--"))
-    return found
+            queries[title] = "\n".join(line for line in rest.splitlines() if line and not line.startswith("--"))
+    return queries
 
 
 def migrations(database: str) -> list[str]:
@@ -44,11 +44,11 @@ def migrations(database: str) -> list[str]:
         ValueError: the files are not numbered 1, 2, 3, ….
     """
     folder = files("wsaios.ledger") / database / "migrations"
-    found = sorted((entry for entry in folder.iterdir() if entry.name.endswith(".sql")), key=lambda entry: entry.name)
-    for number, entry in enumerate(found, 1):
+    scripts = sorted((entry for entry in folder.iterdir() if entry.name.endswith(".sql")), key=lambda entry: entry.name)
+    for number, entry in enumerate(scripts, 1):
         if not entry.name.startswith(f"{number:04}_"):
-            raise ValueError(f"expected migration number {number:04}, found {entry.name}")
-    return [entry.read_text("utf-8") for entry in found]
+            raise ValueError(f"expected migration number {number:04}, scripts {entry.name}")
+    return [entry.read_text("utf-8") for entry in scripts]
 
 
 def oldest_usable(database: str, known: int) -> int:

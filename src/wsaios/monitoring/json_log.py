@@ -58,7 +58,7 @@ def use_json_logs(level: int | str = "INFO") -> None:
         raise InvalidInput("level", f"must be a logging level such as INFO, not {level!r:.80}") from error
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonFormatter())
-    logging.root.handlers = [*(each for each in logging.root.handlers if not prints(each)), handler]
+    logging.root.handlers = [*(existing for existing in logging.root.handlers if not prints(existing)), handler]
     logging.captureWarnings(capture=True)
     for name in _CHATTY:
         if not logging.getLogger(name).level:

@@ -31,9 +31,9 @@ def named_types(arguments: Iterable[Argument]) -> tuple[Types, Choices]:
     choices: Choices = {}
     for argument in arguments:
         options = members(argument.annotation)
-        if all(each is NoneType or converter_of(each) is not None for each in options):
+        if all(option is NoneType or converter_of(option) is not None for option in options):
             values: dict[str, Any] = {}
-            types[argument.name] = [name for each in options for name in _names(each, values)]
+            types[argument.name] = [name for option in options for name in _names(option, values)]
             if values:
                 choices[argument.name] = values
     return types, choices
@@ -41,25 +41,25 @@ def named_types(arguments: Iterable[Argument]) -> tuple[Types, Choices]:
 
 def _names(kind: Any, values: dict[str, Any]) -> list[str]:
     if get_origin(kind) is Literal:
-        values |= {str(each): getattr(each, "value", each) for each in get_args(kind)}
+        values |= {str(literal): getattr(literal, "value", literal) for literal in get_args(kind)}
         return [_LITERAL]
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
-        values |= {name: each.value for name, each in kind.__members__.items()}
+        values |= {name: member.value for name, member in kind.__members__.items()}
         return [_ENUM + kind.__name__]
     if isinstance(kind, type) and issubclass(kind, datetime):
         return [datetime.__name__]
     bare = bytes if kind is bytearray else get_origin(kind) or scalar_type(kind) or kind
-    return [bare.__name__] if any(bare is each for each in _STANDARD) else ["list", "dict"]
+    return [bare.__name__] if any(bare is standard for standard in _STANDARD) else ["list", "dict"]
 
 
 def types_in_schema(schema: Mapping[str, Any]) -> Types:
     """Name the types that a JSON Schema of arguments shows. A worker of release 0.2.0 sends nothing else."""
-    found: Types = {}
+    types: Types = {}
     for name, own in schema.get("properties", {}).items():
-        kinds = [each.get("type") for each in own.get("anyOf", [own])] if isinstance(own, dict) else [None]
-        if all(isinstance(each, str) for each in kinds):
-            found[name] = [_JSON.get(str(each), "list" if each == "array" else "dict") for each in kinds]
-    return found
+        kinds = [option.get("type") for option in own.get("anyOf", [own])] if isinstance(own, dict) else [None]
+        if all(isinstance(kind, str) for kind in kinds):
+            types[name] = [_JSON.get(str(kind), "list" if kind == "array" else "dict") for kind in kinds]
+    return types
 
 
 def annotation_of(names: Sequence[str], values: Mapping[str, Any]) -> Any:

@@ -45,8 +45,11 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
     short = name.removeprefix(MODEL)
     served = registry.models.served.get(short)
     config = served.config if served is not None else registry.models.config.models.get(short, ModelConfig())
-    api = config.api if spec.model is None else "embeddings" if spec.model.embeds else "chat"
-    schema = config.schema if spec.model is None else spec.model.schema
+    api = config.api
+    schema = config.schema
+    if spec.model is not None:
+        api = "embeddings" if spec.model.embeds else "chat"
+        schema = spec.model.schema
     # The system text and the parameters are the operator's, so only what planning needs is told.
     settings: dict[str, Any] = {
         "api": api,
@@ -96,7 +99,10 @@ def function_stand_in(info: HandlerInfo, *, batched: bool = False) -> Callable[.
         for name in sorted({*required, *(info.accepts or ()), *info.types})
     }
     if batched:
-        fields = {name: each if name in required else NotRequired[each] for name, each in annotations.items()}
+        fields = {
+            name: annotation if name in required else NotRequired[annotation]
+            for name, annotation in annotations.items()
+        }
         row = TypedDict("row", fields)  # type: ignore[misc]
         parameters = [kind("rows", kind.POSITIONAL_OR_KEYWORD, annotation=list[row])]
     else:
@@ -116,7 +122,7 @@ def function_stand_in(info: HandlerInfo, *, batched: bool = False) -> Callable[.
 def _described(info: HandlerInfo, handler: Handler) -> HandlerInfo:
     taken = arguments_taken(handler.function, handler.context, batched=handler.batched)
     types, choices = named_types(taken)
-    fields = tuple(each.name for each in taken if each.required) if handler.batched else None
+    fields = tuple(argument.name for argument in taken if argument.required) if handler.batched else None
     return replace(info, revision=code_digest(handler.function)[:32], types=types, choices=choices, fields=fields)
 
 

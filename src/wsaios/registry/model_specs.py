@@ -50,11 +50,11 @@ class ModelSpecs:
     def outdated(self, specs: dict[str, HandlerSpec]) -> Iterator[HandlerSpec]:
         """Yield the specs that `completed` would now change. One new price can rule out all published ones."""
         for spec in list(specs.values()):
-            if (found := self.completed(spec)) != spec:
-                yield found
+            if (completed := self.completed(spec)) != spec:
+                yield completed
 
     def _in_dollars(self) -> bool:
-        return self._models.in_dollars() and all_in_dollars(each.price for each in self.offers.values())
+        return self._models.in_dollars() and all_in_dollars(offer.price for offer in self.offers.values())
 
     def _price_on_workers(self, name: str, config: ModelConfig, offered: PriceList | None) -> PriceList | None:
         """Prefer the scheduler's own price. Without one, the worker knows best where its endpoint is."""

@@ -170,7 +170,9 @@ class Registry:
         """Register a plugin's function with the plugin's options, apart from those that `overrides` has a value for."""
         function, own = self.from_plugins[name]
         options = own | {option: value for option, value in overrides.items() if value}
-        keywords = {each: options.pop(each) for each in ("lane", "batch_size", "max_wait_s") if each in options}
+        keywords = {
+            keyword: options.pop(keyword) for keyword in ("lane", "batch_size", "max_wait_s") if keyword in options
+        }
         return self.add_handler(name, function, options, **keywords)
 
     def _fingerprints(self, handler: Handler) -> tuple[str, ...]:
@@ -310,7 +312,7 @@ class Registry:
         model = name.removeprefix(MODEL)
         if not name.startswith(MODEL):
             self.add_handler(name, import_function(name, Path.cwd(), "handler"), implicit=True)
-        elif is_served(model, [each.removeprefix(MODEL) for each in self.specs if each.startswith(MODEL)]):
+        elif is_served(model, [known.removeprefix(MODEL) for known in self.specs if known.startswith(MODEL)]):
             self.add_model(model, *declaration(model, "openai", {}), implicit=True)
         else:
             built_in = resolve(model)

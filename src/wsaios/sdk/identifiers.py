@@ -43,7 +43,7 @@ def scope_of(target: object) -> Scope:
         return Scope("all")
     if text.startswith("lane:"):
         return Scope("lane", name=text.removeprefix("lane:"))
-    kind: Any = next((each for each in ("batch", "run") if text.startswith(f"{each}_")), "task")
+    kind: Any = next((prefix for prefix in ("batch", "run") if text.startswith(f"{prefix}_")), "task")
     return Scope(kind, number_of(text, kind))
 
 

@@ -127,7 +127,9 @@ def _in_this_process(job: MapJob, host: CommandHost, *, can_resume: bool) -> Any
 def _why_unusable(holder: Holder, options: dict[str, Any]) -> str | None:
     """Return why the scheduler that owns the ledger cannot run a blocking call with these options, if it cannot."""
     then = options.get("then")
-    if any(callable(each) for each in (options.get("handler"), *(then if isinstance(then, list | tuple) else [then]))):
+    if any(
+        callable(stage) for stage in (options.get("handler"), *(then if isinstance(then, list | tuple) else [then]))
+    ):
         return "a function cannot be sent to it, so use `await scheduler.map(…)` where it runs"
     with suppress(RuntimeError):  # no event loop runs in this thread
         asyncio.get_running_loop()

@@ -46,7 +46,7 @@ class ObservedEngine(LocalEngine):
 
     def outcomes(self) -> dict[str, int]:
         """Count the finished attempts by outcome. ``lost`` ones died with their process."""
-        return {**{each.name.lower(): self._verdicts[each] for each in Verdict}, "lost": self._lost}
+        return {**{verdict.name.lower(): self._verdicts[verdict] for verdict in Verdict}, "lost": self._lost}
 
     async def start(self, sink: OutcomeSink) -> None:
         """Create the lanes."""

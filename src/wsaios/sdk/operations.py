@@ -96,8 +96,8 @@ class Operations(ABC):
             WrongVersion: the scheduler is of release 0.2.0 or older.
         """
         encoded = await self._send(requests.ArgumentsOf(number_of(task_id)))
-        found: dict[str, Any] | None = msgspec.json.decode(encoded)
-        return found
+        arguments: dict[str, Any] | None = msgspec.json.decode(encoded)
+        return arguments
 
     async def history(self, task_id: str) -> list[Transition]:
         """Return every state change of a task, oldest first."""

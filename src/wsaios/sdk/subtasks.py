@@ -32,7 +32,9 @@ class Subtasks:
     def with_parent(self, options: dict[str, Any]) -> dict[str, Any]:
         """Return the options with the current call, if there is one, as the parent of the work."""
         call = self._wiring.engine.calling()
-        return options if call is None else {**options, LINEAGE: CallOf(tuple(each.task for each in call.attempts))}
+        return (
+            options if call is None else {**options, LINEAGE: CallOf(tuple(attempt.task for attempt in call.attempts))}
+        )
 
     def options(self, options: dict[str, Any], data: object = None) -> dict[str, Any]:
         """Return the options with the call as parent, and with its tenant unless they name one.

@@ -101,8 +101,8 @@ class Triggers:
         """
         if not name:
             raise InvalidInput("name", "must name a trigger")
-        (found,) = await self._send(requests.ListTriggers(name))
-        return found
+        (view,) = await self._send(requests.ListTriggers(name))
+        return view
 
     async def pause(self, name: str) -> TriggerView:
         """Stop a trigger from firing until `resume`. Times and events that occur meanwhile are skipped."""
@@ -205,10 +205,10 @@ def next_of(when: OnCron, count: int) -> list[datetime]:
     """
     check_integer("count", count, 1, MAX_TIMES)
     cron = Cron(when.expression, zone_of(when.tz, TRIGGER_PARSERS.zones))
-    found = list[datetime]()
+    firings = list[datetime]()
     at: int | None = int(time.time() * 1e6)
-    while at is not None and len(found) < count:
+    while at is not None and len(firings) < count:
         at = cron.after(at)
         if at is not None:
-            found.append(moment(at))
-    return found
+            firings.append(moment(at))
+    return firings

@@ -111,8 +111,8 @@ class WorkerProgram:
         for name in wanted:
             self._add(name, config, folder)
         if app is not None:
-            wanted += [each.name for each in app.handlers if each.name not in {API_HANDLER, CALLBACK_HANDLER}]
-        self._handlers = {each.name: each for each in registry.handlers if each.name in wanted}
+            wanted += [handler.name for handler in app.handlers if handler.name not in {API_HANDLER, CALLBACK_HANDLER}]
+        self._handlers = {handler.name: handler for handler in registry.handlers if handler.name in wanted}
         self.names = sorted(self._handlers)
         if not self.names:
             raise InvalidInput(option("handler"), f"give at least one, or list the handlers in [lanes.{self.lane}]")

@@ -141,10 +141,10 @@ class Workflow:
             raise InvalidDefinition(f"workflow {name!r}", tuple(self._flaw(finding) for finding in findings))
         return plan
 
-    def _flaw(self, found: Finding) -> Flaw:
-        inside = len(found.path) >= _STEP and found.path[0] == "steps"
-        source, line = self._step_locations[int(found.path[1])] if inside else self._location
-        return Flaw(source, line, 0, found.kind, found.message, found.name, found.suggestion)
+    def _flaw(self, finding: Finding) -> Flaw:
+        inside = len(finding.path) >= _STEP and finding.path[0] == "steps"
+        source, line = self._step_locations[int(finding.path[1])] if inside else self._location
+        return Flaw(source, line, 0, finding.kind, finding.message, finding.name, finding.suggestion)
 
     @classmethod
     def read(cls, path: str | Path) -> Self:
@@ -216,7 +216,7 @@ def check_arguments(plan: WorkflowPlan, find: Find) -> None:
         raise InvalidDefinition(f"workflow {plan.name!r}", tuple(_flaw(finding) for finding in findings))
 
 
-def _flaw(found: Finding) -> Flaw:
+def _flaw(finding: Finding) -> Flaw:
     """Convert a finding to a flaw located by its key path, such as ``steps[0].args``."""
-    location = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in found.path).lstrip(".")
-    return Flaw(location or "definition", 0, 0, found.kind, found.message, found.name, found.suggestion)
+    location = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in finding.path).lstrip(".")
+    return Flaw(location or "definition", 0, 0, finding.kind, finding.message, finding.name, finding.suggestion)

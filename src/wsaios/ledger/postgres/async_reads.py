@@ -82,11 +82,11 @@ async def ends(session: Session, ids: Sequence[int]) -> Ends:
     This takes two statements, and a task that finishes between them is in neither list.
     """
     rows = await session.rows("ends_of", ids=list(ids))
-    found = records.outcomes_of(rows)
-    ended = {outcome.id for outcome in found}
+    outcomes = records.outcomes_of(rows)
+    ended = {outcome.id for outcome in outcomes}
     rest = [number for number in ids if number not in ended]
     return (
-        [(outcome, row[11] or b"", row[12]) for outcome, row in zip(found, rows, strict=True)],
+        [(outcome, row[11] or b"", row[12]) for outcome, row in zip(outcomes, rows, strict=True)],
         await unknown(session, rest) if rest else [],
     )
 
@@ -155,7 +155,7 @@ async def _batch(session: Session, batch_id: int) -> Batch | None:
 async def _batches(session: Session, limit: int, where: BatchFilter) -> list[Batch]:
     batches = records.batches_of(await session.rows("batch_list", limit=limit, **asdict(where)))
     batches += filter(where.matches, await intake.batches_in(session, limit if where == ALL_BATCHES else _ID_MAX))
-    return sorted(batches, key=lambda each: -each.id)[:limit]
+    return sorted(batches, key=lambda batch: -batch.id)[:limit]
 
 
 async def _view(session: Session, task_id: int) -> TaskView | None:
@@ -197,9 +197,9 @@ async def _scan(
     edge = await session.value(f"scan_edge_{order}", cursor=cursor, rows=rows - 1)
     low, high = where.bounds(cursor, edge)
     ids = await session.rows("scan_ids", low=low, high=high, limit=limit, **asdict(where))
-    found = await PostgresLookups(session).answer(ById(tuple(number for (number,) in ids)))
-    views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in found.tasks]
-    views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in found.outcomes]
+    answer = await PostgresLookups(session).answer(ById(tuple(number for (number,) in ids)))
+    views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in answer.tasks]
+    views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in answer.outcomes]
     views = await _with_shards(session, views)
     after = low - 1 if not where.states or State.PENDING in where.states else high
     while after < high and (page := await intake.views_after(session, after, _INTAKE_PAGE)):
@@ -214,7 +214,7 @@ async def _tenant_live(session: Session, tenant: str) -> Totals:
 
 
 async def _tenant_totals(session: Session, tenant: str, sized: bool) -> Totals:  # noqa: FBT001  # passed by position
-    live, runs = [dict(await session.rows(f"tenant_{each}", tenant=tenant)) for each in ("live", "runs")]
+    live, runs = [dict(await session.rows(f"tenant_{kind}", tenant=tenant)) for kind in ("live", "runs")]
     ended = dict(await session.rows("tenant_ended", tenant=tenant, live=sum(live.values())))
     return Totals(live, ended, await session.value("tenant_bytes", tenant=tenant) if sized else 0, runs)
 
@@ -234,14 +234,14 @@ async def _live(
 ) -> list[Task]:
     if not states:
         return (await lookups.answer(LiveAfter(after, _ID_MAX, limit))).tasks
-    found: list[Task] = []
+    tasks: list[Task] = []
     for state in set(states) - ENDED:
         if state == State.READY:
             rows = await session.rows("live_ready_by_id", after=after, limit=limit)
         else:
             rows = await session.rows("live_in_state", state=int(state), after=after, limit=limit)
-        found += records.tasks_of(rows)
-    return found
+        tasks += records.tasks_of(rows)
+    return tasks
 
 
 async def _with_shards(session: Session, views: list[TaskView]) -> list[TaskView]:

@@ -113,14 +113,14 @@ class SharedConnection:
                 session = await self._connected()
                 self._idle = False
                 try:
-                    found = await work(session)
+                    returned = await work(session)
                 except (*LOST, TimeoutError):
                     # The server may still be running the statement. A caller that needs certainty calls `settle`.
                     session.abandon()
                     self._lose(session)
                     raise
                 self._idle = True
-                return found
+                return returned
 
     async def _connected(self) -> Session:
         if self._closed:

@@ -63,12 +63,16 @@ class PostgresLookups:
 
     async def shards(self, queries: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
         """Return the shards of the tasks and outcomes in `answers`, skipping answers to `ReadyAfter`."""
-        found: set[int] = set()
+        shard_ids: set[int] = set()
         for query, answer in zip(queries, answers, strict=True):
             if type(query) is not ReadyAfter:
-                found.update([task.shard for task in answer.tasks])
-                found.update([outcome.shard for outcome in answer.outcomes])
-        return records.shards_of(await self._session.rows("shards_with_accounts", ids=sorted(found))) if found else []
+                shard_ids.update([task.shard for task in answer.tasks])
+                shard_ids.update([outcome.shard for outcome in answer.outcomes])
+        return (
+            records.shards_of(await self._session.rows("shards_with_accounts", ids=sorted(shard_ids)))
+            if shard_ids
+            else []
+        )
 
     @answer.register
     async def _(self, query: ReadyAfter) -> Answer:
@@ -135,8 +139,8 @@ class PostgresLookups:
 
     @answer.register
     async def _(self, query: ResultsOf) -> Answer:
-        found = records.payloads_of(await self._session.rows("results_of", ids=query.ids))
-        return Answer(results=[found[number] for number in sorted(found)])
+        payloads = records.payloads_of(await self._session.rows("results_of", ids=query.ids))
+        return Answer(results=[payloads[number] for number in sorted(payloads)])
 
     @answer.register
     async def _(self, query: DefinitionOf) -> Answer:
@@ -177,8 +181,8 @@ class PostgresLookups:
 
     @answer.register
     async def _(self, query: EntriesOfRequests) -> Answer:
-        digests = [each[0] for each in query.requests]
-        occurrences = [each[1] for each in query.requests]
+        digests = [request[0] for request in query.requests]
+        occurrences = [request[1] for request in query.requests]
         return await self._entries("answers_of_requests", digests=digests, occurrences=occurrences)
 
     @answer.register

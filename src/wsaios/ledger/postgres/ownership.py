@@ -68,10 +68,10 @@ async def claim_of(session: Session) -> OwnerClaim:
     Raises:
         LedgerBroken: the owner row is missing.
     """
-    found = await session.rows("owner_now")
-    if not found:
+    rows = await session.rows("owner_now")
+    if not rows:
         raise LedgerBroken(session.ledger, "the owner row is missing; restore the ledger from a backup")
-    ((_, named, kind, host, pid, boot_id, started, who, since_us, left_us, clean),) = found
+    ((_, named, kind, host, pid, boot_id, started, who, since_us, left_us, clean),) = rows
     holder = Holder(kind, who, host, pid, boot_id, started, since_us)
     gone = holder.gone()
     late = left_us is not None and left_us < 0

@@ -141,10 +141,10 @@ class Pruner:
 async def find_inconsistencies(session: Session) -> list[str]:
     """Check one snapshot of the ledger and return a message, with a count, for each kind of inconsistency."""
     await session.change("reads_begin", {})
-    found = []
+    problems = []
     for name, words in CHECKS.items():
         count = await session.value(name)
         if count:
-            found.append(f"{count} {words}")
+            problems.append(f"{count} {words}")
     await session.change("reads_end", {})
-    return found
+    return problems

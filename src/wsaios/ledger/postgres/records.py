@@ -33,19 +33,19 @@ def outcomes_of(rows: Rows) -> list[Outcome]:
     """Decode rows into outcomes, ignoring any extra trailing columns."""
     bodies = _BODIES.decode(f"[{','.join([row[10] for row in rows])}]")
     failures = _FAILURES.decode(f"[{','.join([row[9] or 'null' for row in rows])}]")
-    found = []
+    outcomes = []
     for row, failure, body in zip(rows, failures, bodies, strict=True):
         id_, fence, state, shard, ended_us, key, expires_us, codec, size = row[:9]
-        found.append(Outcome(id_, fence, fence, state, shard, ended_us, key, expires_us, codec, size, failure, body))
-    return found
+        outcomes.append(Outcome(id_, fence, fence, state, shard, ended_us, key, expires_us, codec, size, failure, body))
+    return outcomes
 
 
 def batches_of(rows: Rows) -> list[Batch]:
     """Decode rows into batches."""
-    found = []
+    batches = []
     for row in rows:
         id_, state, handler, tenant, created_us, sealed_us, count, keep, key, ranges, ended, meta = row
-        found.append(
+        batches.append(
             Batch(
                 id_,
                 state,
@@ -61,26 +61,26 @@ def batches_of(rows: Rows) -> list[Batch]:
                 _META.decode(meta),
             )
         )
-    return found
+    return batches
 
 
 def runs_of(rows: Rows) -> list[Run]:
     """Decode rows into workflow runs."""
-    found = [Run(*row[:11]) for row in rows]
-    for run, row in zip(found, rows, strict=True):
+    runs = [Run(*row[:11]) for row in rows]
+    for run, row in zip(runs, rows, strict=True):
         run.failure = _failure(row[11])
         run.callback = row[12]
-    return found
+    return runs
 
 
 def steps_of(rows: Rows, ends: Rows) -> list[StepRow]:
     """Decode step rows, adding each task's final state and result size from the (id, state, size) rows in `ends`."""
     known = {number: (state, size) for number, state, size in ends}
-    found = [StepRow(*row[:7]) for row in rows]
-    for step, row in zip(found, rows, strict=True):
+    steps = [StepRow(*row[:7]) for row in rows]
+    for step, row in zip(steps, rows, strict=True):
         step.failure = _failure(row[7])
         step.ended, step.size = known.get(row[3], (0, 0))
-    return found
+    return steps
 
 
 def _failure(text: str | None) -> Failure | None:

@@ -170,8 +170,8 @@ def _links(name: str, links: Sequence[tuple[int, int]]) -> list[Write]:
 
 def _keys(batch: Commit) -> list[Write]:
     # Merge duplicate entries. If two different tasks claim one key in the same commit, the statement fails.
-    each = {(row.tenant, row.key, row.task if row.digest else 0): row for row in batch.keys}
-    rows = [(row.tenant.encode(), row.key.encode(), row.task, row.digest, row.until_us) for row in each.values()]
+    latest = {(row.tenant, row.key, row.task if row.digest else 0): row for row in batch.keys}
+    rows = [(row.tenant.encode(), row.key.encode(), row.task, row.digest, row.until_us) for row in latest.values()]
     columns: dict[str, object] = {**_columns(("tenants", "keys", "tasks", "digests", "until_us"), rows)}
     columns["now_us"] = batch.now_us
     return [Write("keys_put", columns, len(rows), "an idempotency key that is still in force")]
@@ -191,7 +191,9 @@ def _facts(batch: Commit) -> list[Write]:
 def _records(batch: Commit) -> list[Write]:
     writes = []
     for name, changes in zip(("records_put", "records_remove"), record_changes(batch), strict=True):
-        if rows := [(each.collection.encode(), each.key.encode(), each.expires_us, each.value) for each in changes]:
+        if rows := [
+            (change.collection.encode(), change.key.encode(), change.expires_us, change.value) for change in changes
+        ]:
             writes.append(Write(name, _columns(("collections", "keys", "expires_us", "contents"), rows)))
     return writes
 
@@ -210,15 +212,18 @@ def _entries(batch: Commit) -> list[Write]:
     )
     writes = []
     for name, entries in entry_changes(batch):
-        columns = _columns(names, [msgspec.structs.astuple(each) for each in entries])
-        columns["completions"] = [each.completion and as_json(each.completion) for each in entries]
+        columns = _columns(names, [msgspec.structs.astuple(entry) for entry in entries])
+        columns["completions"] = [entry.completion and as_json(entry.completion) for entry in entries]
         writes.append(Write(name, columns))
     return writes
 
 
 def _definitions(batch: Commit) -> list[Write]:
-    latest = {each.version: each for each in batch.definitions}
-    rows = [(each.version, each.name, each.created_us, each.content) for each in latest.values()]
+    latest = {definition.version: definition for definition in batch.definitions}
+    rows = [
+        (definition.version, definition.name, definition.created_us, definition.content)
+        for definition in latest.values()
+    ]
     return [Write("definitions_add", _columns(("versions", "names", "created_us", "contents"), rows))]
 
 
@@ -240,8 +245,8 @@ _RUN_COLUMNS: Final = (
 
 
 def _runs(batch: Commit) -> list[Write]:
-    latest = {each.id: each for each in batch.runs}
-    rows = [(*msgspec.structs.astuple(each)[:-2], _failed(each.failure), each.callback) for each in latest.values()]
+    latest = {run.id: run for run in batch.runs}
+    rows = [(*msgspec.structs.astuple(run)[:-2], _failed(run.failure), run.callback) for run in latest.values()]
     return [Write("runs_put", _columns(_RUN_COLUMNS, rows))]
 
 
@@ -249,9 +254,9 @@ _STEP_COLUMNS: Final = ("runs", "numbers", "items", "tasks", "states", "at_us", 
 
 
 def _steps(batch: Commit) -> list[Write]:
-    latest = {each.key: each for each in batch.steps}
+    latest = {step.key: step for step in batch.steps}
     rows = [
-        (*each.key, each.task, each.state, each.at_us, each.data, _failed(each.failure)) for each in latest.values()
+        (*step.key, step.task, step.state, step.at_us, step.data, _failed(step.failure)) for step in latest.values()
     ]
     return [Write("steps_put", _columns(_STEP_COLUMNS, rows))]
 

@@ -78,8 +78,8 @@ class CommitWriter:
         check_row_count(self._ledger, write, self._connection.changes())
 
     def _purge(self, ranges: Sequence[tuple[int, int]], limit: int) -> int:
-        found = self._cursor.execute(self._sql["purge_choose"], {"rows": as_json(ranges), "limit": limit}).get
-        chosen = _PAIRS.decode(found)
+        encoded = self._cursor.execute(self._sql["purge_choose"], {"rows": as_json(ranges), "limit": limit}).get
+        chosen = _PAIRS.decode(encoded)
         if not chosen:
             return 0
         ids = {"ids": as_json([task for task, _ in chosen])}

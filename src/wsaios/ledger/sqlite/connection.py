@@ -98,12 +98,12 @@ def file_at(ledger: str, path: Path) -> tuple[int, int] | None:
         LedgerUnavailable: `stat` failed for another reason.
     """
     try:
-        found = path.stat()
+        status = path.stat()
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as error:
         raise LedgerUnavailable(ledger, f"cannot access {path}: {error.strerror}") from error
-    return found.st_dev, found.st_ino
+    return status.st_dev, status.st_ino
 
 
 @contextmanager

@@ -88,17 +88,17 @@ class SqliteCopyEndpoint:
 
     def page(self, table: Table, after: Row) -> list[Row]:
         """Return the next page of rows after the key `after`, or an empty list at the end of the table."""
-        found: list[Row] = []
+        page_rows: list[Row] = []
         size = 0
         given = {**dict(zip(_KEY_PARAMETERS, after, strict=False)), "limit": PAGE_ROWS}
         with translated(self.name):
             for read in self._connection.execute(self._sql[f"copy_read_{table.name}"], given):
                 row = _with_booleans(read, table.booleans) if table.booleans else read
-                found.append(row)
+                page_rows.append(row)
                 size += size_of(row)
                 if size >= PAGE_BYTES:
                     break
-        return found
+        return page_rows
 
     def mark(self) -> CopyProgress | None:
         """Return the progress marker if this ledger is an unfinished copy, else None."""

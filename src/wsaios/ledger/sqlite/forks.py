@@ -35,4 +35,4 @@ def _install_hook() -> None:
 
 
 def _forked() -> None:
-    _INHERITED.update(_CONNECTIONS[each] for each in apsw.connections() if each in _CONNECTIONS)
+    _INHERITED.update(_CONNECTIONS[connection] for connection in apsw.connections() if connection in _CONNECTIONS)

@@ -83,23 +83,25 @@ class SqliteLookups:
 
     def payloads(self, name: str, ids: Sequence[int]) -> dict[int, Payload]:
         """Return arguments, results or checkpoints by task id; `name` is the statement that selects them."""
-        found = {}
+        payloads = {}
         sql = self._sql[name]
         for sizes, data in in_parts(lambda some: self._cursor.execute(sql, {"ids": as_json(some)}).get, ids):
             offset = 0
             for task, codec, size in _SIZES.decode(sizes):
-                found[task] = Payload(task, codec, data[offset : offset + size])
+                payloads[task] = Payload(task, codec, data[offset : offset + size])
                 offset += size
-        return found
+        return payloads
 
     def shards(self, queries: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
         """Return the shards of the tasks and outcomes in `answers`, skipping answers to `ReadyAfter`."""
-        found: set[int] = set()
+        shard_ids: set[int] = set()
         for query, answer in zip(queries, answers, strict=True):
             if type(query) is not ReadyAfter:
-                found.update([task.shard for task in answer.tasks])
-                found.update([outcome.shard for outcome in answer.outcomes])
-        return _SHARDS.decode(self._one("shards_with_accounts", {"ids": as_json(sorted(found))})) if found else []
+                shard_ids.update([task.shard for task in answer.tasks])
+                shard_ids.update([outcome.shard for outcome in answer.outcomes])
+        return (
+            _SHARDS.decode(self._one("shards_with_accounts", {"ids": as_json(sorted(shard_ids))})) if shard_ids else []
+        )
 
     @answer.register
     def _(self, query: ReadyAfter) -> Answer:
@@ -211,8 +213,8 @@ class SqliteLookups:
 
     @answer.register
     def _(self, query: LastOccurrences) -> Answer:
-        found = self._one("answers_last_occurrences", {"batch": query.batch, "digests": as_json(query.digests)})
-        return Answer(occurrences={digest: last for digest, last in _OCCURRENCES.decode(found) if last is not None})
+        encoded = self._one("answers_last_occurrences", {"batch": query.batch, "digests": as_json(query.digests)})
+        return Answer(occurrences={digest: last for digest, last in _OCCURRENCES.decode(encoded) if last is not None})
 
     def _entries(self, name: str, parameters: Mapping[str, Any]) -> Answer:
         try:

@@ -122,9 +122,9 @@ def find_inconsistencies(connection: apsw.Connection, sql: Mapping[str, str]) ->
     """Check one snapshot of the ledger and return a message, with a count, for each kind of inconsistency."""
     with connection:
         lines = [str(line) for (line,) in connection.execute(sql["check_pages"])]
-        found = [] if lines == ["ok"] else [f"the file is damaged: {line}" for line in lines]
+        problems = [] if lines == ["ok"] else [f"the file is damaged: {line}" for line in lines]
         for name, words in _CHECKS.items():
             count = connection.execute(sql[name]).get
             if count:
-                found.append(f"{count} {words}")
-    return found
+                problems.append(f"{count} {words}")
+    return problems

@@ -97,9 +97,9 @@ class SqliteReads:
             low, high = where.bounds(cursor, edge)
             parameters = asdict(where) | {"states": as_json(where.states), "low": low, "high": high, "limit": limit}
             ids = _NUMBERS.decode(connection.execute(self._sql["scan_ids"], parameters).get)
-            found = self._lookups.answer(ById(tuple(ids)))
-            views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in found.tasks]
-            views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in found.outcomes]
+            answer = self._lookups.answer(ById(tuple(ids)))
+            views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in answer.tasks]
+            views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in answer.outcomes]
             views.sort(key=lambda view: view.row.id, reverse=where.newest_first)
             return self._with_shards(connection, views), edge
 
@@ -139,7 +139,7 @@ class SqliteReads:
                 named = zip(_with_results(_OUTCOMES.decode(texts), data), _TEXTS.decode(handlers), strict=True)
                 return [(outcome, result, handler) for (outcome, result), handler in named]
 
-            ended = [each for part in in_parts(read, ids) for each in part]
+            ended = [end for part in in_parts(read, ids) for end in part]
             if len(ended) == len(ids):
                 return ended, []
             return ended, _NUMBERS.decode(connection.execute(self._sql["unknown_ids"], {"ids": as_json(list(ids))}).get)
@@ -213,18 +213,18 @@ class SqliteReads:
     def _live(self, connection: apsw.Connection, states: Sequence[int], place: dict[str, int]) -> list[Task]:
         if not states:
             return self._lookups.answer(LiveAfter(place["after"], _ID_MAX, place["limit"])).tasks
-        found: list[Task] = []
+        tasks: list[Task] = []
         for state in set(states) - ENDED:
             name = "live_ready_by_id" if state == State.READY else "live_in_state"
             parameters = place if state == State.READY else place | {"state": int(state)}
-            found += _TASKS.decode(connection.execute(self._sql[name], parameters).get)
-        return found
+            tasks += _TASKS.decode(connection.execute(self._sql[name], parameters).get)
+        return tasks
 
     def _with_shards(self, connection: apsw.Connection, views: list[TaskView]) -> list[TaskView]:
         """Fill in the shard of each view, and return the views."""
         ids = as_json(sorted({view.row.shard for view in views}))
-        found = _SHARDS.decode(connection.execute(self._sql["shards_by_id"], {"ids": ids}).get)
-        shards = {shard.id: shard for shard in found}
+        decoded = _SHARDS.decode(connection.execute(self._sql["shards_by_id"], {"ids": ids}).get)
+        shards = {shard.id: shard for shard in decoded}
         for view in views:
             view.shard = shards[view.row.shard]
         return views
@@ -232,9 +232,9 @@ class SqliteReads:
 
 def _with_results(outcomes: list[Outcome], data: bytes) -> list[tuple[Outcome, bytes]]:
     """Pair each outcome with its slice of the concatenated result bytes."""
-    found = []
+    pairs = []
     place = 0
     for outcome in outcomes:
-        found.append((outcome, data[place : place + outcome.size] if outcome.size else b""))
+        pairs.append((outcome, data[place : place + outcome.size] if outcome.size else b""))
         place += outcome.size
-    return found
+    return pairs

@@ -66,14 +66,14 @@ def _ended(batch: Commit) -> list[Write]:
 
 
 def _outcomes(outcomes: Sequence[Outcome], results: Sequence[Payload]) -> dict[str, Any]:
-    found = {item.id: item.data for item in results}
+    data_by_id = {item.id: item.data for item in results}
     rows: list[tuple[object, ...]] = []
     chunks: list[bytes] = []
     end = 0
     for o in outcomes:
         offset = None
         size = 0
-        data = found.get(o.id)
+        data = data_by_id.get(o.id)
         if data is not None:
             offset = end
             size = len(data)
@@ -102,9 +102,9 @@ def _outcomes(outcomes: Sequence[Outcome], results: Sequence[Payload]) -> dict[s
 def _definitions(batch: Commit) -> list[Write]:
     rows = []
     offset = 0
-    for each in batch.definitions:
-        rows.append((each.version, each.name, each.created_us, offset, len(each.content)))
-        offset += len(each.content)
+    for definition in batch.definitions:
+        rows.append((definition.version, definition.name, definition.created_us, offset, len(definition.content)))
+        offset += len(definition.content)
     return [
         Write("definitions_add", {"rows": as_json(rows), "data": _joined([one.content for one in batch.definitions])})
     ]
@@ -124,13 +124,13 @@ def _facts(batch: Commit) -> list[Write]:
 def _records(batch: Commit) -> list[Write]:
     stored, deleted = record_changes(batch)
     rows = []
-    values = [each.value or b"" for each in stored]
+    values = [change.value or b"" for change in stored]
     offset = 0
-    for each, value in zip(stored, values, strict=True):
-        rows.append((each.collection, each.key, each.expires_us, offset, len(value)))
+    for change, value in zip(stored, values, strict=True):
+        rows.append((change.collection, change.key, change.expires_us, offset, len(value)))
         offset += len(value)
     put = [Write("records_put", {"rows": as_json(rows), "data": _joined(values)})] if stored else []
-    return put + (_rows("records_remove", [(each.collection, each.key) for each in deleted]) if deleted else [])
+    return put + (_rows("records_remove", [(change.collection, change.key) for change in deleted]) if deleted else [])
 
 
 def _entries(batch: Commit) -> list[Write]:
@@ -143,7 +143,7 @@ def _entries(batch: Commit) -> list[Write]:
             size = len(e.data)
             rows.append((e.batch, e.task, e.handler, e.digest, e.occurrence, e.token_limit, e.job, ended, offset, size))
             offset += size
-        writes.append(Write(name, {"rows": as_json(rows), "data": _joined([each.data for each in entries])}))
+        writes.append(Write(name, {"rows": as_json(rows), "data": _joined([entry.data for entry in entries])}))
     return writes
 
 

@@ -31,10 +31,10 @@ def version_of(connection: apsw.Connection, ledger: str) -> int:
     marked = connection.pragma("application_id")
     if marked != APPLICATION_ID and not (empty and marked == 0):
         raise LedgerBroken(ledger, "it is a SQLite database of another program; choose another file")
-    found = int(connection.pragma("user_version") or 0)
-    if found > known:
-        raise LedgerTooNew(ledger, found, known)
-    return found
+    stored_version = int(connection.pragma("user_version") or 0)
+    if stored_version > known:
+        raise LedgerTooNew(ledger, stored_version, known)
+    return stored_version
 
 
 def upgrade(connection: apsw.Connection, ledger: str, failpoint: Failpoint = nothing) -> None:
@@ -44,13 +44,13 @@ def upgrade(connection: apsw.Connection, ledger: str, failpoint: Failpoint = not
         LedgerBroken, LedgerTooNew: see `version_of`. The file is then left as it is.
     """
     steps = migrations("sqlite")
-    found = version_of(connection, ledger)
+    stored_version = version_of(connection, ledger)
     # Switch first: without the log, a migration and the readers of standbys and clients block each other.
     write_ahead(connection)
-    if found == len(steps):
+    if stored_version == len(steps):
         return
     with write_transaction(connection):
-        for version in range(found + 1, len(steps) + 1):
+        for version in range(stored_version + 1, len(steps) + 1):
             connection.execute(steps[version - 1])
             connection.pragma("application_id", APPLICATION_ID)
             connection.pragma("user_version", version)
@@ -72,9 +72,9 @@ def _is_upgrade_pending(ledger: str, path: Path, lock: Path) -> bool:
     if not path.exists():
         return True
     with translated(ledger, path), closing(connect_reader(path)) as connection:
-        found = version_of(connection, ledger)
-        if found in {0, len(migrations("sqlite"))}:
-            return found == 0
+        stored_version = version_of(connection, ledger)
+        if stored_version in {0, len(migrations("sqlite"))}:
+            return stored_version == 0
         # An owner of an older release holds the lock too, but it has already recorded itself in the ledger.
         holder = holder_of(lock)
         since_us = connection.execute(statements("sqlite", "recovery")["owner_since"]).get
@@ -89,9 +89,9 @@ def require(connection: apsw.Connection, ledger: str) -> None:
         LedgerUnavailable: the schema is older; only an owner may migrate it.
     """
     known = len(migrations("sqlite"))
-    found = version_of(connection, ledger)
-    if found < oldest_usable("sqlite", known):
-        raise LedgerUnavailable.older(ledger, found, known)
+    stored_version = version_of(connection, ledger)
+    if stored_version < oldest_usable("sqlite", known):
+        raise LedgerUnavailable.older(ledger, stored_version, known)
 
 
 def reject_unfinished_copy(connection: apsw.Connection, ledger: str) -> None:

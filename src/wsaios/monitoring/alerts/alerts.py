@@ -22,7 +22,7 @@ class AlertLog:
 
     def __init__(self, alerts: Iterable[Alert] = (), resume_until_s: float = 0.0) -> None:
         """Continue earlier `alerts`. They last until `resume_until_s` at least, since sources need time to warm up."""
-        self.alerts = {alert.id: alert for alert in sorted(alerts, key=lambda each: each.id)}
+        self.alerts = {alert.id: alert for alert in sorted(alerts, key=lambda alert: alert.id)}
         self.changed: set[str] = set()
         self.events: list[tuple[str, str]] = []
         self._unconfirmed = {alert.id for alert in self.firing()}
@@ -36,15 +36,15 @@ class AlertLog:
     def update(self, conditions: Iterable[Condition], now_s: float) -> dict[str, Condition]:
         """Fire an alert for each new condition, resolve those without one, and return the conditions by alert id."""
         firing = {(alert.name, alert.subject): alert for alert in self.firing()}
-        found = {}
-        for key, condition in {(each.name, each.subject): each for each in conditions}.items():
-            found[(firing.pop(key, None) or self._fire(condition, now_s)).id] = condition
-        self._unconfirmed = self._unconfirmed - found.keys() if now_s < self._resume_until_s else set()
+        holding = {}
+        for key, condition in {(condition.name, condition.subject): condition for condition in conditions}.items():
+            holding[(firing.pop(key, None) or self._fire(condition, now_s)).id] = condition
+        self._unconfirmed = self._unconfirmed - holding.keys() if now_s < self._resume_until_s else set()
         for alert in firing.values():
             if alert.id not in self._unconfirmed:
                 self._put(replace(alert, state="resolved", resolved_at=_moment(now_s)))
                 self.events.append(("alert.resolved", alert.id))
-        return found
+        return holding
 
     def record(self, alert_id: str, kind: ActionKind, target: str, detail: str, cause: str, now_s: float) -> None:
         """Add an action to an alert."""
@@ -55,8 +55,8 @@ class AlertLog:
         """Mark the matching actions of all alerts as undone."""
         for alert in list(self.alerts.values()):
             actions = tuple(
-                replace(each, undone_at=_moment(now_s)) if _in_force(each) and matches(each) else each
-                for each in alert.actions
+                replace(action, undone_at=_moment(now_s)) if _in_force(action) and matches(action) else action
+                for action in alert.actions
             )
             if actions != alert.actions:
                 self._put(replace(alert, actions=actions))
@@ -71,7 +71,7 @@ class AlertLog:
         return [
             alert
             for alert in self.alerts.values()
-            if any(each.kind in {"scale_out", "degrade"} and _in_force(each) for each in alert.actions)
+            if any(action.kind in {"scale_out", "degrade"} and _in_force(action) for action in alert.actions)
         ]
 
     def saved(self) -> None:

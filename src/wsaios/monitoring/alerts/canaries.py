@@ -38,9 +38,9 @@ class Canaries:
         judge it.
         """
         runs = {
-            each.number: self._failed.get(each.version, ())
-            for each in workflow.versions
-            if each.number in workflow.route
+            published.number: self._failed.get(published.version, ())
+            for published in workflow.versions
+            if published.number in workflow.route
         }
         rates = {number: sum(failed) / max(1, len(failed)) for number, failed in runs.items()}
         staged = rollout.stable if rollout is not None and not rollout.ended and rollout.stable in runs else None

@@ -36,8 +36,10 @@ class Degrading:
         self, config: AlertsConfig, now_s: float, conditions: Mapping[str, Condition], scaled: Mapping[str, Scaled]
     ) -> None:
         """Degrade if a condition has lasted `watch_s` beyond its lane's latest scale-out, and recover without one."""
-        self._since_s = {key: self._since_s.get(key, now_s) for key, each in conditions.items() if each.degrades}
-        out_s = {f"lane:{lane}": each.out_s for lane, each in scaled.items()}
+        self._since_s = {
+            key: self._since_s.get(key, now_s) for key, condition in conditions.items() if condition.degrades
+        }
+        out_s = {f"lane:{lane}": scaling.out_s for lane, scaling in scaled.items()}
         overdue = [
             key
             for key, since_s in self._since_s.items()
@@ -60,7 +62,7 @@ class Degrading:
             self._record_settings(degraded, config.degrade, now_s)
         else:
             self.degraded = None
-            final = {f"workflow:{name}" for name, each in degraded.rollbacks.items() if not each.restore}
+            final = {f"workflow:{name}" for name, rollback in degraded.rollbacks.items() if not rollback.restore}
             self._log.undo(now_s, lambda action: action.kind in _KINDS and action.target not in final)
 
     def roll_back(self, workflow: str, rollback: Rollback, cause: str, now_s: float) -> None:
@@ -91,7 +93,7 @@ class Degrading:
         for model, fallback in options.fallback_models.items():
             wanted[f"model:{model}"] = "fallback", f"{fallback} answers in its place"
         self._log.undo(
-            now_s, lambda each: each.kind in _SETTINGS and wanted.get(each.target) != (each.kind, each.detail)
+            now_s, lambda action: action.kind in _SETTINGS and wanted.get(action.target) != (action.kind, action.detail)
         )
         recorded = self._log.in_force(_SETTINGS)
         for target, (kind, detail) in wanted.items():

@@ -95,9 +95,9 @@ class Scaling:
                 scaled.least = max(scaled.least, pool.least) if pool.shared else pool.least
                 self._scale_in(lane, pool.most, "the maximum was lowered", sample.now_s)
             target = max(0.01, config.rule("utilization", lane).above * _HEADROOM)
-            causes = [(key, each) for key, each in conditions.items() if each.name in RULES]
-            causes += [("", each) for each in backlog]
-            causes = [(key, each) for key, each in causes if each.subject == f"lane:{lane}"]
+            causes = [(key, condition) for key, condition in conditions.items() if condition.name in RULES]
+            causes += [("", condition) for condition in backlog]
+            causes = [(key, condition) for key, condition in causes if condition.subject == f"lane:{lane}"]
             if not causes:
                 self._when_calm(lane, load.utilization / target, options, sample.now_s)
                 continue
@@ -121,7 +121,8 @@ class Scaling:
         size = pool.size if before is None else before.size
         wanted = min(pool.most, max(1, 2 * size))
         if wanted > size:
-            least = before.least if before else size if pool.shared else pool.least
+            own_size = size if pool.shared else pool.least
+            least = before.least if before else own_size
             alert = alert or (before.alert if before else self._log.note(cause, now_s))
             self.scaled[lane] = Scaled(wanted, least, alert, now_s, now_s)
             self._log.record(alert, "scale_out", f"lane:{lane}", _change(size, wanted), cause.message, now_s)

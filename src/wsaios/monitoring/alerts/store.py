@@ -28,8 +28,8 @@ class Response(msgspec.Struct):
 
 async def load(records: RecordService) -> Response:
     """Return what the previous leader left, with all firing alerts."""
-    found = await records.get(ALERTS, [_RESPONSE])
-    response = msgspec.json.decode(found[0].value, type=Response) if found else Response()
+    stored = await records.get(ALERTS, [_RESPONSE])
+    response = msgspec.json.decode(stored[0].value, type=Response) if stored else Response()
     response.alerts += await firing_alerts(records)
     return response
 

@@ -50,7 +50,7 @@ class LaneForecasts:
             # Steps keep their grid, or a season would drift.
             self._step_end_s += step_s * (1 + (now_s - self._step_end_s) // step_s)
             judged = [self._judge(*key, total / self._samples) for key, total in self._sums.items()]
-            self._found = [each for each in judged if each is not None]
+            self._found = [condition for condition in judged if condition is not None]
             self._samples = 0
             self._sums.clear()
         if self._config.model == "lstm":
@@ -75,7 +75,7 @@ class LaneForecasts:
         """Train one series at a time."""
         config = self._config
         if self._training is None:
-            series = max(self._series.values(), key=lambda each: each.untrained_steps, default=None)
+            series = max(self._series.values(), key=lambda series: series.untrained_steps, default=None)
             if series is not None and series.untrained_steps >= config.train_steps:
                 self._training = series, self._train(list(series.history), config.season)
                 series.untrained_steps = 0

@@ -51,7 +51,7 @@ def train(values: Sequence[float], season: int) -> Weights:
             with torch.no_grad():
                 held_out = loss(rows[None, split - _WINDOW :], _WINDOW - 1).item()
                 checked.append((held_out, Weights(mean, scale, season, *export(layer, output))))
-    return min(checked, key=lambda each: each[0])[1]
+    return min(checked, key=lambda checkpoint: checkpoint[0])[1]
 
 
 def export(layer: Any, output: Any) -> tuple[list[list[float]], list[float]]:

@@ -39,14 +39,14 @@ class Overdue:
     def check(self, running: Iterable[Running]) -> Iterator[Condition]:
         """Yield a condition for each subject that has overdue work."""
         by_subject: dict[str, list[Running]] = defaultdict(list)
-        for each in running:
-            by_subject[each.subject].append(each)
+        for running_work in running:
+            by_subject[running_work.subject].append(running_work)
         for subject, work in by_subject.items():
             if (usual := self._usual.values.get(subject)) is None:
                 continue
             limit_s = self._limit_s(usual)
-            if late := [each for each in work if each.elapsed_s > limit_s]:
-                worst = max(late, key=lambda each: each.elapsed_s)
+            if late := [running_work for running_work in work if running_work.elapsed_s > limit_s]:
+                worst = max(late, key=lambda running_work: running_work.elapsed_s)
                 message = (
                     f"{encode(worst.id, worst.kind)} has been running for {about(worst.elapsed_s)}, "
                     f"and the usual time is {about(math.exp(usual.mean))}"

@@ -102,8 +102,8 @@ def read_prometheus(
     if not points:
         raise InvalidInput(option("query"), "has no data in this period")
     return [
-        _series(name, [(moment(round(at_s * 1e6)), value) for at_s, value in found.items()])
-        for name, found in points.items()
+        _series(name, [(moment(round(at_s * 1e6)), value) for at_s, value in samples.items()])
+        for name, samples in points.items()
     ]
 
 
@@ -128,7 +128,7 @@ def _name(metric: Mapping[str, str]) -> str:
 
 def _is_day_first(table: Table, column: str) -> bool:
     dates = [date_parts(str(row.values.get(column)).strip()) for row in table.rows()]
-    day_first, month_first = (any(int(each.get(part, 0)) > _MONTHS for each in dates) for part in ("first", "second"))
+    day_first, month_first = (any(int(date.get(part, 0)) > _MONTHS for date in dates) for part in ("first", "second"))
     if day_first == month_first:
         raise InputError(table.name, "", "the day or the month may come first; write dates as in 2026-03-02 09:00")
     return day_first

@@ -44,6 +44,6 @@ class Resources:
             # Clipped, so that the baseline takes long to accept an incident as normal.
             baseline.add(min(value, limit))
             if streak.observe(on=value > limit):
-                now, usual = (f"{each:,.0f} {unit}" if unit else f"{each * 100:.0f} %" for each in (value, mean))
+                now, usual = (f"{amount:,.0f} {unit}" if unit else f"{amount * 100:.0f} %" for amount in (value, mean))
                 message = f"{'CPU' if name == 'cpu' else name} use is {now}, and the baseline is {usual}"
                 yield Condition(name, subject, message, value, limit, config.degrades)

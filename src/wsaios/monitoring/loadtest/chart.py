@@ -15,16 +15,16 @@ def step_name(step: Step) -> str:
 
 def chart(report: Report) -> str:
     """Return an SVG document with the rate, latency, errors and backlog over time, and the steps and events."""
-    marks = [Mark(each.start_s, step_name(Step(each.seconds, each.users, each.target_rate))) for each in report.steps]
-    marks += [Mark(each.at_s, each.text, "grows" if each.kind == "firing" else "flat") for each in report.events]
+    marks = [Mark(step.start_s, step_name(Step(step.seconds, step.users, step.target_rate))) for step in report.steps]
+    marks += [Mark(event.at_s, event.text, "grows" if event.kind == "firing" else "flat") for event in report.events]
     # The last second is incomplete.
     seconds = report.timeline[:-1] or report.timeline
     curves: dict[str, list[tuple[float, float]]] = {
-        "Successful requests a second": [(each.at_s + 0.5, each.succeeded) for each in seconds],
-        "Latency, p99, ms": [(each.at_s + 0.5, each.p99_ms) for each in seconds if each.p99_ms is not None],
-        "Errors a second": [(each.at_s + 0.5, each.errors) for each in seconds],
-        "Backlog, tasks": [(each.at_s, each.backlog) for each in report.readings],
-        "Running tasks": [(each.at_s, each.running) for each in report.readings],
+        "Successful requests a second": [(second.at_s + 0.5, second.succeeded) for second in seconds],
+        "Latency, p99, ms": [(second.at_s + 0.5, second.p99_ms) for second in seconds if second.p99_ms is not None],
+        "Errors a second": [(second.at_s + 0.5, second.errors) for second in seconds],
+        "Backlog, tasks": [(reading.at_s, reading.backlog) for reading in report.readings],
+        "Running tasks": [(reading.at_s, reading.running) for reading in report.readings],
     }
     span = (0.0, float(len(report.timeline)))
     rows = [[Chart(name, "", points, "flat", x_label="s", x_range=span)] for name, points in curves.items() if points]

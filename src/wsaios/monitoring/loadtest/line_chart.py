@@ -111,7 +111,8 @@ def _chart(chart: Chart, left: int, top: int, width: int, marks: Sequence[Mark])
         elements.append(f'<line class="mark {mark.kind}" x1="{x:.1f}" x2="{x:.1f}" y1="{y0}" y2="{y1}"/>')
         elements.append(f'<text x="{label_x:.1f}" y="{y1 - 4}" text-anchor="middle">{number}</text>')
     elements.append(f'<polyline class="{chart.kind}" points="{line}"/>')
-    shown = list(range(len(at))) if chart.logarithmic else [] if chart.x_range else [0, len(at) - 1]
+    ends = [] if chart.x_range else [0, len(at) - 1]
+    shown = list(range(len(at))) if chart.logarithmic else ends
     if chart.x_range:
         tick = _round_up(span / 10)
         elements += [
@@ -121,7 +122,11 @@ def _chart(chart: Chart, left: int, top: int, width: int, marks: Sequence[Mark])
         ]
     for index in dict.fromkeys(shown):
         x, y = at[index]
-        anchor = "end" if index == len(at) - 1 and index else "start" if not index else "middle"
+        anchor = "middle"
+        if index == 0:
+            anchor = "start"
+        elif index == len(at) - 1:
+            anchor = "end"
         label = short_number(chart.points[index][0] if chart.logarithmic else round(chart.points[index][0], 1))
         elements.append(f'<text x="{x:.1f}" y="{y0 + 14}" text-anchor="{anchor}">{label}</text>')
         if chart.logarithmic:

@@ -44,8 +44,8 @@ class Observer:
 
     async def events(self, started_at: datetime) -> list[Event]:
         """Return the alerts and actions since the start, oldest first. Their times are by the server's clock."""
-        found = await self._read("alerts", "/alerts?limit=1000", AlertList) or AlertList()
-        return events_of(found, started_at)
+        alerts = await self._read("alerts", "/alerts?limit=1000", AlertList) or AlertList()
+        return events_of(alerts, started_at)
 
     async def _read(self, name: str, path: str, kind: type[_T]) -> _T | None:
         try:

@@ -153,8 +153,8 @@ class Tally:
         """Report on every second up to `now_s`."""
         buckets = [self._by_second[second] for second in range(math.ceil(now_s))]
         return [
-            Second(second, len(each.latencies_s), each.errors.total(), _percentile_ms(each.latencies_s, 0.99))
-            for second, each in enumerate(buckets)
+            Second(second, len(bucket.latencies_s), bucket.errors.total(), _percentile_ms(bucket.latencies_s, 0.99))
+            for second, bucket in enumerate(buckets)
         ]
 
     def _step_at(self, at_s: float) -> _Bucket:

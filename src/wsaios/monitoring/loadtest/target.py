@@ -48,13 +48,13 @@ class _Refused(Exception):
         name = ""
         self.detail = "the answer is not from `wsaios serve`"
         with suppress(msgspec.DecodeError, AttributeError, LookupError, TypeError):
-            found = msgspec.json.decode(body)
-            if "error" in found:
-                name = found["error"]["code"] or ""
-                self.detail = found["error"]["message"]
+            problem = msgspec.json.decode(body)
+            if "error" in problem:
+                name = problem["error"]["code"] or ""
+                self.detail = problem["error"]["message"]
             else:
-                name = found["type"].rpartition(":")[2]
-                self.detail = found["detail"]
+                name = problem["type"].rpartition(":")[2]
+                self.detail = problem["detail"]
         self.status = status
         self.cause = f"{status} {name}".strip()
         super().__init__(self.cause)

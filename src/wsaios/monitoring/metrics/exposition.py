@@ -60,14 +60,14 @@ def _load(gauges: Gauges) -> Iterator[Metric]:
     workers = GaugeMetricFamily("wsaios_workers", "Workers of remote lanes.", labels=["lane", "state"])
     for lane, views in gauges.workers.items():
         for state in get_args(WorkerState):
-            workers.add_metric([lane, state], sum(each.state == state for each in views))
+            workers.add_metric([lane, state], sum(view.state == state for view in views))
     yield workers
     yield _by_lane("wsaios_desired_replicas", "Workers that a lane which scales should have.", gauges.desired_replicas)
 
 
 def _slots(lanes: Mapping[str, LaneLoad]) -> Iterator[Metric]:
-    yield _by_lane("wsaios_slots", "Calls that can run at a time.", {name: each.slots for name, each in lanes.items()})
-    shares = {name: min(1, each.busy / each.slots) if each.slots else 0 for name, each in lanes.items()}
+    yield _by_lane("wsaios_slots", "Calls that can run at a time.", {name: load.slots for name, load in lanes.items()})
+    shares = {name: min(1, load.busy / load.slots) if load.slots else 0 for name, load in lanes.items()}
     yield _by_lane("wsaios_consumer_utilization", "Share of the slots that hold a call, from 0 to 1.", shares)
 
 

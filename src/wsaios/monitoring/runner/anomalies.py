@@ -37,7 +37,8 @@ class AnomalyWatch(Source):
         self.reads_finished = self.reads_running = False
         if config is not None and config.enabled:
             self._detectors = Anomalies(config, self._runs, self._usage, train_in_child)
-            self.reads_finished, self.reads_running = self._detectors.reads_finished, self._detectors.reads_running
+            self.reads_finished = self._detectors.reads_finished
+            self.reads_running = self._detectors.reads_running
             if not self._recording:
                 self._recording = True
                 self._wiring.loop.recorders.add(self)

@@ -108,7 +108,8 @@ class Monitor:
 
     def begin(self) -> None:
         """Start to run, as the leader. With alerts off, only undo what an earlier leader's degraded mode did."""
-        self._leading, core = True, self._wiring.loop.core
+        self._leading = True
+        core = self._wiring.loop.core
         degraded = core is not None and core.degraded_mode.wanted is not None and not self._wiring.settings.only_client
         if self.config.enabled or degraded:
             if not self._recording:
@@ -274,10 +275,12 @@ class Monitor:
 
     def _log_actions(self, term: _Term, alert: Alert) -> None:
         logged = term.logged.get(alert.id, ())
-        for each in alert.actions:
-            if each not in logged:
-                event = "alert action" if each.undone_at is None else "alert action undone"
-                self._wiring.log.warning(event, kind=each.kind, target=each.target, detail=each.detail, id=alert.id)
+        for action in alert.actions:
+            if action not in logged:
+                event = "alert action" if action.undone_at is None else "alert action undone"
+                self._wiring.log.warning(
+                    event, kind=action.kind, target=action.target, detail=action.detail, id=alert.id
+                )
 
     def _warn(self, event: str, error: object) -> None:
         """Log a problem once for each kind of error, since it may recur with every sample."""

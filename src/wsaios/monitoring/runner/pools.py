@@ -137,7 +137,7 @@ class HookPool(Pool):
         remote = self._wiring.remote
         least = 1 if options.least is None else options.least
         workers = [] if remote is None else remote.workers().items
-        size = max(least, sum(each.lane == self._lane and each.state == "active" for each in workers))
+        size = max(least, sum(worker.lane == self._lane and worker.state == "active" for worker in workers))
         return PoolSize(size, least, options.most or size, shared=True)
 
     def resize(self, workers: int, options: ScaleConfig) -> bool:
@@ -191,7 +191,7 @@ class HookPool(Pool):
 def pools_of(wiring: Wiring, remote: Mapping[str, object], folder: Path) -> dict[str, Pool]:
     """Return a pool for every lane that can be scaled."""
     pools: dict[str, Pool] = {name: HookPool(wiring, name, folder) for name in remote}
-    pools |= {name: ActorPool(each) for name, each in (wiring.remote.pools if wiring.remote else {}).items()}
+    pools |= {name: ActorPool(pool) for name, pool in (wiring.remote.pools if wiring.remote else {}).items()}
     pools |= {name: ProcessPool(wiring, spec) for name, spec in wiring.lanes.items() if spec.kind == "process"}
     return pools
 

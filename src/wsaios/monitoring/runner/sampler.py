@@ -60,7 +60,7 @@ class Sampler:
         if effects.runs:
             self.canaries.finished(effects.runs)
         if self._keeps_finished:
-            self._finished.extend([Closed(each.outcome, b"", each.handler) for each in effects.closed[-_KEPT:]])
+            self._finished.extend([Closed(closed.outcome, b"", closed.handler) for closed in effects.closed[-_KEPT:]])
 
     async def sample(self, core: Core, stall_s: float) -> Sample:
         """Return the current load. Raises `WsaiosError` if the ledger cannot be read."""
@@ -78,22 +78,36 @@ class Sampler:
         return lane, shard.grade > 0, shard.batch in self._healthy
 
     def _lanes(self, core: Core, queued: Counter[Queue], latency_s: dict[Queue, float]) -> dict[str, LaneSample]:
+        """Return the load of each lane and, where healthy batches run, also its load without their rows."""
         slots = core.executor.slots
+        running = self._running_calls(core)
         lanes = {}
-        running = Counter[tuple[str, bool]]()
-        for ref in slots if self._healthy else ():
-            if (reservation := slots.reservation(ref)) is not None:
-                running[reservation.lane, reservation.shard.batch in self._healthy] += 1
         for lane in core.executor.lanes:
             size = slots.slots(lane)
-            busy = slots.slots(lane) - slots.free(lane)
-            others, rows = ([(lane, urgent, healthy) for urgent in (True, False)] for healthy in (False, True))
-            lanes[lane] = _load(size, busy, others + rows, queued, latency_s)
-            if running[lane, True] or any(queued[each] or each in latency_s for each in rows):
-                share = 1 - running[lane, True] / (running[lane, True] + running[lane, False] or 1)
-                apart = _load(size, round(busy * share), others, queued, latency_s)
-                lanes[lane] = replace(lanes[lane], without_batches=apart)
+            busy = size - slots.free(lane)
+            row_queues = _queues_of(lane, healthy=True)
+            other_queues = _queues_of(lane, healthy=False)
+            load = _load(size, busy, other_queues + row_queues, queued, latency_s)
+            running_rows = running[lane, True]
+            if running_rows or any(queued[queue] or queue in latency_s for queue in row_queues):
+                # A call may hold several slots, so the busy slots are divided in proportion to the calls.
+                running_calls = running_rows + running[lane, False]
+                other_share = 1 - running_rows / (running_calls or 1)
+                without_batches = _load(size, round(busy * other_share), other_queues, queued, latency_s)
+                load = replace(load, without_batches=without_batches)
+            lanes[lane] = load
         return lanes
+
+    def _running_calls(self, core: Core) -> Counter[tuple[str, bool]]:
+        """Count the running calls by lane, and by whether they are rows of a healthy batch."""
+        running = Counter[tuple[str, bool]]()
+        if not self._healthy:
+            return running  # without such a batch nothing needs the counts
+        slots = core.executor.slots
+        for ref in slots:
+            if (reservation := slots.reservation(ref)) is not None:
+                running[reservation.lane, reservation.shard.batch in self._healthy] += 1
+        return running
 
     def _started(self, core: Core, effects: Effects) -> None:
         self._commits += 1
@@ -131,7 +145,7 @@ class Sampler:
         while self._waits:
             queue, wait_us, weight = self._waits.popleft()
             waits[queue].append((wait_us, weight))
-        ready_us = {queue: now_us - _percentile(each) for queue, each in waits.items()}
+        ready_us = {queue: now_us - _percentile(times) for queue, times in waits.items()}
         # Without this, a lane in which nothing starts would have no latency.
         stalled = {queue: self._ready_us.get(queue, now_us) for queue in +queued}
         ready_us = stalled | ready_us
@@ -139,13 +153,18 @@ class Sampler:
         return {queue: max(0, now_us - at_us) / 1e6 for queue, at_us in ready_us.items()}
 
 
+def _queues_of(lane: str, *, healthy: bool) -> list[Queue]:
+    """Return a lane's urgent and ordinary queue, either for the rows of healthy batches or for all other tasks."""
+    return [(lane, True, healthy), (lane, False, healthy)]
+
+
 def _load(
     slots: int, busy: int, queues: list[Queue], queued: Counter[Queue], latency_s: dict[Queue, float]
 ) -> LaneSample:
     def totals(some: list[Queue]) -> tuple[int, float]:
-        return sum(queued[each] for each in some), max(latency_s.get(each, 0.0) for each in some)
+        return sum(queued[queue] for queue in some), max(latency_s.get(queue, 0.0) for queue in some)
 
-    return LaneSample(slots, busy, *totals(queues), *totals([each for each in queues if each[1]]))
+    return LaneSample(slots, busy, *totals(queues), *totals([queue for queue in queues if queue[1]]))
 
 
 def _percentile(weighted: list[tuple[int, int]]) -> int:
@@ -156,10 +175,10 @@ def _percentile(weighted: list[tuple[int, int]]) -> int:
 
 def _running(core: Core) -> list[RunningTask]:
     slots = core.executor.slots
-    found = []
+    running = []
     for number, fence in slots:
         task = core.table.tasks.get(number)
         reservation = slots.reservation((number, fence))
         if task is not None and reservation is not None and (task.state, task.fence) == (State.RUNNING, fence):
-            found.append(RunningTask(number, reservation.shard.handler, reservation.lane, task.body.history[-1][1]))
-    return found
+            running.append(RunningTask(number, reservation.shard.handler, reservation.lane, task.body.history[-1][1]))
+    return running

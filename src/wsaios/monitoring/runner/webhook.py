@@ -91,7 +91,8 @@ class Webhook:
                 reason = _without_path(error, config.url)
                 self._wiring.log.warning("an alert could not be sent yet", retry_s=retry_s, reason=reason)
                 await asyncio.sleep(retry_s)
-                self._queued, retry_s = True, min(_LAST_RETRY_S, 2 * retry_s)
+                self._queued = True
+                retry_s = min(_LAST_RETRY_S, 2 * retry_s)
 
     async def _send(self, config: WebhookConfig, record: Record) -> None:
         """Post a notification. Give it up, and return, if another attempt would fail in the same way."""

@@ -37,7 +37,9 @@ def task_spans(closed: Closed, parent: TraceContext) -> Iterator[Span]:
         attributes["wsaios.tenant"] = closed.shard.tenant
     if (step := outcome.body.step) is not None and step[2] >= 0:
         attributes["wsaios.step.item"] = step[2]
-    error = (outcome.failure.kind if outcome.failure else state.word) if state in _FAILED else None
+    error = None
+    if state in _FAILED:
+        error = outcome.failure.kind if outcome.failure else state.word
     start_us = history[0][1] if earlier else outcome.body.accepted_us
     name = f"step {closed.step}" if closed.step else f"task {closed.handler}"
     yield Span(name, own, parent, start_us, outcome.ended_us, attributes, error)
@@ -45,7 +47,11 @@ def task_spans(closed: Closed, parent: TraceContext) -> Iterator[Span]:
         was = State(entry[0])
         then = State(following[0])
         if was == State.RUNNING:
-            failure = _failure(following) if then == State.RETRYING else error if then in _FAILED else None
+            failure = None
+            if then == State.RETRYING:
+                failure = _failure(following)
+            elif then in _FAILED:
+                failure = error
             context = attempt_span(parent, outcome.id, entry[2])
             yield Span("attempt", context, own, entry[1], following[1], {"wsaios.state": then.word}, failure)
         else:

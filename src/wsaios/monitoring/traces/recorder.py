@@ -109,7 +109,7 @@ class Tracer:
 
     def _batch(self, number: int, traceparent: str | None, changed: Sequence[Batch]) -> _BatchTrace | None:
         if number not in self._batches:
-            batch = self._batch_of(number) or next((each for each in changed if each.id == number), None)
+            batch = self._batch_of(number) or next((candidate for candidate in changed if candidate.id == number), None)
             if batch is None:
                 return None
             if len(self._batches) >= _REMEMBERED:
@@ -123,10 +123,10 @@ class Tracer:
         return self._batches[number]
 
     def _batch_ended(self, batch: Batch, closed: Sequence[Closed], now_us: int) -> None:
-        found = self._batches.pop(batch.id, None)
-        rows = (each for each in closed if each.shard is not None and each.shard.batch == batch.id)
+        trace = self._batches.pop(batch.id, None)
+        rows = (task for task in closed if task.shard is not None and task.shard.batch == batch.id)
         # After a replay the batch ends again, but its span has been sent.
-        if found is None or any(each.outcome.body.flags & Flag.REPLAYED for each in rows):
+        if trace is None or any(row.outcome.body.flags & Flag.REPLAYED for row in rows):
             return
         attributes: Attributes = {
             "wsaios.batch.id": encode(batch.id, "batch"),
@@ -136,7 +136,7 @@ class Tracer:
         }
         error = "RowsFailed" if batch.ended.get(State.FAILED) or batch.ended.get(State.LOST) else None
         self._emit(
-            Span(f"batch {batch.handler}", found.span, found.parent, batch.created_us, now_us, attributes, error)
+            Span(f"batch {batch.handler}", trace.span, trace.parent, batch.created_us, now_us, attributes, error)
         )
 
     def _run_ended(self, run: Run, traceparent: str | None) -> None:

@@ -16,7 +16,7 @@ MANIFEST: Final = "plugin.yaml"
 
 def installed() -> dict[str, metadata.EntryPoint]:
     """Return the entry points of all installed plugins by name, without importing any."""
-    return {each.name: each for each in metadata.entry_points(group=GROUP)}
+    return {entry_point.name: entry_point for entry_point in metadata.entry_points(group=GROUP)}
 
 
 def version_of(entry: metadata.EntryPoint) -> str:
@@ -30,18 +30,18 @@ def enabled_plugins(config: PluginsConfig, folder: Path) -> list[Plugin]:
     Raises:
         InvalidInput: a plugin is missing, invalid or enabled twice, or one of its dependencies is not met.
     """
-    found = [read_manifest(folder / each, each) for each in config.manifests]
+    plugins = [read_manifest(folder / path, path) for path in config.manifests]
     entries = installed() if config.installed else {}
     for name in config.installed:
         if name not in entries:
             reason = f"no plugin {name!r} is installed; installed plugins: {', '.join(sorted(entries)) or 'none'}"
             raise InvalidInput("plugins.installed", reason)
-        found.append(_from_entry_point(entries[name]))
-    names = [each.name for each in found]
+        plugins.append(_from_entry_point(entries[name]))
+    names = [plugin.name for plugin in plugins]
     for name in names:
         if names.count(name) > 1:
             raise InvalidInput("plugins", f"two enabled plugins have the name {name!r}")
-    return found
+    return plugins
 
 
 def _from_entry_point(entry: metadata.EntryPoint) -> Plugin:
@@ -50,7 +50,7 @@ def _from_entry_point(entry: metadata.EntryPoint) -> Plugin:
     spec = util.find_spec(package)
     if spec is None:
         raise InvalidInput("plugins.installed", f"the module {package!r} of the plugin {entry.name!r} is missing")
-    files = (Path(each, MANIFEST) for each in spec.submodule_search_locations or ())
+    files = (Path(folder, MANIFEST) for folder in spec.submodule_search_locations or ())
     file = next(filter(Path.is_file, files), None)
     if file is None and not entry.attr:
         reason = f"the plugin {entry.name!r} has no {package}/{MANIFEST}, and its entry point names no function"

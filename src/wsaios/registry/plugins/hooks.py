@@ -117,8 +117,8 @@ class Hooks:
             for closed in effects.closed:
                 runner.offer(State(closed.outcome.state).word, partial(self._task_message, closed))
         for event, ended in (("batch.ended", effects.batches), ("run.ended", effects.runs)):
-            for each in ended if event in self._runners else ():
-                self._offer(ended_message(each, each.tenant, self._clock.now_us()))
+            for ended_work in ended if event in self._runners else ():
+                self._offer(ended_message(ended_work, ended_work.tenant, self._clock.now_us()))
 
     def emit(self, event: str, data: Mapping[str, Any] | msgspec.Struct) -> None:
         """Queue any other event."""
@@ -127,7 +127,7 @@ class Hooks:
 
     async def close(self) -> None:
         """Give the hooks a limited time for their queues, and then kill them."""
-        runners = [runner for each in self._runners.values() for runner in each]
+        runners = [runner for of_event in self._runners.values() for runner in of_event]
         tasks = [runner.task for runner in runners if runner.task is not None and not runner.task.done()]
         if tasks:
             await asyncio.wait(tasks, timeout=self._stop_s)

@@ -34,7 +34,7 @@ class Plugins:
         from wsaios.registry.plugins import discovery, hooks  # noqa: PLC0415  # needs an extra
 
         plugins = discovery.enabled_plugins(config.plugins, config.folder)
-        for plugin in filter(lambda each: each.register and scheduler is not None, plugins):
+        for plugin in filter(lambda plugin: plugin.register and scheduler is not None, plugins):
             name = f"plugin {plugin.name!r}"
             register = import_function(plugin.register, config.folder, name)
             try:

@@ -91,7 +91,7 @@ def read_manifest(file: Path, source: str) -> Plugin:
     try:
         manifest = convert("", document, _Manifest)
         _check_dependencies(manifest.api_dependencies)
-        hooks = tuple(_hook(f"hooks[{number}]", each, folder) for number, each in enumerate(manifest.hooks))
+        hooks = tuple(_hook(f"hooks[{number}]", hook, folder) for number, hook in enumerate(manifest.hooks))
     except InvalidInput as error:
         raise InputError(source, error.field, error.reason) from None
     return Plugin(manifest.name, str(manifest.version), folder, manifest.description, hooks)
@@ -106,11 +106,11 @@ def _check_dependencies(requirements: Iterable[str]) -> None:
         if wanted.marker is not None and not wanted.marker.evaluate():
             continue
         try:
-            found = __version__ if wanted.name == "wsaios" else metadata.version(wanted.name)
+            installed = __version__ if wanted.name == "wsaios" else metadata.version(wanted.name)
         except metadata.PackageNotFoundError:
             raise InvalidInput("api_dependencies", f"needs {text}, but {wanted.name} is not installed") from None
-        if not wanted.specifier.contains(found, prereleases=True):
-            raise InvalidInput("api_dependencies", f"needs {text}, but {wanted.name} {found} is installed")
+        if not wanted.specifier.contains(installed, prereleases=True):
+            raise InvalidInput("api_dependencies", f"needs {text}, but {wanted.name} {installed} is installed")
 
 
 def _hook(path: str, table: object, folder: Path) -> Hook:
@@ -133,8 +133,8 @@ def _program(path: str, name: str, folder: Path) -> tuple[str, ...]:
         if not os.access(file, os.X_OK):
             raise InvalidInput(path, f"{file} is not executable; run chmod +x on it")
         return (str(file),)
-    found = None if "/" in name else shutil.which(name)
-    if found is None:
+    executable = None if "/" in name else shutil.which(name)
+    if executable is None:
         hint = "; give a script with arguments as a list" if " " in name else ""
         raise InvalidInput(path, f"{name!r} is neither in {folder} nor on the PATH{hint}")
-    return (found,)
+    return (executable,)

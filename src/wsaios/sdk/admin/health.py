@@ -68,7 +68,7 @@ class Health(msgspec.Struct, frozen=True):
     wrong: list[Problem]
     hints: list[Problem] = []
     models: dict[str, str] = {}
-    unavailable: tuple[str, ...] = tuple(each.name for each in features.UNAVAILABLE)
+    unavailable: tuple[str, ...] = tuple(feature.name for feature in features.UNAVAILABLE)
 
 
 def contradictions(ledger: str | None) -> list[str]:
@@ -79,8 +79,8 @@ def contradictions(ledger: str | None) -> list[str]:
     """
     url = ledger_url(ledger)
     if locate(url).remote:
-        found: list[str] = cast("Any", ledger_of(url, Settings())).check()
-        return found
+        problems: list[str] = cast("Any", ledger_of(url, Settings())).check()
+        return problems
     _file_of(url)
     return SqliteLedger(url).check()
 
@@ -200,10 +200,10 @@ def _check_work(overview: Overview, holder: Holder | None, wrong: list[Problem])
         wrong.append(Problem(what, "start the program that has their handlers, or the `batch run` they belong to"))
     remedy = "add what is missing to the scheduler's program, or cancel the tasks"
     wrong.extend(Problem(f"tasks cannot start: {lack}", remedy) for lack in overview.lacking)
-    for each in overview.suspects:
-        what = f"{each.id} ({each.handler}) was running during several scheduler crashes"
+    for suspect in overview.suspects:
+        what = f"{suspect.id} ({suspect.handler}) was running during several scheduler crashes"
         wrong.append(
-            Problem(what, f"it will run in isolation first; see `wsaios task history {each.id}`, or cancel it")
+            Problem(what, f"it will run in isolation first; see `wsaios task history {suspect.id}`, or cancel it")
         )
 
 
@@ -211,15 +211,15 @@ def _paused(overview: Overview | None) -> list[Problem]:
     """Return a hint for everything that is paused."""
     if overview is None:
         return []
-    found = [Problem(f"{each} is paused", "resume it when it should continue") for each in overview.paused]
+    problems = [Problem(f"{target} is paused", "resume it when it should continue") for target in overview.paused]
     listed = (overview.live, "task", "wsaios task"), (overview.runs, "run", "wsaios workflow")
     for counts, noun, command in listed:
         count = counts.get("paused", 0)
         if count:
             what = f"{amount(count, noun)} {'is' if count == 1 else 'are'} paused"
             listing = f"`{command} list " + option("state", "paused") + "` lists them"
-            found.append(Problem(what, listing + f", `{command} resume ID` resumes one"))
-    return found
+            problems.append(Problem(what, listing + f", `{command} resume ID` resumes one"))
+    return problems
 
 
 def _check_machine(folder: Path, wrong: list[Problem]) -> None:
@@ -258,14 +258,14 @@ def _fdatasync_ms(folder: Path, wrong: list[Problem]) -> float | None:
 
 
 def _versions() -> dict[str, str]:
-    found: dict[str, Any] = {
+    versions: dict[str, Any] = {
         "wsaios": _version("wsaios"),
         "Python": platform.python_version(),
         "system": platform.platform(terse=True),
         "SQLite": apsw.sqlite_lib_version(),
     }
-    found |= {name: _version(name) for name in _PACKAGES}
-    return {name: text for name, text in found.items() if text}
+    versions |= {name: _version(name) for name in _PACKAGES}
+    return {name: text for name, text in versions.items() if text}
 
 
 def _version(package: str) -> str:

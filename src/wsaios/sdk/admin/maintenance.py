@@ -193,7 +193,9 @@ def _prune_briefly(url: str, clock: SystemClock, age_s: float | None) -> tuple[i
         check_clock(store.name, opening.clock_us, clock.now_us())
         clock.not_before(opening.clock_us)
         retention_us = int((retention_of(opening.facts) if age_s is None else age_s) * 1e6)
-        removed, deleted, until_s = 0, _ROWS, time.monotonic() + _HOLD_S
+        removed = 0
+        deleted = _ROWS
+        until_s = time.monotonic() + _HOLD_S
         while deleted >= _ROWS:
             deleted = store.prune(clock.now_us() - retention_us, _ROWS)
             removed += deleted

@@ -46,7 +46,7 @@ class Pair(NamedTuple):
         limit = (1 + lead) / 2  # a loss has the value 0, a tie 0.5 and a win 1
         logs = [fsum(rows * log_gain(at / 2, limit, risk / limit) for at, rows in enumerate(self)) for risk in _RISKS]
         top = max(logs)
-        return top + log(fsum(exp(each - top) for each in logs) / len(logs)) >= log_goal(confidence)
+        return top + log(fsum(exp(log_value - top) for log_value in logs) / len(logs)) >= log_goal(confidence)
 
 
 class Decision:
@@ -108,7 +108,9 @@ class Decision:
 
     def cheaper_than(self, at: int) -> list[int]:
         """Return the remaining candidates that cost less than this one, and are not excluded."""
-        return [each for each in self.remaining if self._costs[each] < self._costs[at] and each not in self.excluded]
+        return [
+            other for other in self.remaining if self._costs[other] < self._costs[at] and other not in self.excluded
+        ]
 
     def supported_tolerance(self, at: int) -> float:
         """Return the smallest tolerance, in steps of 0.001, that these rows support for a remaining candidate."""
@@ -128,8 +130,8 @@ class Decision:
             return self._passes(scaled, self._tolerance)
 
         amounts = range(0, _MOST_ROWS, _FIRST_ROUND)
-        found = bisect_left(amounts, 1, key=passes_with)
-        return amounts[found] if found < len(amounts) else None
+        index = bisect_left(amounts, 1, key=passes_with)
+        return amounts[index] if index < len(amounts) else None
 
     def _passes(self, pairs: Sequence[Pair], tolerance: float) -> bool:
         return all(pair.shows(-tolerance, self._to_pass) for pair in pairs)

@@ -22,15 +22,15 @@ def result_of(rounds: Rounds) -> Comparison:
     """Return what the finished rounds show."""
     schedule = rounds.schedule
     decision = rounds.schedule.decision
-    names = [each.name for each in rounds.candidates]
-    found = [_candidate(rounds, at) for at in range(len(names))]
+    names = [candidate.name for candidate in rounds.candidates]
+    candidates = [_candidate(rounds, at) for at in range(len(names))]
     agreement = []
     for (first, one), (second, other) in combinations(zip(names, rounds.answers, strict=True), 2):
         rows = one.values.keys() & other.values.keys()
         agreement.append(Agreement(first, second, len(rows), sum(_agree(one, other, row) for row in rows) / len(rows)))
     ended_by = "rows" if schedule.done == (len(rounds.expected) or rounds.input_rows) else "sample"
     result = Comparison(
-        candidates=found,
+        candidates=candidates,
         tolerance=rounds.options.tolerance,
         confidence=rounds.options.confidence,
         agreement=agreement,
@@ -44,7 +44,7 @@ def result_of(rounds: Rounds) -> Comparison:
         return result
     leader = decision.leader
     chosen = decision.recommended if schedule.has_checked_labels else None
-    result = replace(result, leader=found[leader], supported_tolerance=decision.supported_tolerance(leader))
+    result = replace(result, leader=candidates[leader], supported_tolerance=decision.supported_tolerance(leader))
     result = replace(result, missed_labels=_missed_labels(rounds, chosen), rare_labels=_rare_labels(rounds, leader))
     if chosen is None and decision.is_final and not rounds.reached_cap:
         return replace(result, ended_by="decision")
@@ -52,43 +52,43 @@ def result_of(rounds: Rounds) -> Comparison:
         return replace(result, more_rows=None if leader in decision.passed else decision.rows_needed(leader))
     cheaper = [names[at] for at in decision.cheaper_than(chosen)]
     ended_by = result.ended_by if cheaper else "decision"
-    return replace(result, recommended=found[chosen], undecided=cheaper, ended_by=ended_by)
+    return replace(result, recommended=candidates[chosen], undecided=cheaper, ended_by=ended_by)
 
 
 def _missed_labels(rounds: Rounds, chosen: int | None) -> list[MissedLabel]:
-    names = [each.name for each in rounds.candidates]
+    names = [candidate.name for candidate in rounds.candidates]
     schedule = rounds.schedule
     others = [at for at in range(len(names)) if at != chosen]
     return [
-        MissedLabel(names[each.candidate], each.label, each.rows, each.found, names[each.better], each.found_by_better)
-        for each in schedule.labels.misses(others, schedule.decision.accurate)
+        MissedLabel(names[miss.candidate], miss.label, miss.rows, miss.found, names[miss.better], miss.found_by_better)
+        for miss in schedule.labels.misses(others, schedule.decision.accurate)
     ]
 
 
 def _rare_labels(rounds: Rounds, leader: int) -> dict[str, int]:
-    found = rounds.schedule.labels.found[leader]
-    rows = {label: len(found.get(label, ())) for label in rounds.answers[leader].grader.labels}
+    hits = rounds.schedule.labels.found[leader]
+    rows = {label: len(hits.get(label, ())) for label in rounds.answers[leader].grader.labels}
     return {label: rows[label] for label in sorted(rows, key=rows.__getitem__) if rows[label] < ENOUGH_ROWS}
 
 
 def side_by_side(rounds: Rounds) -> tuple[list[str], list[dict[str, Any]]]:
     """Return the columns and the rows. Rows on which candidates disagree come first, and then those that all missed."""
-    names = [each.name for each in rounds.candidates]
+    names = [candidate.name for candidate in rounds.candidates]
     expected = ["expected"] if rounds.expected else []
-    errors = [f"{name} error" for name, each in zip(names, rounds.answers, strict=True) if each.errors]
+    errors = [f"{name} error" for name, answers in zip(names, rounds.answers, strict=True) if answers.errors]
     own = ["row", "agree", *expected, *names, *errors]
     inputs = free_names(dict.fromkeys(name for row in rounds.inputs.values() for name in row), own, INPUT_PREFIX)
     lines = {}
     is_jsonl = writer_for(Path(rounds.options.out or "")) is None
     shown = (lambda value: value) if is_jsonl else rounds.answers[0].grader.shown
     for row in rounds.schedule.asked:
-        asked = {name: each for name, each in zip(names, rounds.answers, strict=True) if row in each.values}
+        asked = {name: answers for name, answers in zip(names, rounds.answers, strict=True) if row in answers.values}
         agree = all(_agree(one, other, row) for one, other in combinations(asked.values(), 2))
         line = {"row": row, "agree": agree, "expected": shown(rounds.expected.get(row))}
         line |= {inputs[name]: value for name, value in rounds.inputs[row].items()}
-        for name, each in asked.items():
-            line |= {name: shown(each.values[row]), f"{name} error": each.errors.get(row)}
-        lines[agree, all(each.get(row, True) for each in rounds.schedule.correct), row] = line
+        for name, answers in asked.items():
+            line |= {name: shown(answers.values[row]), f"{name} error": answers.errors.get(row)}
+        lines[agree, all(grades.get(row, True) for grades in rounds.schedule.correct), row] = line
     return ["row", *inputs.values(), *own[1:]], [lines[place] for place in sorted(lines)]
 
 
@@ -104,8 +104,8 @@ def _candidate(rounds: Rounds, at: int) -> CandidateResult:
     recalls = []
     for row in rounds.schedule.order[: len(rounds.schedule.decision.correct[at])]:
         score.add(rounds.expected[row], answers.values[row], failed=row in answers.errors)
-    for label, found in rounds.schedule.labels.found[at].items():
-        recalls.append(LabelRecall(label, len(found), sum(found.values()), *share_of(sum(found.values()), len(found))))
+    for label, hits in rounds.schedule.labels.found[at].items():
+        recalls.append(LabelRecall(label, len(hits), sum(hits.values()), *share_of(sum(hits.values()), len(hits))))
     return CandidateResult(
         name=candidate.name,
         model=candidate.options["model"],

@@ -70,10 +70,10 @@ class LabelChecks:
 
     def wanted(self, remaining: Sequence[int]) -> Iterator[tuple[int, int]]:
         """Yield the candidates with the rows that they should answer, first those of the labels that have fewest."""
-        doubtful = {each.label for each in self._gaps(remaining, remaining) if self._level < each.p_value < _DOUBT}
+        doubtful = {gap.label for gap in self._gaps(remaining, remaining) if self._level < gap.p_value < _DOUBT}
         own = [(label, self.found[at][label]) for at in remaining for label in self.rows]
         enough = {label: min(ENOUGH_ROWS, len(rows)) for label, rows in self.rows.items()}
-        poor = {label for label, found in own if sum(found.values()) < _POOR_RECALL * len(found)}
+        poor = {label for label, hits in own if sum(hits.values()) < _POOR_RECALL * len(hits)}
         for rank in range(_MOST_ROWS):
             for label, rows in self.rows.items():
                 if rank < (len(rows) if label in doubtful else enough[label]):
@@ -82,9 +82,9 @@ class LabelChecks:
     def misses(self, candidates: Sequence[int], accurate: Sequence[int]) -> list[Miss]:
         """Return each label on which one of these candidates is shown to be worse than another, the clearest first."""
         clearest: dict[tuple[int, str], Miss] = {}
-        for each in sorted(self._gaps(candidates, accurate), key=lambda each: each.p_value):
-            if each.p_value <= self._level:
-                clearest.setdefault((each.candidate, each.label), each)
+        for gap in sorted(self._gaps(candidates, accurate), key=lambda gap: gap.p_value):
+            if gap.p_value <= self._level:
+                clearest.setdefault((gap.candidate, gap.label), gap)
         return list(clearest.values())
 
     def _gaps(self, candidates: Sequence[int], accurate: Sequence[int]) -> Iterator[Miss]:

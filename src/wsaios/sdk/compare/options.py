@@ -62,7 +62,7 @@ def parse_comparison(source: Named, options: Mapping[str, Any]) -> tuple[Compare
         raise InvalidInput(option(name), "applies only with " + option("expect"), code="no_effect")
     own = CompareOptions(**check_options(given, CompareOptions))
     models = _models(given)
-    prompts = [{name: _plain(each)} for name in ("prompt", "prompt_file") for each in _each(given, name)] or [{}]
+    prompts = [{name: _plain(prompt)} for name in ("prompt", "prompt_file") for prompt in _each(given, name)] or [{}]
     if len(models) * len(prompts) <= 1:
         reason = "give at least two models, or a model and two prompts; to try one, use " + option("sample")
         raise InvalidInput(option("model"), reason + " of a batch")
@@ -79,7 +79,7 @@ def parse_comparison(source: Named, options: Mapping[str, Any]) -> tuple[Compare
 
 def _models(given: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return the options that belong to each model."""
-    models: list[dict[str, Any]] = [{"model": text(option("model"), each)} for each in _each(given, "model")]
+    models: list[dict[str, Any]] = [{"model": text(option("model"), name)} for name in _each(given, "model")]
     if prices := given.get("price"):
         if not isinstance(prices, list | tuple) or len(prices) != len(models):
             raise InvalidInput(option("price"), "give one for each " + option("model") + ", in the same order")
@@ -87,7 +87,7 @@ def _models(given: Mapping[str, Any]) -> list[dict[str, Any]]:
     if "base_url" in given:
         # A declared model has its own address. If all are declared, their batches refuse the option.
         declared = read_config(given.get("config"), Path.cwd()).models
-        for model in [each for each in models if each["model"] not in declared] or models:
+        for model in [model for model in models if model["model"] not in declared] or models:
             model["base_url"] = given["base_url"]
     return models
 
@@ -95,9 +95,9 @@ def _models(given: Mapping[str, Any]) -> list[dict[str, Any]]:
 def _each(given: Mapping[str, Any], name: str) -> list[Any]:
     value = given.get(name, [])
     values = list(value) if isinstance(value, list | tuple) else [value]
-    for at, each in enumerate(values):
-        if each in values[:at]:
-            raise InvalidInput(option(name), f"{each!r:.80} is given twice")
+    for at, choice in enumerate(values):
+        if choice in values[:at]:
+            raise InvalidInput(option(name), f"{choice!r:.80} is given twice")
     return values
 
 

@@ -47,9 +47,12 @@ def fragment(result: ComparisonResult, spelling: Spelling = python_spelling) -> 
         parts += ["<h2>The most frequent confusions</h2>", _table(_confusions(result))]
     if recalls := result.recall_table():
         parts += ["<h2>Recall by label, with 95% intervals</h2>", _table(recalls)]
-    for each in result.candidates:
-        parts += [f"<h2>{escape(each.name)}</h2>", _table([("model", each.model), *method_fields(each.method)])]
-        if (score := each.accuracy) is not None and score.labels:
+    for candidate in result.candidates:
+        parts += [
+            f"<h2>{escape(candidate.name)}</h2>",
+            _table([("model", candidate.model), *method_fields(candidate.method)]),
+        ]
+        if (score := candidate.accuracy) is not None and score.labels:
             rows = f"{amount(score.rows, 'row')} drawn at random from those with an expected answer"
             parts += [f"<p>On {rows}, {escape(overall_line(score))}.</p>"]
             parts += [_table(label_table(score)), "<h3>Confusion table</h3>", _table(confusion_table(score))]
@@ -67,22 +70,22 @@ def _table(lines: Iterable[Sequence[str]]) -> str:
 def _confusions(result: ComparisonResult) -> Iterator[list[str]]:
     """Yield a header, and the share of each candidate's rows that has each confusion."""
     shares = [
-        {(pair.expected, pair.answer): pair.rows / each.rows for pair in each.accuracy.confusions}
-        for each in result.candidates
-        if each.accuracy is not None
+        {(pair.expected, pair.answer): pair.rows / candidate.rows for pair in candidate.accuracy.confusions}
+        for candidate in result.candidates
+        if candidate.accuracy is not None
     ]
-    pairs = dict.fromkeys(pair for each in shares for pair in each)
-    yield ["expected", "answer", *(each.name for each in result.candidates)]
-    for pair in sorted(pairs, key=lambda pair: -sum(each.get(pair, 0) for each in shares))[:_CONFUSIONS]:
+    pairs = dict.fromkeys(pair for column in shares for pair in column)
+    yield ["expected", "answer", *(candidate.name for candidate in result.candidates)]
+    for pair in sorted(pairs, key=lambda pair: -sum(column.get(pair, 0) for column in shares))[:_CONFUSIONS]:
         answer = "(failed)" if pair[1] is None else pair[1][:100]
-        yield [pair[0][:100], answer, *(f"{each[pair]:.1%}" if pair in each else "" for each in shares)]
+        yield [pair[0][:100], answer, *(f"{column[pair]:.1%}" if pair in column else "" for column in shares)]
 
 
 def _plot(result: ComparisonResult) -> Iterator[str]:
     """Yield an SVG with a point and an interval for each candidate. Those without a cost stand right of the axis."""
-    graded = [(each, each.accuracy) for each in result.candidates if each.accuracy is not None]
+    graded = [(candidate, candidate.accuracy) for candidate in result.candidates if candidate.accuracy is not None]
     lowest = min(int(5 * score.low) / 5 for _, score in graded)
-    most = max(each.projected_cost or 0 for each, _ in graded) or 1
+    most = max(candidate.projected_cost or 0 for candidate, _ in graded) or 1
 
     def height(share: float) -> int:
         return round(_BOTTOM - (share - lowest) / (1 - lowest) * (_BOTTOM - _TOP))
@@ -95,16 +98,18 @@ def _plot(result: ComparisonResult) -> Iterator[str]:
         yield f'<text x="{_LEFT - 12}" y="{height(share) + 4}" text-anchor="end">{share:.0%}</text>'
         yield f'<text x="{x}" y="{_BOTTOM + 20}" text-anchor="middle">{format_cost(most * step / _TICKS)}</text>'
     yield f'<text x="{_LEFT}" y="{_BOTTOM + 42}">projected cost of all rows; the bars are 95% intervals</text>'
-    if any(each.projected_cost is None for each, _ in graded):
+    if any(candidate.projected_cost is None for candidate, _ in graded):
         yield f'<text x="{_RIGHT + 80}" y="{_BOTTOM + 20}" text-anchor="middle">unknown</text>'
     label_y = 0
-    for each, score in sorted(graded, key=lambda pair: -pair[1].share):
-        cost = each.projected_cost
+    for candidate, score in sorted(graded, key=lambda pair: -pair[1].share):
+        cost = candidate.projected_cost
         y = height(score.share)
         x = _RIGHT + 80 if cost is None else round(_LEFT + cost / most * (_RIGHT - _LEFT))
-        colour = "#059669" if each is result.recommended else "#6b7280" if each.dropped else "#2563eb"
+        colour = "#6b7280" if candidate.dropped else "#2563eb"
+        if candidate is result.recommended:
+            colour = "#059669"
         label_y = max(y + 4, label_y + 14)  # no two names share a line
         yield f'<path d="M{x} {height(score.low)}V{height(score.high)}" stroke="{colour}" stroke-width="2"/>'
         yield f'<circle cx="{x}" cy="{y}" r="5" fill="{colour}"/>'
-        yield f'<text x="{x + 10}" y="{label_y}" fill="{colour}">{escape(each.name)}</text>'
+        yield f'<text x="{x + 10}" y="{label_y}" fill="{colour}">{escape(candidate.name)}</text>'
     yield "</svg>"

@@ -102,34 +102,38 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
         """Return a header, and the cells of each candidate."""
         graded = [] if self.leader is None else ["accuracy", "95% interval"]
         lines = [["candidate", "rows", *graded, f"cost of {amount(self.input_rows, 'row')}", ""]]
-        for each in self.candidates:
-            score = each.accuracy
+        for candidate in self.candidates:
+            score = candidate.accuracy
             cells = [] if score is None else [f"{score.share:.1%}", f"{score.low:.1%} to {score.high:.1%}"]
-            cost = "unknown" if each.projected_cost is None else format_cost(each.projected_cost)
-            state = "recommended" if each is self.recommended else "dropped" if each.dropped else ""
-            lines.append([each.name, f"{each.rows:,}", *cells, cost, state])
+            cost = "unknown" if candidate.projected_cost is None else format_cost(candidate.projected_cost)
+            state = "dropped" if candidate.dropped else ""
+            if candidate is self.recommended:
+                state = "recommended"
+            lines.append([candidate.name, f"{candidate.rows:,}", *cells, cost, state])
         return lines
 
     def recall_table(self) -> list[list[str]]:
         """Return a header, and each candidate's recall of each label, the worst first. It is empty without labels."""
         labels = sorted(
-            zip(*(each.recalls for each in self.candidates), strict=True),
-            key=lambda found: min(1 if each.recall is None else each.recall for each in found),
+            zip(*(candidate.recalls for candidate in self.candidates), strict=True),
+            key=lambda recalls: min(1 if label.recall is None else label.recall for label in recalls),
         )
-        header = ["recall of", "rows", *(each.name for each in self.candidates)]
+        header = ["recall of", "rows", *(candidate.name for candidate in self.candidates)]
         lines = [
-            [found[0].label[:60], f"{max(each.rows for each in found):,}", *map(recall_text, found)] for found in labels
+            [recalls[0].label[:60], f"{max(label.rows for label in recalls):,}", *map(recall_text, recalls)]
+            for recalls in labels
         ]
         return [header, *lines] if lines else []
 
     def findings(self) -> Iterator[str]:
         """Yield the sentences that follow the table."""
-        for place, prompt in enumerate(prompts := dict.fromkeys(each.prompt for each in self.candidates), 1):
+        for place, prompt in enumerate(prompts := dict.fromkeys(candidate.prompt for candidate in self.candidates), 1):
             if len(prompts) > 1:
                 yield f"prompt {place}: {' '.join(str(prompt).split()):.100}"
-        for each in self.candidates:
-            if each.failed:
-                yield f"{each.name}: {amount(each.failed, 'row')} failed; the first error: {each.first_error}"
+        for candidate in self.candidates:
+            if candidate.failed:
+                failed = amount(candidate.failed, "row")
+                yield f"{candidate.name}: {failed} failed; the first error: {candidate.first_error}"
         if self.usage.tokens:
             yield f"usage: {format_usage(self.usage)}"
         if self.ended_by == "max_cost":
@@ -144,7 +148,7 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
     def _verdict(self, leader: CandidateResult) -> Iterator[str]:
         yield f"the accuracies describe the rows that have an expected answer, of which {self.rows:,} were compared"
         yield from self._label_findings()
-        if any(each.projected_cost is None for each in self.candidates):
+        if any(candidate.projected_cost is None for candidate in self.candidates):
             yield "a candidate whose cost is unknown counts as the most expensive; to set prices, add " + option(
                 "price"
             )
@@ -155,7 +159,7 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
                 yield f"{name} costs less, but these rows do not show whether it is good enough"
             return
         if (self.supported_tolerance or 0) <= self.tolerance:
-            is_missing = any(each.candidate == leader.name for each in self.missed_labels)
+            is_missing = any(miss.candidate == leader.name for miss in self.missed_labels)
             problem = "misses a label" if is_missing else "has not been checked on each label"
             yield f"no recommendation: {leader.name} is the most accurate, but {problem}"
             return
@@ -170,9 +174,9 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
         if self.label_rows:
             yield f"the recalls also count {amount(self.label_rows, 'further row')}, chosen by label"
         for candidate in self.candidates:
-            for each in [each for each in self.missed_labels if each.candidate == candidate.name][:_SHOWN_MISSES]:
-                counts = f"it found {each.found:,} of {each.rows:,} rows, and {each.better} {each.found_by_better:,}"
-                yield f"{each.candidate} is ruled out, because it misses the label {each.label}: {counts}"
+            for miss in [miss for miss in self.missed_labels if miss.candidate == candidate.name][:_SHOWN_MISSES]:
+                counts = f"it found {miss.found:,} of {miss.rows:,} rows, and {miss.better} {miss.found_by_better:,}"
+                yield f"{miss.candidate} is ruled out, because it misses the label {miss.label}: {counts}"
         if rare := [f"{label} ({amount(rows, 'row')})" for label, rows in self.rare_labels.items()]:
             rest = [amount(len(rare) - SHOWN_LABELS, "other")] if rare[SHOWN_LABELS:] else []
             yield "too few rows to tell whether a candidate misses: " + ", ".join(rare[:SHOWN_LABELS] + rest)

@@ -56,12 +56,16 @@ class Answers:
 
     def labels(self, value: object) -> Labels:
         """Return the labels in an answer or in an expected one; none if the answers are not labels."""
-        return tuple(each for each in self.grader.items(value) if each in self.grader.labels)
+        return tuple(label for label in self.grader.items(value) if label in self.grader.labels)
 
     @property
     def cost(self) -> float | None:
         """The projected cost of the whole input, or None if it is unknown."""
-        priced = [(each.cost, each.measured_rows) for each in self.projections if each.cost is not None]
+        priced = [
+            (projection.cost, projection.measured_rows)
+            for projection in self.projections
+            if projection.cost is not None
+        ]
         return sum(cost * rows for cost, rows in priced) / sum(rows for _, rows in priced) if priced else None
 
 
@@ -138,7 +142,7 @@ class Rounds:
         """
         for asked, end in self.schedule.rounds(self._costs if self.expected else None):
             done = self.schedule.done
-            found = {}
+            results_by_candidate = {}
             for at, rows in asked.items():
                 if not rows:
                     continue
@@ -149,12 +153,12 @@ class Rounds:
                         raise self._stopped("cap", option("max_cost") + f" is too low for the first {end:,} rows")
                     self.reached_cap = True
                     return
-                found[at] = results
-            for at, results in found.items():
+                results_by_candidate[at] = results
+            for at, results in results_by_candidate.items():
                 self._add(at, asked[at], results)
 
     def _costs(self) -> list[float]:
-        return [inf if each.cost is None else each.cost for each in self.answers]
+        return [inf if answers.cost is None else answers.cost for answers in self.answers]
 
     def _add(self, at: int, rows: Sequence[int], results: Results) -> None:
         answers = self.answers[at]

@@ -74,7 +74,7 @@ class Schedule:
                     yield Round(further, None)
                 self.has_checked_labels = True
                 misses = self.labels.misses(decision.remaining, decision.accurate)
-                decision.excluded = {each.candidate for each in misses}
+                decision.excluded = {miss.candidate for miss in misses}
                 if decision.is_final:
                     return
 

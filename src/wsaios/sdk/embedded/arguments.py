@@ -28,7 +28,7 @@ def chosen_settings(
         InvalidInput: names the invalid argument.
     """
     others = [lanes, limits, policy, fair_share]
-    if settings is not None and (grace_s != GRACE_S or any(each is not None for each in others)):
+    if settings is not None and (grace_s != GRACE_S or any(argument is not None for argument in others)):
         raise InvalidInput("settings", "cannot be combined with any argument but the ledger; put the others in it")
     chosen = settings or Settings(
         lanes=_lanes_of(lanes or {}),
@@ -50,15 +50,15 @@ def _lanes_of(given: Mapping[str, int | LaneSpec]) -> tuple[LaneSpec, ...]:
     """
     if not isinstance(given, Mapping):
         raise InvalidInput("lanes", f"must be a mapping of names to slots, not {given!r:.80}")
-    found = []
+    specs = []
     for name, lane in given.items():
         if isinstance(lane, LaneSpec):
             if lane.name != name:
                 raise InvalidInput(f"lanes[{name!r}]", f"its LaneSpec is named {lane.name!r}; the names must match")
-            found.append(lane)
+            specs.append(lane)
         else:
             kind: Any = name if name in {"thread", "process"} else "async"
-            found.append(
+            specs.append(
                 LaneSpec(check_name("lanes", name), check_integer(f"lanes[{name!r}]", lane, 1, MAX_SLOTS), kind)
             )
-    return tuple(found)
+    return tuple(specs)

@@ -101,17 +101,17 @@ class Folder:
             # The folder may be in the middle of being replaced, so scan again soon.
             self._rescan = True
             return self._report_folder(f"it cannot be read; retrying, and published versions stay in use: {error}")
-        found = self._report_folder(self._watch.flaw)
-        found += self._forget_deleted([file for file in self._seen if file not in present])
+        changes = self._report_folder(self._watch.flaw)
+        changes += self._forget_deleted([file for file in self._seen if file not in present])
         self._rescan = False
         for file, seen in present.items():
             if self._seen.get(file) != seen:
                 self._seen[file] = seen
                 result = await self._publish_file(file)
                 if not result.flaw or self._reported.get(file) != result.flaw:
-                    found.append(result)
+                    changes.append(result)
                 self._reported[file] = result.flaw
-        return found
+        return changes
 
     async def follow(self) -> AsyncGenerator[list[WatchedFile], None]:
         """Yield the results of a scan now, and again whenever the folder changes or is replaced.
@@ -130,11 +130,11 @@ class Folder:
 
     def _read(self) -> dict[str, bytes]:
         """Return the content hash of each definition file, by file name."""
-        found = {}
+        digests = {}
         for path in sorted(self._folder.iterdir()):
             if is_definition(path.name) and path.is_file():
-                found[path.name] = _digest(path)
-        return found
+                digests[path.name] = _digest(path)
+        return digests
 
     def _report_folder(self, flaw: str) -> list[WatchedFile]:
         """Report a problem with the folder itself, unless it was also the last one reported."""
@@ -144,14 +144,14 @@ class Folder:
 
     def _forget_deleted(self, gone: Iterable[str]) -> list[WatchedFile]:
         """Forget deleted files, and retry rejected ones, which may have conflicted with their workflow names."""
-        found = []
+        removed = []
         for file in gone:
             del self._seen[file]
             self._reported.pop(file, None)
-            found.append(WatchedFile(file, *self._last_valid.pop(file, ("", 0)), flaw="it was removed"))
-        if found:
+            removed.append(WatchedFile(file, *self._last_valid.pop(file, ("", 0)), flaw="it was removed"))
+        if removed:
             self._seen = {file: seen for file, seen in self._seen.items() if file in self._last_valid}
-        return found
+        return removed
 
     async def _publish_file(self, file: str) -> WatchedFile:
         try:
@@ -190,7 +190,7 @@ class Folder:
             if not error.unmade:
                 raise
             return 0
-        return next((each.number for each in versions if each.version == plan.version), 0)
+        return next((published.number for published in versions if published.version == plan.version), 0)
 
 
 class FolderWatch:
@@ -274,10 +274,10 @@ class FolderWatcher:
     async def watch(self, folder: str | Path) -> list[WatchedFile]:
         """Publish the folder's files, keep watching it in the background, and return the result for each file."""
         scans = Folder(folder, self._publisher).follow()
-        found = await anext(scans)
-        self._log_flaws(found)
+        changes = await anext(scans)
+        self._log_flaws(changes)
         self._tasks.append(asyncio.get_running_loop().create_task(self._follow(scans), name="wsaios-folder"))
-        return found
+        return changes
 
     async def close(self) -> None:
         """Stop watching all folders."""
@@ -290,15 +290,15 @@ class FolderWatcher:
     async def _follow(self, scans: AsyncGenerator[list[WatchedFile], None]) -> None:
         try:
             async with aclosing(scans):
-                async for found in scans:
-                    self._log_flaws(found)
+                async for changes in scans:
+                    self._log_flaws(changes)
         except Exception as error:  # noqa: BLE001  # a background task must log any failure
             self._log.error("stopped watching a folder", reason=f"{type(error).__name__}: {error}")
 
-    def _log_flaws(self, found: list[WatchedFile]) -> None:
-        for each in found:
-            if each.flaw:
-                self._log.warning("a definition was not published", file=each.file, reason=str(each))
+    def _log_flaws(self, changes: list[WatchedFile]) -> None:
+        for change in changes:
+            if change.flaw:
+                self._log.warning("a definition was not published", file=change.file, reason=str(change))
 
 
 def is_definition(name: str) -> bool:
@@ -317,10 +317,10 @@ def _digest(path: Path) -> bytes:
 def _inode(path: Path) -> tuple[int, int] | None:
     """Return the (device, inode) of a path, following symlinks, or None if it cannot be read."""
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError:
         return None
-    return found.st_dev, found.st_ino
+    return status.st_dev, status.st_ino
 
 
 def _is_relevant(path: Path) -> bool:

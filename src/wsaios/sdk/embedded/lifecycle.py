@@ -170,7 +170,7 @@ class LifecycleMixin(ABC):
         try:
             await self._shut_down(signalled=signals is not None and signals.received)
             if signals is not None and signals.received:
-                others = [each for each in list(STARTED) if each.home.is_current()]
+                others = [other for other in list(STARTED) if other.home.is_current()]
                 await asyncio.gather(*map(LifecycleMixin._shut_down, others), return_exceptions=True)
         finally:
             self._stopped_by_handler = False

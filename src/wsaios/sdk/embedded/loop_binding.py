@@ -25,7 +25,8 @@ class LoopBinding:
 
     def bind(self) -> None:
         """Bind to the running loop and the current thread."""
-        self._loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
+        self._loop = asyncio.get_running_loop()
+        self._thread = threading.get_ident()
         self._process = os.getpid()
 
     def check(self) -> None:
@@ -120,19 +121,19 @@ async def iterate_on_loop(items: AsyncIterator[T], loop: asyncio.AbstractEventLo
 
     async def next_batch() -> list[T | None]:
         nonlocal ahead
-        found: list[T | None] = []
-        while len(found) < _FETCH_SIZE:
+        fetched: list[T | None] = []
+        while len(fetched) < _FETCH_SIZE:
             ahead = ahead or asyncio.ensure_future(anext(items, None))
-            if found:
+            if fetched:
                 await asyncio.sleep(0)
                 # Defer an error to the next call, so that the items before it are not lost.
                 if not ahead.done() or ahead.exception() is not None:
                     break
-            found.append(await ahead)
+            fetched.append(await ahead)
             ahead = None
-            if found[-1] is None:
+            if fetched[-1] is None:
                 break
-        return found
+        return fetched
 
     try:
         while True:
@@ -153,11 +154,11 @@ class LoopBoundProxy(Generic[T]):
         self._target = target
 
     def __getattr__(self, name: str) -> Any:
-        found = getattr(self._target, name)
-        if not callable(found):
-            return found
+        attribute = getattr(self._target, name)
+        if not callable(attribute):
+            return attribute
 
         def call(*arguments: Any, **options: Any) -> Any:
-            return self._binding.run(found, *arguments, **options)
+            return self._binding.run(attribute, *arguments, **options)
 
         return call

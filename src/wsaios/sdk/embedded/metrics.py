@@ -34,7 +34,7 @@ class Metrics:
     async def scrape(self) -> bytes:
         """Return the metrics in Prometheus's text format."""
         gauges = replace(await self._reader.gauges(), desired_replicas=self._desired_replicas())
-        return scheduler_text(gauges, self._counts, self._hooks, [each for read in self.others for each in read()])
+        return scheduler_text(gauges, self._counts, self._hooks, [metric for read in self.others for metric in read()])
 
     async def serve(self, host: str, port: int) -> str:
         """Serve the metrics until `ports` is closed, and return their URL."""

@@ -66,16 +66,16 @@ class Ownership:
             lifecycle.waits = waits_for_server
         self.epoch = opening.epoch
         try:
-            for each in self.prerequisites:
-                await each.begin()
+            for prerequisite in self.prerequisites:
+                await prerequisite.begin()
             await self._resolver.resolve({run.version for run in opening.runs})
             await self._declarations.begin()
             await restore_trigger_handlers(self._wiring.service.triggers, self._wiring.log)
             await self._server.open()
         except BaseException:
             self._declarations.end()
-            for each in self.prerequisites:
-                await each.end()
+            for prerequisite in self.prerequisites:
+                await prerequisite.end()
             await self._wiring.stop()
             raise
         if not waits_for_server:
@@ -122,8 +122,8 @@ class Ownership:
         self._declarations.end()
         for duty in self.duties:
             await duty.end()
-        for each in self.prerequisites:
-            await each.end()
+        for prerequisite in self.prerequisites:
+            await prerequisite.end()
         await self._wiring.stop(self._server.stop_accepting)
         await self._server.close()
         self._server = server_for(self._url, self._wiring)

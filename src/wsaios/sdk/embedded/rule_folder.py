@@ -108,9 +108,9 @@ def _parsed(path: Path) -> list[object] | str:
         return str(error)
     findings = Findings()
     document = read_yaml(text, findings)
-    for found in findings:
-        line = text.count("\n", 0, found.offset) + 1
-        return f"{'.'.join(map(str, found.path)) or f'line {line}'}: {found.message}"
+    for finding in findings:
+        line = text.count("\n", 0, finding.offset) + 1
+        return f"{'.'.join(map(str, finding.path)) or f'line {line}'}: {finding.message}"
     if not isinstance(document, dict) or list(document) != ["rules"] or not isinstance(document["rules"], list):
         return "the file must have the one key 'rules', with a list of rules"
     return list(document["rules"])

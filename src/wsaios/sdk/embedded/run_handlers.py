@@ -19,7 +19,7 @@ StepHandlers = Mapping[str, tuple[Callable[..., Any], dict[str, Any]]]
 
 def register_plan_handlers(registry: Registry, built_in: StepHandlers, plan: WorkflowPlan) -> None:
     """Register every handler that a plan calls; see `Registry.require`."""
-    names = dict.fromkeys(each for step in plan.steps for each in handlers_of(step))
+    names = dict.fromkeys(name for step in plan.steps for name in handlers_of(step))
     for name, (function, options) in built_in.items():
         if name in names and name not in registry.specs:
             registry.add_handler(name, function, options, implicit=True)

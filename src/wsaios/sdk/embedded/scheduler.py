@@ -732,9 +732,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         return dict(self._stats)
 
     def _count_closed(self, closed: list[Closed]) -> None:
-        for each in closed:
-            if each.handler in self._counting:
-                self._stats["ok" if each.outcome.state == State.SUCCEEDED else "fail"] += 1
+        for task in closed:
+            if task.handler in self._counting:
+                self._stats["ok" if task.outcome.state == State.SUCCEEDED else "fail"] += 1
 
 
 def view_of(scheduler: Scheduler) -> SchedulerView:

@@ -21,9 +21,9 @@ class ComponentProxy(LoopBoundProxy[Any]):
         self._is_remote = is_remote
 
     def __getattr__(self, name: str) -> Any:
-        found = super().__getattr__(name)
+        attribute = super().__getattr__(name)
         if not self._is_remote():
-            return found
+            return attribute
         if self._name == "state" and hasattr(StateAccess, name):
             return getattr(StateAccess(_send), name)
         if self._name == "relations" and ComponentCall("relations", name, b"").exists:

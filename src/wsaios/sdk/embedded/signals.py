@@ -18,7 +18,7 @@ class Signals:
     def __init__(self, on_stop: Callable[[], None], within: Iterable["Signals"] = ()) -> None:
         """Call `on_stop` at the first signal, unless an enclosing listener in `within` is still listening."""
         self._on_stop = on_stop
-        self.within = [each for each in within if each.listens()]
+        self.within = [listener for listener in within if listener.listens()]
         self._keys: list[tuple[asyncio.AbstractEventLoop, signals.Signal]] = []
         self.received = False
 
@@ -52,7 +52,7 @@ class Signals:
 
     def handle(self, number: signals.Signal) -> None:
         """Handle a signal."""
-        if any(each.listens() for each in self.within):
+        if any(listener.listens() for listener in self.within):
             return
         if not self.received:
             self.received = True
@@ -67,5 +67,5 @@ def end_by_sigterm() -> None:
 
 
 def _dispatch(listeners: list[Signals], number: signals.Signal) -> None:
-    for each in listeners:
-        each.handle(number)
+    for listener in listeners:
+        listener.handle(number)

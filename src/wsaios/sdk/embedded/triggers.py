@@ -131,7 +131,7 @@ class TriggerDeclarations(ABC):
             return None
 
         def register(function: F) -> F:
-            known = [each.name for each in self._registry.handlers if each.function is function]
+            known = [registered.name for registered in self._registry.handlers if registered.function is function]
             called = known[0] if known else str(getattr(function, "__name__", type(function).__name__))
             if not known:
                 self.add_handler(called, function)

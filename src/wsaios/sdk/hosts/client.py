@@ -45,9 +45,9 @@ class ClientHost(SharedHost):
     async def _newest(self, key: str) -> FoundBatch | None:
         newest: FoundBatch | None = None
         self._free_number = 0
-        while (found := await super().ask(BatchLookUp(_numbered(key, self._free_number)))) is not None:
-            if newest is None or found.batch.id > newest.batch.id:
-                newest = found
+        while (stored := await super().ask(BatchLookUp(_numbered(key, self._free_number)))) is not None:
+            if newest is None or stored.batch.id > newest.batch.id:
+                newest = stored
                 self._newest_number = self._free_number
             self._free_number += 1
         return newest
@@ -66,8 +66,8 @@ class ClientHost(SharedHost):
         self._free_number += 1
         # On PostgreSQL, the scheduler knows the batch only once it has read it from the intake.
         for _ in range(_ADMIT_TICKS):
-            if (found := await super().ask(BatchLookUp(key))) is not None:
-                return found.batch
+            if (stored := await super().ask(BatchLookUp(key))) is not None:
+                return stored.batch
             await asyncio.sleep(TICK_S)
         raise Unacknowledged("the scheduler has not admitted the batch yet")
 

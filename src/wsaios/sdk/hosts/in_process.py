@@ -131,7 +131,7 @@ class InProcessHost(SharedHost):
     def _add(self, name: str) -> None:
         plan = self._plan
         registry = self._registry
-        (handler,) = (each for each in plan.registry.handlers if each.name == name)
+        (handler,) = (planned for planned in plan.registry.handlers if planned.name == name)
         size = plan.registry.specs[name].batch_size
         lane = self._row_options.get("lane") if name == plan.request.callee else None
         function = handler.function

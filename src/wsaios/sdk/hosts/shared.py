@@ -32,7 +32,7 @@ from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Re
 from wsaios.sdk.operations import Operations
 
 _OF_SCHEDULER: Final = ("ledger", "config", "grace_s")
-_OF_HANDLER: Final = frozenset(name for name, each in declared(BatchRequest).items() if each.rule.setting)
+_OF_HANDLER: Final = frozenset(name for name, declaration in declared(BatchRequest).items() if declaration.rule.setting)
 _PAUSE_S: Final = 5.0
 
 
@@ -124,7 +124,7 @@ class SharedHost(Host):
         for name in (*request.stages, *request.cheap_handlers):
             if not self._adds(name, call):
                 offered[name] = await self._described(name)
-        model = next((each for each in request.stages if each.startswith(MODEL)), None)
+        model = next((stage for stage in request.stages if stage.startswith(MODEL)), None)
         if request.api_key is not None and model in offered:
             raise no_effect("api_key", f"the scheduler already has {model}; where it runs, {KEY_ADVICE}")
         for setting in sorted(call.given.keys() & _OF_HANDLER):
@@ -133,12 +133,12 @@ class SharedHost(Host):
                 where = "the scheduler's configuration, add_model or add_handler"
                 raise no_effect(call.given[setting], f"the scheduler already has {name}; set this in {where}")
         self._row_options = request.given(("lane", "max_attempts"))
-        models = {name.removeprefix(MODEL): model_stand_in(each) for name, each in offered.items() if each.model}
+        models = {name.removeprefix(MODEL): model_stand_in(info) for name, info in offered.items() if info.model}
         return replace(request, lane=None), Supplied(
             config=replace(self._config(), models=models, lanes={}, limits={}),
-            functions={name: function_stand_in(each) for name, each in offered.items() if not each.model},
-            revisions={name: DESCRIBED + each.revision for name, each in offered.items()}
-            | {name: revision for each in offered.values() for name, revision in each.revisions.items()},
+            functions={name: function_stand_in(info) for name, info in offered.items() if not info.model},
+            revisions={name: DESCRIBED + info.revision for name, info in offered.items()}
+            | {name: revision for info in offered.values() for name, revision in info.revisions.items()},
         )
 
     async def _described(self, name: str) -> HandlerInfo:

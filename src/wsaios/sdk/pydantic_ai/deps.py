@@ -23,19 +23,19 @@ def snapshot(deps: object) -> list[object]:
     It covers containers, dataclasses, models and the objects of the program's own classes. An object of a library, such
     as an HTTP client, counts only by its class, because using it changes its inner state.
     """
-    found: list[object] = []
+    fingerprint: list[object] = []
     seen: dict[int, object] = {}
     left = [deps]
     while left:
         value = left.pop()
         if isinstance(value, _PLAIN):
-            found.append(value if isinstance(value, str | bytes) else repr(value))
+            fingerprint.append(value if isinstance(value, str | bytes) else repr(value))
         elif id(value) not in seen:
             seen[id(value)] = value
             parts = _parts(value)
-            found.append((type(value), len(parts)))
+            fingerprint.append((type(value), len(parts)))
             left += parts
-    return found
+    return fingerprint
 
 
 def _parts(value: Any) -> list[object]:

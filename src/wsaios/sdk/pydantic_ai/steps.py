@@ -50,9 +50,9 @@ class Steps(JournalCallableOperationBackend[dict[str, Any]]):
     ) -> object:
         """Run an operation as a step."""
         # Tool calls run at the same time, and may start in another order after a restart.
-        call_id = next(filter(None, (getattr(each, "tool_call_id", None) for each in cache_key)), None)
+        call_id = next(filter(None, (getattr(part, "tool_call_id", None) for part in cache_key)), None)
         name = current_scope("Durability").prefix + name + ("" if call_id is None else f"@{digest(call_id)}")
-        run = next((each for each in cache_key if isinstance(each, RunContext)), None)
+        run = next((part for part in cache_key if isinstance(part, RunContext)), None)
         if isinstance(operation_id, ToolsetCallToolId) and run is not None:
             return await _tool_step(name, body, run)
         stored_name, _, result = await _step(name, body)

@@ -124,9 +124,9 @@ class SchedulerConfig:
         # The leader may be changing, or the ledger may not exist yet.
         with suppress(WsaiosError, TimeoutError):
             async with asyncio.timeout(_READ_TIMEOUT_S):
-                found = await ask(_NEWEST)
-            if found and self._sent is None:
-                self.follower.stored = found[0]
+                newest = await ask(_NEWEST)
+            if newest and self._sent is None:
+                self.follower.stored = newest[0]
 
     async def _update(self) -> None:
         async with self._lock:
@@ -193,7 +193,7 @@ class SchedulerConfig:
             raise self._wiring.loop.not_running()
         self._wiring.loop.post(SetQuotas(wanted.quotas))
         self._wiring.report_unpriced(wanted.quotas)
-        old, new = ({limit.on: limit for limit in each.bounds} for each in (sent, wanted))
+        old, new = ({limit.on: limit for limit in settings.bounds} for settings in (sent, wanted))
         if limits := [new.get(on, Limit(on)) for on in old | new if old.get(on) != new.get(on)]:
             await service.limit(limits)
         policy = None if wanted.policy == sent.policy else wanted.policy or Ordering().policy

@@ -67,7 +67,9 @@ class ConfigFile:
                 return
             raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
         if text != self._text:
-            self._text, self._since_s, self._settled = text, time.monotonic(), False
+            self._text = text
+            self._since_s = time.monotonic()
+            self._settled = False
         same_s = time.monotonic() - self._since_s
         if not at_once and (self._settled or same_s < SETTLE_S):
             return
@@ -109,7 +111,9 @@ class ConfigKey:
     async def write(self, change: Change) -> None:
         """Replace the value. Raises `ClusterUnavailable`."""
         await self._client().put(self.name, msgspec.json.encode(change), 0)
-        self.change, self.known, self._writes = change, True, self._writes + 1
+        self.change = change
+        self.known = True
+        self._writes += 1
 
     async def close(self) -> None:
         """Close the connections."""

@@ -30,8 +30,8 @@ def update_for_workers(version: ConfigVersion, earlier: Iterable[ConfigVersion])
         return ModelUpdate()
     models = version.document.get("models", {})
     removed: dict[str, set[str]] = {name: set() for name in models}
-    for each in earlier:
-        for name, table in each.document.get("models", {}).items():
+    for change in earlier:
+        for name, table in change.document.get("models", {}).items():
             if name in models:
                 removed[name] |= table.keys() - models[name].keys()
     return ModelUpdate(version.number, models, {name: sorted(keys) for name, keys in removed.items() if keys})

@@ -87,8 +87,8 @@ class _Upload:
                 return await ask_owner(requests.BatchSeal(self._handle))
             except WsaiosError as error:
                 await self._start_over(error)
-            if (found := await ask_owner(requests.BatchLookUp(self._opening.key))) is not None:
-                return found.batch
+            if (stored := await ask_owner(requests.BatchLookUp(self._opening.key))) is not None:
+                return stored.batch
 
     async def abort(self) -> None:
         """Discard the upload."""
@@ -137,7 +137,7 @@ class _CallTransport:
             handle = await ask_owner(requests.FollowOpen(ranges))
             try:
                 while page := await ask_owner(requests.FollowNext(handle, _PAGE)):
-                    yield [each for each in page if seen.mark(each[0])]
+                    yield [row for row in page if seen.mark(row[0])]
             except WsaiosError as error:
                 if not _was_lost(error):
                     raise

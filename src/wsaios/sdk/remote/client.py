@@ -116,8 +116,8 @@ class AsyncClient(Operations):
     def _transport_of(self, process: int) -> Transport:
         # Two processes that share a connection or a session name would receive each other's answers. The parent's
         # transport is left untouched, because closing it here would break it in the parent.
-        found = self._transports.get(process)
-        return found if found is not None else self._transports.setdefault(process, self._connect())
+        transport = self._transports.get(process)
+        return transport if transport is not None else self._transports.setdefault(process, self._connect())
 
     def _expect_owner(self) -> None:
         """Keep waiting when no scheduler is running, because one will take over."""

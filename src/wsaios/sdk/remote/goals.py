@@ -39,8 +39,8 @@ class RemoteGoals:
         """Return a goal as a dict; see `GoalQueue.get`."""
         if not goal:
             raise UnknownGoal(goal)
-        found: list[GoalView] = await self._send(requests.ListGoals(goal))
-        return found[0]
+        views: list[GoalView] = await self._send(requests.ListGoals(goal))
+        return views[0]
 
     async def all(self) -> list[GoalView]:
         """Return every goal in queue order, with the finished ones last."""

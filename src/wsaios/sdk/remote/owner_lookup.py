@@ -34,7 +34,9 @@ def live_owner(ledger: str | None) -> Holder | None:
     if is_service(url):
         return Holder("owner", "wsaios serve", "", 0, "", "", 0)
     location = locate(url)
-    holder = remote_holder(url) if location.remote else holder_of(location.lock) if location.path is not None else None
+    if not location.remote and location.path is None:
+        return None
+    holder = remote_holder(url) if location.remote else holder_of(location.lock)
     return holder if holder is not None and holder.kind == "owner" else None
 
 
@@ -66,5 +68,5 @@ def _declared_name(handler: str) -> str | None:
         models = read_config(None, Path.cwd()).models
     except WsaiosError:
         return None
-    names = (name for name, each in models.items() if MODEL + name != handler == f"{MODEL}{each.model}")
+    names = (name for name, declared in models.items() if MODEL + name != handler == f"{MODEL}{declared.model}")
     return next(names, None)

@@ -135,11 +135,11 @@ def _overridden(parts: SplitResult, options: dict[str, str]) -> SplitResult:
     password = quote(left.pop("password", ""), safe="") or password
     database = quote(left.pop("dbname", ""), safe="")
     if left.get("host") or (hosts and left.get("port")):
-        given = [_HOST_PORT.fullmatch(each) for each in hosts.split(",")]
-        names = [each[1] for each in given if each]
-        ports = [each[2] or "" for each in given if each]
+        given = [_HOST_PORT.fullmatch(address) for address in hosts.split(",")]
+        names = [match[1] for match in given if match]
+        ports = [match[2] or "" for match in given if match]
         if host := left.pop("host", ""):
-            names = [_quoted_host(each) for each in host.split(",")]
+            names = [_quoted_host(name) for name in host.split(",")]
         if port := left.pop("port", ""):
             ports = port.split(",")
         ports = ports * len(names) if len(ports) == 1 else ports

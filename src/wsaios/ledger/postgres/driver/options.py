@@ -66,7 +66,7 @@ class DriverOptions(NamedTuple):
 
 def parse_query(query: str) -> dict[str, str]:
     """Return the options in a URL's query as libpq reads them: ``+`` is no space, and the last value counts."""
-    found: dict[str, str] = {}
+    options: dict[str, str] = {}
     for key, _, text in (part.partition("=") for part in query.split("&") if part):
         name = unquote(key)
         value = unquote(text)
@@ -77,8 +77,8 @@ def parse_query(query: str) -> dict[str, str]:
             name = "sslmode"
             value = "require" if value == "true" else value
         if name not in _FOREIGN:
-            found[name] = value
-    return found
+            options[name] = value
+    return options
 
 
 def options_of(requested: Mapping[str, str]) -> DriverOptions:

@@ -52,8 +52,8 @@ def named(*families: str) -> Mapping[str, Statement]:
 def _numbered(text: str) -> Statement:
     parameters: dict[str, int] = {}
 
-    def number(found: re.Match[str]) -> str:
-        return f"${parameters.setdefault(found[1], len(parameters) + 1)}"
+    def number(match: re.Match[str]) -> str:
+        return f"${parameters.setdefault(match[1], len(parameters) + 1)}"
 
     return Statement(_PARAMETER.sub(number, text), tuple(parameters))
 
@@ -104,8 +104,10 @@ class Session:
     async def rows(self, name: str, **given: Any) -> list[Any]:
         """Run a named statement and return its rows."""
         text, parameters = self._sql[name]
-        found: list[Any] = await self._watch(self._connection.fetch(text, *[given[each] for each in parameters]))
-        return found
+        rows: list[Any] = await self._watch(
+            self._connection.fetch(text, *[given[parameter] for parameter in parameters])
+        )
+        return rows
 
     async def page(self, name: str, enough: Callable[[Any], bool], **given: Any) -> list[Any]:
         """Return a statement's rows up to and including the first for which `enough` is true, using a cursor."""
@@ -123,7 +125,7 @@ class Session:
     async def change(self, name: str, given: Mapping[str, Any]) -> int:
         """Run a named write statement and return the number of rows it changed."""
         text, parameters = self._sql[name]
-        tag: str = await self._watch(self._connection.execute(text, *[given[each] for each in parameters]))
+        tag: str = await self._watch(self._connection.execute(text, *[given[parameter] for parameter in parameters]))
         count = tag.rpartition(" ")[2]
         return int(count) if count.isdecimal() else 0
 
@@ -153,10 +155,12 @@ class Session:
 
     async def _page(self, name: str, enough: Callable[[Any], bool], given: Mapping[str, Any]) -> list[Any]:
         text, parameters = self._sql[name]
-        found: list[Any] = []
+        rows: list[Any] = []
         async with self._connection.transaction(readonly=True):
-            async for row in self._connection.cursor(text, *[given[each] for each in parameters], prefetch=_PREFETCH):
-                found.append(row)
+            async for row in self._connection.cursor(
+                text, *[given[parameter] for parameter in parameters], prefetch=_PREFETCH
+            ):
+                rows.append(row)
                 if enough(row):
                     break
-        return found
+        return rows
