@@ -34,7 +34,8 @@ def create(
         if expires_in_days is not None:
             lifetime_s = 86_400 * seconds("--expires-in-days", expires_in_days, 1e-6, 36_500, what="number of days")
         text = on_ledger(
-            ledger, lambda each: Keys(each).create(tenant, chosen, by=local_user(), name=name, expires_in_s=lifetime_s)
+            ledger,
+            lambda opened: Keys(opened).create(tenant, chosen, by=local_user(), name=name, expires_in_s=lifetime_s),
         )
         print_lines([text])
 
@@ -46,9 +47,9 @@ def list_keys(tenant: TenantOption = None, ledger: LedgerOption = None, *, as_js
     from wsaios.server.admin import on_ledger
 
     with reporting_errors(as_json=as_json):
-        keys = [each for each in on_ledger(ledger, lambda each: Keys(each).list()) if tenant in {None, each.tenant}]
+        keys = [key for key in on_ledger(ledger, lambda opened: Keys(opened).list()) if tenant in {None, key.tenant}]
         if as_json:
-            print_json([{**plain(each), "state": each.state} for each in keys])
+            print_json([{**plain(key), "state": key.state} for key in keys])
             return
         rows = [(k.id, k.tenant, k.role, k.state, k.created_at, k.expires_at or "never", k.name) for k in keys]
         print_lines(table(("id", "tenant", "role", "state", "created (UTC)", "expires (UTC)", "name"), rows))
@@ -64,7 +65,7 @@ def revoke(
     from wsaios.server.admin import local_user, on_ledger
 
     with reporting_errors():
-        revoked = on_ledger(ledger, lambda each: Keys(each).revoke(which, by=local_user()))
+        revoked = on_ledger(ledger, lambda opened: Keys(opened).revoke(which, by=local_user()))
         print_lines([f"{revoked.id} is revoked"])
 
 
@@ -81,11 +82,11 @@ def audit(
     from wsaios.server.admin import on_ledger
 
     with reporting_errors(as_json=as_json):
-        entries = on_ledger(ledger, lambda each: AuditLog(each).entries(tenant or "", before, limit))
+        entries = on_ledger(ledger, lambda opened: AuditLog(opened).entries(tenant or "", before, limit))
         if as_json:
-            print_json([plain(each) for each in entries])
+            print_json([plain(entry) for entry in entries])
             return
-        rows = [(each.at, each.subject, each.tenant, each.role, each.action, each.target) for each in entries]
+        rows = [(entry.at, entry.subject, entry.tenant, entry.role, entry.action, entry.target) for entry in entries]
         print_lines(table(("time (UTC)", "subject", "tenant", "role", "action", "target"), rows))
         if len(entries) == limit:
             print_lines([f"… there may be more; use --before {entries[-1].id}"])

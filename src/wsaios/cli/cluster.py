@@ -30,36 +30,36 @@ def status(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
         configured = read_config(config, Path.cwd()).cluster
         if configured is None:
             raise InputError(config or FILE_NAME, "", 'names no cluster; add [cluster] etcd = ["http://HOST:2379"]')
-        found = asyncio.run(cluster_status(configured))
+        cluster = asyncio.run(cluster_status(configured))
     if as_json:
-        print_json(plain(found))
+        print_json(plain(cluster))
     else:
-        print_lines(_lines(found))
-    if found.leader is None:
+        print_lines(_lines(cluster))
+    if cluster.leader is None:
         raise typer.Exit(TRY_AGAIN)
 
 
-def _lines(found: "ClusterStatus") -> list[str]:
-    leader = f"leader {found.leader}" if found.leader else "no leader is registered"
+def _lines(cluster: "ClusterStatus") -> list[str]:
+    leader = f"leader {cluster.leader}" if cluster.leader else "no leader is registered"
     unknown = "members unknown, because etcd has no quorum or refuses access"
-    lines = [f"cluster {found.name}: {leader if found.quorum else unknown}"]
-    roles = {found.successor: "standby, next", found.leader: "leader"}
+    lines = [f"cluster {cluster.name}: {leader if cluster.quorum else unknown}"]
+    roles = {cluster.successor: "standby, next", cluster.leader: "leader"}
     members = [
         (
-            each.id,
-            roles.get(each.id, "replaced" if each.role == "leader" else each.role),
-            each.health,
-            ",".join(filter(None, (each.address, *each.other_addresses))),
-            _checks(each, found.members),
+            member.id,
+            roles.get(member.id, "replaced" if member.role == "leader" else member.role),
+            member.health,
+            ",".join(filter(None, (member.address, *member.other_addresses))),
+            _checks(member, cluster.members),
         )
-        for each in found.members
+        for member in cluster.members
     ]
     if members:
         lines += ["", *_aligned([("MEMBER", "ROLE", "HEALTH", "ADDRESS", "CHECKS"), *members])]
     return [
         *lines,
         "",
-        *_aligned([("ETCD", "HEALTH"), *((each.url, each.problem or "healthy") for each in found.etcd)]),
+        *_aligned([("ETCD", "HEALTH"), *((endpoint.url, endpoint.problem or "healthy") for endpoint in cluster.etcd)]),
     ]
 
 
@@ -67,7 +67,7 @@ def _checks(member: "Member", members: "list[Member]") -> str | None:
     from wsaios.transport.cluster.members import checks_of
 
     verdicts = checks_of(member, members)
-    if problems := [each for each in verdicts.values() if each]:
+    if problems := [problem for problem in verdicts.values() if problem]:
         return f"failing for {len(problems)} of {len(verdicts)}: {problems[0]}"
     return "passing" if verdicts else None
 

@@ -23,7 +23,7 @@ def doctor(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
         from wsaios.sdk.admin.health import examine
 
         health = examine(ledger)
-        hints = [replace(each, remedy=spell(each.remedy, flag_spelling)) for each in health.hints]
+        hints = [replace(hint, remedy=spell(hint.remedy, flag_spelling)) for hint in health.hints]
         health = replace(health, hints=hints)
         if as_json:
             print_json(plain(health))
@@ -54,7 +54,7 @@ def health_lines(health: "Health") -> Iterator[str]:
     yield ""
     if not health.wrong and not health.hints:
         yield "nothing is wrong"
-    for word, found in (("wrong", health.wrong), (" hint", health.hints)):
-        for each in found:
-            yield f"{word}: {each.what}"
-            yield f"   do: {each.remedy}"
+    for word, problems in (("wrong", health.wrong), (" hint", health.hints)):
+        for problem in problems:
+            yield f"{word}: {problem.what}"
+            yield f"   do: {problem.remedy}"

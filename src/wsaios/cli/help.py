@@ -17,7 +17,7 @@ class GroupedCommands(TyperGroup):
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the subcommands, each with the first sentence of its help, and then the options."""
         rows = {name: (name, command.get_short_help_str(limit=200)) for name, command in self.commands.items()}
-        options = {each.opts[0]: record for each in self.get_params(ctx) if (record := each.get_help_record(ctx))}
+        options = {param.opts[0]: record for param in self.get_params(ctx) if (record := param.get_help_record(ctx))}
         _write(formatter, self.groups, rows, "Other commands" if self.groups else "Commands")
         _write(formatter, {}, options, "Options")
 
@@ -29,7 +29,7 @@ class GroupedOptions(TyperCommand):
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the groups, and then the options that are in none."""
-        rows = {each.opts[0]: record for each in self.get_params(ctx) if (record := each.get_help_record(ctx))}
+        rows = {param.opts[0]: record for param in self.get_params(ctx) if (record := param.get_help_record(ctx))}
         _write(formatter, self.groups, rows, "Other options")
 
 

@@ -25,12 +25,12 @@ def check(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     with reporting_errors(as_json=as_json):
         from wsaios.sdk.admin.health import contradictions
 
-        found = contradictions(ledger)
+        problems = contradictions(ledger)
         if as_json:
-            print_json({"sound": not found, "contradictions": found})
+            print_json({"sound": not problems, "contradictions": problems})
         else:
-            print_lines(found or ["the ledger is consistent"])
-        raise typer.Exit(SOME_FAILED if found else OK)
+            print_lines(problems or ["the ledger is consistent"])
+        raise typer.Exit(SOME_FAILED if problems else OK)
 
 
 @ledger_app.command()

@@ -24,11 +24,11 @@ def list_limits(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> 
     from wsaios.cli.views import limit_lines
 
     with open_client(ledger, as_json=as_json) as client:
-        found = client.limit()
+        views = client.limit()
         if as_json:
-            print_json([plain(each) for each in found])
+            print_json([plain(view) for view in views])
         else:
-            print_lines(limit_lines(found))
+            print_lines(limit_lines(views))
 
 
 @limit.command()
@@ -39,14 +39,14 @@ def show(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = F
 
     with open_client(ledger, as_json=as_json) as client:
         views = client.limit()
-        found = [each for each in views if each.limit.on == on]
-        if not found:
-            known = ", ".join(each.limit.on for each in views) or "none"
+        matches = [view for view in views if view.limit.on == on]
+        if not matches:
+            known = ", ".join(view.limit.on for view in views) or "none"
             raise InvalidInput("on", f"there is no limit for {on!r}; known limits: {known}")
         if as_json:
-            print_json(plain(found[0]))
+            print_json(plain(matches[0]))
         else:
-            print_lines(limit_fields(found[0]))
+            print_lines(limit_fields(matches[0]))
 
 
 @limit.command("set")
@@ -105,8 +105,8 @@ def remove(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption =
 def _print_limit(views: list[LimitView], on: str, *, as_json: bool) -> None:
     from wsaios.cli.views import limit_fields
 
-    found = [each for each in views if each.limit.on == on]
+    matches = [view for view in views if view.limit.on == on]
     if as_json:
-        print_json(plain(found[0]) if found else None)
+        print_json(plain(matches[0]) if matches else None)
     else:
-        print_lines(limit_fields(found[0]) if found else [f"no limit for {on}"])
+        print_lines(limit_fields(matches[0]) if matches else [f"no limit for {on}"])

@@ -19,11 +19,11 @@ def list_(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
         from wsaios.config.file import read_config
         from wsaios.inference.serving.listing import list_models
 
-        found = list_models(read_config(config, Path.cwd()))
+        models = list_models(read_config(config, Path.cwd()))
         if as_json:
-            print_json([plain(each) for each in found])
+            print_json([plain(model) for model in models])
             return
-        rows = [(each.name, each.backend, each.runs_on, each.price or "none") for each in found]
+        rows = [(model.name, model.backend, model.runs_on, model.price or "none") for model in models]
         others = "these need no declaration: openai:NAME, anthropic:NAME, system-one:NAME, hf:NAME_OR_FOLDER"
         print_lines([*table(("model", "backend", "runs on", "price"), rows), others])
 

@@ -46,8 +46,8 @@ def policy(
 
     with open_client(ledger, as_json=as_json) as client:
         wanted: Any = given(name, values or [])
-        found = client.order_by(wanted, fair_share=shares(weights or [], fair_share=fair_share))
+        ordering = client.order_by(wanted, fair_share=shares(weights or [], fair_share=fair_share))
         if as_json:
-            print_json(msgspec.to_builtins(found))
+            print_json(msgspec.to_builtins(ordering))
         else:
-            print_lines(policy_lines(found))
+            print_lines(policy_lines(ordering))

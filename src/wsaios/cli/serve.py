@@ -167,7 +167,9 @@ def _advertise(membership: "Membership | None", given: str | None, served: list[
 
     if membership is not None:
         # Other machines cannot connect to the address that stands for all interfaces.
-        own, *others = (re.sub(r"(?<=//)(0\.0\.0\.0|\[::\]|)(?=:)", socket.gethostname(), each) for each in served)
+        own, *others = (
+            re.sub(r"(?<=//)(0\.0\.0\.0|\[::\]|)(?=:)", socket.gethostname(), address) for address in served
+        )
         membership.address = check_url("--advertise", given or own)
         membership.other_addresses = tuple(others)
     elif given is not None:
@@ -191,9 +193,9 @@ def _scheduler(origin: Path, app: str | None, ledger: str | None, config: str | 
     if ledger is not None:
         # A Scheduler that names no ledger reads this.
         os.environ["WSAIOS_LEDGER"] = ledger
-    found = import_object(app, origin, "--app")
-    if not isinstance(found, Scheduler):
-        raise InvalidInput("--app", f"{app} is {type(found).__name__}, not a wsaios.Scheduler")
-    if wanted is not None and (wanted.path or wanted) != (locate(found.url).path or locate(found.url)):
-        raise InvalidInput("--ledger", f"{app} names its own ledger, {locate(found.url).name}")
-    return found
+    imported = import_object(app, origin, "--app")
+    if not isinstance(imported, Scheduler):
+        raise InvalidInput("--app", f"{app} is {type(imported).__name__}, not a wsaios.Scheduler")
+    if wanted is not None and (wanted.path or wanted) != (locate(imported.url).path or locate(imported.url)):
+        raise InvalidInput("--ledger", f"{app} names its own ledger, {locate(imported.url).name}")
+    return imported

@@ -30,10 +30,10 @@ def get_value(
         if key is None:
             print_json(client.state.snapshot())
             return
-        found = client.state.read(key)
-        if not found.version:
+        stored = client.state.read(key)
+        if not stored.version:
             raise InvalidInput(f"state {key!r}", "it has no value")
-        print_json({"value": found.value, "version": found.version} if as_json else found.value)
+        print_json({"value": stored.value, "version": stored.version} if as_json else stored.value)
 
 
 # Without this setting, a negative number would be read as an option.
@@ -77,7 +77,9 @@ def history(key: Key, *, ledger: LedgerOption = None, as_json: JsonOption = Fals
         if as_json:
             print_json(changes)
             return
-        rows = [[each.version or "deleted", each.at, msgspec.json.encode(each.value).decode()] for each in changes]
+        rows = [
+            [change.version or "deleted", change.at, msgspec.json.encode(change.value).decode()] for change in changes
+        ]
         print_lines(table(["version", "at", "value"], rows) if rows else [f"no change of {key} is recorded"])
 
 

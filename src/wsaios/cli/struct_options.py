@@ -18,7 +18,7 @@ def command_of(run: Callable[[T], None], kind: type[T], name: str) -> Callable[.
     by_name = inspect.Parameter.KEYWORD_ONLY
     # msgspec's field info drops the `Annotated` metadata that typer needs.
     hints = get_type_hints(kind, include_extras=True)
-    found = [
+    parameters = [
         inspect.Parameter(
             field.name,
             by_name,
@@ -27,7 +27,7 @@ def command_of(run: Callable[[T], None], kind: type[T], name: str) -> Callable[.
         )
         for field in msgspec.structs.fields(kind)
     ]
-    command.__signature__ = inspect.Signature(found)  # type: ignore[attr-defined]  # read by inspect.signature
+    command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]  # read by inspect.signature
     command.__annotations__ = hints
     command.__doc__ = run.__doc__
     command.__name__ = name

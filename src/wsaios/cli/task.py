@@ -40,13 +40,13 @@ def list_tasks(
     from wsaios.cli.views import task_lines
 
     with open_client(ledger, as_json=as_json) as client:
-        found = client.tasks(tuple(state or ()), after=after, limit=limit)
+        tasks = client.tasks(tuple(state or ()), after=after, limit=limit)
         if as_json:
-            print_json([plain(each) for each in found])
+            print_json([plain(task) for task in tasks])
             return
-        print_lines(task_lines(found))
-        if len(found) == limit:
-            print_lines([f"… there may be more; use --after {found[-1].id}"])
+        print_lines(task_lines(tasks))
+        if len(tasks) == limit:
+            print_lines([f"… there may be more; use --after {tasks[-1].id}"])
 
 
 @task.command()
@@ -65,7 +65,7 @@ def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpt
         steps = _steps(client, task_id)
         if as_json:
             given: dict[str, Any] = {} if arguments is None else {"arguments": arguments}
-            given |= {"steps": [plain(each) for each in steps]} if steps else {}
+            given |= {"steps": [plain(step) for step in steps]} if steps else {}
             print_json(plain(status) | given | ({"result": result} if succeeded else {}))
             return
         print_lines(task_fields(status, arguments))
@@ -81,26 +81,27 @@ def history(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: Json
     from wsaios.cli.views import transition_lines
 
     with open_client(ledger, as_json=as_json) as client:
-        found = client.history(task_id)
+        transitions = client.history(task_id)
         if as_json:
-            print_json([plain(each) for each in found])
+            print_json([plain(transition) for transition in transitions])
         else:
-            print_lines(transition_lines(found))
+            print_lines(transition_lines(transitions))
 
 
 @task.command()
 def logs(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Show the last lines that a task's handler logged, oldest first. Times are UTC."""
     with open_client(ledger, as_json=as_json) as client:
-        found = client.task_logs(task_id)
+        records = client.task_logs(task_id)
         if as_json:
-            print_json([plain(each) for each in found])
+            print_json([plain(record) for record in records])
             return
-        if not found:
+        if not records:
             print_stderr(f"wsaios: {task_id} has logged nothing")
-        for each in found:
-            source = f"{each.logger}: " if each.logger else ""
-            text = f"{each.at:%Y-%m-%d %H:%M:%S} attempt {each.attempt} {each.level.upper():<7} {source}{each.message}"
+        for record in records:
+            source = f"{record.logger}: " if record.logger else ""
+            prefix = f"{record.at:%Y-%m-%d %H:%M:%S} attempt {record.attempt} {record.level.upper():<7}"
+            text = f"{prefix} {source}{record.message}"
             print_lines(map(printable, text.splitlines()))
 
 
@@ -108,11 +109,11 @@ def logs(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpt
 def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Explain what a task is waiting for, since when, and how many tasks are ahead of it."""
     with open_client(ledger, as_json=as_json) as client:
-        found = client.why(task_id)
+        explanation = client.why(task_id)
         if as_json:
-            print_json(plain(found))
+            print_json(plain(explanation))
         else:
-            print_lines(map(printable, str(found).splitlines()))
+            print_lines(map(printable, str(explanation).splitlines()))
 
 
 @task.command()

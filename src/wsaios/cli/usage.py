@@ -41,7 +41,7 @@ def usage(
     as_json: JsonOption = False,
 ) -> None:
     """Show the tokens and cost of model calls, by model, tenant, batch or day."""
-    groups = list(dict.fromkeys(name for each in by or ["model"] for name in each.split(",")))
+    groups = list(dict.fromkeys(name for names in by or ["model"] for name in names.split(",")))
     with open_client(ledger, as_json=as_json) as client:
         rows = client.usage(by=groups, tenant=tenant, batch=batch, since=None if since is None else since.date())
         if as_json:

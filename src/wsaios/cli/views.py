@@ -28,8 +28,8 @@ _SHORT: Final = 100
 
 def batch_json(view: BatchView) -> dict[str, Any]:
     """Return a batch as a JSON object, including `done` and `finished`."""
-    found: dict[str, Any] = plain(view)
-    return found | {"done": view.done, "finished": view.finished}
+    document: dict[str, Any] = plain(view)
+    return document | {"done": view.done, "finished": view.finished}
 
 
 def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
@@ -71,7 +71,7 @@ def batch_fields(view: BatchView) -> Iterator[str]:
             *((word, count) for word, count in view.ended.items()),
             ("reused", view.reused or None),
             ("cheap model", view.cascade and cascade_status(view.cascade)),
-            *(("provider batch", str(each)) for each in view.provider_batches if each.id),
+            *(("provider batch", str(batch)) for batch in view.provider_batches if batch.id),
             ("to go", view.rows - view.done),
             *((f"then {queue.handler}", _stage_counts(queue)) for queue in view.then),
             ("max cost", view.definition.max_cost),
@@ -123,14 +123,14 @@ def not_replayed_lines(view: BatchView, replayed: int, ledger_flag: str = "") ->
 def unsuccessful(client: "Client", view: BatchView, limit: int) -> list[Status]:
     """Return up to `limit` rows of a batch that finished without a result, in input order."""
     wanted = min(limit, unsuccessful_count(view))
-    found: list[Status] = []
+    tasks: list[Status] = []
     # A batch's id is smaller than the ids of its rows, so the scan can start there.
     after: str | None = encode(decode(view.id, "batch"))
-    while len(found) < wanted and after is not None:
+    while len(tasks) < wanted and after is not None:
         page = client.tasks(UNSUCCESSFUL, after=after, limit=_PAGE)
-        found += [each for each in page if each.batch == view.id]
+        tasks += [task for task in page if task.batch == view.id]
         after = page[-1].id if len(page) == _PAGE else None
-    return found[:wanted]
+    return tasks[:wanted]
 
 
 def error_json(status: Status, row_id: "RowId | None") -> dict[str, Any]:
@@ -140,27 +140,27 @@ def error_json(status: Status, row_id: "RowId | None") -> dict[str, Any]:
     return row | {"handler": status.handler, "task": status.id, "state": status.state}
 
 
-def error_lines(view: BatchView, found: Sequence[Status], ids: "Mapping[int, RowId]") -> Iterator[str]:
+def error_lines(view: BatchView, tasks: Sequence[Status], ids: "Mapping[int, RowId]") -> Iterator[str]:
     """Format the rows without a result as a table, and say how many more there are."""
-    if not found:
+    if not tasks:
         yield f"every finished row of {view.id} has a result" if view.done else f"no row of {view.id} has finished"
         return
     header = ("id", "row", "type", "message", "task", "state")
     extra = ("handler",) if view.then else ()
     rows = [
         (
-            str(ids.get(each.row or 0, "")),
-            str(each.row),
-            *error_details(each),
-            each.id,
-            each.state,
-            *([each.handler] if extra else []),
+            str(ids.get(task.row or 0, "")),
+            str(task.row),
+            *error_details(task),
+            task.id,
+            task.state,
+            *([task.handler] if extra else []),
         )
-        for each in found
+        for task in tasks
     ]
     yield from table(header + extra, rows)
-    if unsuccessful_count(view) > len(found):
-        yield f"… {unsuccessful_count(view) - len(found):,} more; --limit shows up to 1000"
+    if unsuccessful_count(view) > len(tasks):
+        yield f"… {unsuccessful_count(view) - len(tasks):,} more; --limit shows up to 1000"
 
 
 def error_details(status: Status) -> tuple[str, str]:
@@ -170,12 +170,12 @@ def error_details(status: Status) -> tuple[str, str]:
     return status.state.capitalize(), status.reason or ""
 
 
-def task_lines(found: Sequence[Status]) -> Iterator[str]:
+def task_lines(tasks: Sequence[Status]) -> Iterator[str]:
     """Format tasks as a table."""
     header = ("task", "state", "handler", "lane", "attempt", "accepted (UTC)", "reason")
     rows = [
-        (each.id, each.state, each.handler, each.lane, each.attempt, each.accepted_at, shortened(each.reason))
-        for each in found
+        (task.id, task.state, task.handler, task.lane, task.attempt, task.accepted_at, shortened(task.reason))
+        for task in tasks
     ]
     return table(header, rows) if rows else iter(("no tasks",))
 
@@ -214,16 +214,16 @@ def step_lines(steps: Iterable[TaskStep]) -> Iterator[str]:
     """Format the steps of a durable function as a table. A wait shows its `show` in place of a result."""
     rows = [
         (
-            each.name,
-            each.kind,
-            each.state,
-            f"{each.started_at:%Y-%m-%d %H:%M:%S}",
-            "" if each.ended_at is None else about((each.ended_at - each.started_at).total_seconds()),
-            "" if each.usage is None else format_cost(each.usage.cost),
-            each.child or "",
-            _step_outcome(each),
+            step.name,
+            step.kind,
+            step.state,
+            f"{step.started_at:%Y-%m-%d %H:%M:%S}",
+            "" if step.ended_at is None else about((step.ended_at - step.started_at).total_seconds()),
+            "" if step.usage is None else format_cost(step.usage.cost),
+            step.child or "",
+            _step_outcome(step),
         )
-        for each in steps
+        for step in steps
     ]
     return table(("step", "kind", "state", "started (UTC)", "took", "cost", "child", "result"), rows)
 
@@ -238,27 +238,27 @@ def _step_outcome(step: TaskStep) -> str:
 def transition_lines(history: Iterable[Transition]) -> Iterator[str]:
     """Format a task's state transitions as a table."""
     rows = [
-        (f"{each.at:%Y-%m-%d %H:%M:%S.%f}"[:-3], each.from_state, each.to_state, each.fence, each.reason or "")
-        for each in history
+        (f"{move.at:%Y-%m-%d %H:%M:%S.%f}"[:-3], move.from_state, move.to_state, move.fence, move.reason or "")
+        for move in history
     ]
     return table(("at (UTC)", "from", "to", "fence", "reason"), rows)
 
 
-def policy_lines(found: Ordering) -> Iterator[str]:
+def policy_lines(ordering: Ordering) -> Iterator[str]:
     """Format the scheduling policy, one parameter per line."""
     shared = None
-    if found.fair is not None:
-        weights = ", ".join(f"{tenant} {weight:g}" for tenant, weight in sorted(found.fair.weights.items()))
+    if ordering.fair is not None:
+        weights = ", ".join(f"{tenant} {weight:g}" for tenant, weight in sorted(ordering.fair.weights.items()))
         shared = f"tenants take turns{': ' + weights if weights else ''}"
-    policy = msgspec.to_builtins(found.policy)
+    policy = msgspec.to_builtins(ordering.policy)
     yield from fields([*policy.items(), ("fair_share", shared or "off")])
-    aged = "; a step is as old as its run" if isinstance(found.policy, CriticalPath) else ""
-    yield f"a task can be overtaken only by tasks up to {about(found.policy.longest_wait_us() / 1e6)} younger{aged}"
+    aged = "; a step is as old as its run" if isinstance(ordering.policy, CriticalPath) else ""
+    yield f"a task can be overtaken only by tasks up to {about(ordering.policy.longest_wait_us() / 1e6)} younger{aged}"
 
 
 def limit_lines(views: Sequence[LimitView]) -> Iterator[str]:
     """Format limits as a table."""
-    rows = [(each.limit.on, _usage(each), each.waiting or "", _learned(each)) for each in views]
+    rows = [(view.limit.on, _usage(view), view.waiting or "", _learned(view)) for view in views]
     return table(("limit", "usage", "waiting", "learned"), rows) if rows else iter(("no limits",))
 
 

@@ -114,24 +114,26 @@ def start(
 def list_workers(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """List the workers that the running scheduler knows."""
     with open_client(ledger, as_json=as_json) as client:
-        found = client.workers()
+        workers = client.workers()
         if as_json:
-            print_json(plain(found))
+            print_json(plain(workers))
             return
         rows: list[tuple[str, ...]] = [
             ("WORKER", "LANE", "STATE", "SLOTS", "CPU", "MEMORY", "GPU", "RELEASE", "CONFIG", "HANDLERS")
         ]
-        for each in found.items:
-            use = ["-" if share is None else f"{share:.0%}" for share in (each.cpu, each.memory, each.gpu)]
-            slots = f"{each.running}/{each.slots}"
-            versions = each.release or "0.2.0", f"v{each.config_version}" if each.config_version else "own"
-            rows.append((each.id, each.lane, each.state, slots, *use, *versions, ", ".join(each.handlers)))
+        for worker in workers.items:
+            use = ["-" if share is None else f"{share:.0%}" for share in (worker.cpu, worker.memory, worker.gpu)]
+            slots = f"{worker.running}/{worker.slots}"
+            versions = worker.release or "0.2.0", f"v{worker.config_version}" if worker.config_version else "own"
+            rows.append((worker.id, worker.lane, worker.state, slots, *use, *versions, ", ".join(worker.handlers)))
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows] if found.items else ["no workers"]
-        dropped = {**found.dropped, **{each.id: each.dropped for each in found.items}}
+        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows] if workers.items else ["no workers"]
+        dropped = {**workers.dropped, **{worker.id: worker.dropped for worker in workers.items}}
         lines += [f"{name}: malformed or wrongly signed messages dropped: {n}" for name, n in dropped.items() if n]
         lines += [
-            f"{each.id} rejected the configuration: {each.config_error}" for each in found.items if each.config_error
+            f"{worker.id} rejected the configuration: {worker.config_error}"
+            for worker in workers.items
+            if worker.config_error
         ]
         print_lines(map(printable, lines))
 
@@ -166,7 +168,7 @@ def remove(
 
 
 def _pairs(option: str, given: list[str] | None) -> dict[str, str]:
-    pairs = [each.partition("=") for each in given or ()]
+    pairs = [text.partition("=") for text in given or ()]
     if not all(all(pair) for pair in pairs):
         raise InvalidInput(option, "must have the form NAME=VALUE")
     return {name: value for name, _, value in pairs}

@@ -22,21 +22,21 @@ def list_alerts(
 ) -> None:
     """List the alerts that are firing and the latest resolved ones, newest first. Times are UTC."""
     with open_client(ledger, as_json=as_json) as client:
-        found = client.alerts(limit=limit)
-    alerts = [*found.active, *found.history]
+        listing = client.alerts(limit=limit)
+    alerts = [*listing.active, *listing.history]
     if as_json:
-        print_json(found)
+        print_json(listing)
     else:
         print_lines(_lines(alerts) if alerts else ["no alerts"])
 
 
 def _lines(alerts: list[Alert]) -> Iterator[str]:
-    rows = [(each.state, each.name, each.fired_at, each.resolved_at or "", each.message) for each in alerts]
+    rows = [(alert.state, alert.name, alert.fired_at, alert.resolved_at or "", alert.message) for alert in alerts]
     header, *lines = table(("state", "alert", "fired", "resolved", "message"), rows)
     yield header
-    for line, each in zip(lines, alerts, strict=True):
+    for line, alert in zip(lines, alerts, strict=True):
         yield line
-        for action in each.actions:
+        for action in alert.actions:
             undone = "" if action.undone_at is None else f"; undone at {action.undone_at:%H:%M:%S}"
-            cause = "" if action.cause == each.message else f" ({action.cause})"
+            cause = "" if action.cause == alert.message else f" ({action.cause})"
             yield printable(f"  {action.at:%H:%M:%S} {action.kind} {action.target}: {action.detail}{cause}{undone}")

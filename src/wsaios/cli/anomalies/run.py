@@ -26,23 +26,23 @@ def anomalies(options: AnomalyOptions) -> None:
     """Run the command."""
     with reporting_errors(as_json=options.as_json):
         config = _config(options)
-        found = []
+        per_series = []
         too_short = []
         for series in _read(options):
             train_steps = options.train_steps or default_train_steps(len(series.values))
             try:
-                found.append(find_anomalies(series, msgspec.structs.replace(config, train_steps=train_steps)))
+                per_series.append(find_anomalies(series, msgspec.structs.replace(config, train_steps=train_steps)))
             except InvalidInput as error:
                 too_short.append(error)
-        if not found:
+        if not per_series:
             raise too_short[0]
     for skipped in too_short:
         print_stderr(f"wsaios: skipped {printable(str(skipped))}")
     if options.as_json:
-        print_json(found)
+        print_json(per_series)
     else:
-        print_lines(line for each in found for line in _lines(each))
-    if any(each.anomalies for each in found):
+        print_lines(line for findings in per_series for line in _lines(findings))
+    if any(findings.anomalies for findings in per_series):
         raise typer.Exit(SOME_FAILED)
 
 
@@ -77,12 +77,13 @@ def _read(options: AnomalyOptions) -> list[Series]:
     )
 
 
-def _lines(found: Findings) -> Iterator[str]:
-    count = len(found.anomalies)
+def _lines(findings: Findings) -> Iterator[str]:
+    count = len(findings.anomalies)
+    noun = "anomaly" if count == 1 else "anomalies"
     yield (
-        f"{printable(found.series)}: {count:,} {'anomaly' if count == 1 else 'anomalies'} in {found.points:,} points, "
-        f"judged from {found.judged_from:%Y-%m-%d %H:%M:%S} UTC"
+        f"{printable(findings.series)}: {count:,} {noun} in {findings.points:,} points, "
+        f"judged from {findings.judged_from:%Y-%m-%d %H:%M:%S} UTC"
     )
     if count:
-        rows = [(a.fired_at, a.resolved_at or "-", f"{a.value:,.6g}", f"{a.expected:,.6g}") for a in found.anomalies]
+        rows = [(a.fired_at, a.resolved_at or "-", f"{a.value:,.6g}", f"{a.expected:,.6g}") for a in findings.anomalies]
         yield from table(("FIRED", "RESOLVED", "VALUE", "EXPECTED"), rows)

@@ -179,20 +179,20 @@ def errors(
 
     with open_client(ledger, as_json=as_json) as client:
         view = client.batch_status(batch_id)
-        found = unsuccessful(client, view, limit)
+        tasks = unsuccessful(client, view, limit)
         is_stored = view.stores_columns and view.meta.get("id")
-        ids = asyncio.run(from_ledger([each.row for each in found if each.row])) if is_stored else {}
+        ids = asyncio.run(from_ledger([task.row for task in tasks if task.row])) if is_stored else {}
         if (sample := sample_in(view.meta, view.rows)) is not None:
-            found = [replace(each, row=each.row and sample[each.row - 1]) for each in found]
-            ids = {sample[row - 1]: each for row, each in ids.items()}
+            tasks = [replace(task, row=task.row and sample[task.row - 1]) for task in tasks]
+            ids = {sample[row - 1]: row_id for row, row_id in ids.items()}
         try:
-            ids = ids or ids_of(view.meta, {each.row for each in found if each.row})
+            ids = ids or ids_of(view.meta, {task.row for task in tasks if task.row})
         except InputError as error:
             typer.echo(f"wsaios: cannot read the row ids from the input file: {error.spelled(flag_spelling)}", err=True)
         if as_json:
-            print_json([error_json(each, ids.get(each.row or 0)) for each in found])
+            print_json([error_json(task, ids.get(task.row or 0)) for task in tasks])
         else:
-            print_lines(error_lines(view, found, ids))
+            print_lines(error_lines(view, tasks, ids))
 
 
 @batch.command()

@@ -36,13 +36,13 @@ def print_preview(request: BatchRequest, *, ledger: str | None = None, checks_ou
     if request.handler is not None:
         raise no_effect("dry_run", "applies only to --model; to try a handler, use --limit")
     with only_json() if as_json else nullcontext():
-        plan, found = asyncio.run(_estimate(request, ledger_from(Path.cwd(), ledger), checks_out=checks_out))
+        plan, estimate = asyncio.run(_estimate(request, ledger_from(Path.cwd(), ledger), checks_out=checks_out))
     model = str(plan.request.model)
     if as_json:
-        print_json(plain(found))
+        print_json(plain(estimate))
     else:
         hint = "an operator can set one" if plan.is_described(plan.request.callee) else "give --price to see estimates"
-        print_lines(map(printable, _lines(found, model, price_hint=hint if model in plan.models.served else None)))
+        print_lines(map(printable, _lines(estimate, model, price_hint=hint if model in plan.models.served else None)))
 
 
 async def _estimate(request: BatchRequest, url: str, *, checks_out: bool) -> tuple[BatchPlan, Preview]:
@@ -58,29 +58,30 @@ async def _estimate(request: BatchRequest, url: str, *, checks_out: bool) -> tup
             await host.stop()
 
 
-def _lines(found: Preview, model: str, *, price_hint: str | None) -> Iterator[str]:
-    for number, row in enumerate(found.first, 1):
+def _lines(estimate: Preview, model: str, *, price_hint: str | None) -> Iterator[str]:
+    for number, row in enumerate(estimate.first, 1):
         yield f"row {number}"
         for message in row["messages"]:
             first, *rest = _text_of(message.get("content")).split("\n")
             yield f"  {message['role']}: {first}"
             yield from (f"    {line}" for line in rest)
-    if params := found.first[0]["params"]:
+    if params := estimate.first[0]["params"]:
         yield f"parameters: {json.dumps(params, ensure_ascii=False)}"
-    yield f"dry run: {amount(found.rows, 'row')} for {model}; nothing was sent"
-    if found.reused:
-        yield f"reused: {amount(found.reused, 'row')} from earlier batches, which the estimates leave out"
-    yield f"input: about {amount(found.estimated_input_tokens, 'token')} (a rough estimate from the character count)"
-    if found.attachments:
-        yield f"the estimates leave out {amount(found.attachments, 'attachment')}; to measure them, run with --limit 3"
-    if found.max_output_tokens is not None:
-        yield f"output: at most {amount(found.max_output_tokens, 'token')}"
-    if found.estimated_input_cost is not None:
-        most = found.max_output_cost
+    yield f"dry run: {amount(estimate.rows, 'row')} for {model}; nothing was sent"
+    if estimate.reused:
+        yield f"reused: {amount(estimate.reused, 'row')} from earlier batches, which the estimates leave out"
+    yield f"input: about {amount(estimate.estimated_input_tokens, 'token')} (a rough estimate from the character count)"
+    if estimate.attachments:
+        attachments = amount(estimate.attachments, "attachment")
+        yield f"the estimates leave out {attachments}; to measure them, run with --limit 3"
+    if estimate.max_output_tokens is not None:
+        yield f"output: at most {amount(estimate.max_output_tokens, 'token')}"
+    if estimate.estimated_input_cost is not None:
+        most = estimate.max_output_cost
         output = "" if most is None else f", and at most {format_cost(most)} for the output"
-        yield f"cost: about {format_cost(found.estimated_input_cost)} for the input{output}"
-        yield f"price: {found.price}"
-        yield from _side_by_side(found.ways)
+        yield f"cost: about {format_cost(estimate.estimated_input_cost)} for the input{output}"
+        yield f"price: {estimate.price}"
+        yield from _side_by_side(estimate.ways)
     elif price_hint is not None:
         yield f"cost: unknown, because {model} has no price; {price_hint}"
 
@@ -89,9 +90,9 @@ def _text_of(content: Any) -> str:
     """Return a message's text. A list of parts is shown as JSON, unless only a cache marker has divided the text."""
     if isinstance(content, str):
         return content
-    parts = [each for each in content if isinstance(each, dict)] if isinstance(content, list) else []
-    if any(BREAKPOINT in each for each in parts) and all("text" in each for each in parts):
-        return "".join(each["text"] + "<cache marker>" * (BREAKPOINT in each) for each in parts)
+    parts = [part for part in content if isinstance(part, dict)] if isinstance(content, list) else []
+    if any(BREAKPOINT in part for part in parts) and all("text" in part for part in parts):
+        return "".join(part["text"] + "<cache marker>" * (BREAKPOINT in part) for part in parts)
     return json.dumps(content, ensure_ascii=False)
 
 
@@ -100,7 +101,7 @@ def _side_by_side(ways: list[WayEstimate]) -> Iterator[str]:
         return "-" if amount is None else format_cost(amount)
 
     rows = [("way of running", "input", "output, at most", "")]
-    rows += [(_WAYS[each.way], cost(each.input_cost), cost(each.max_output_cost), each.note) for each in ways]
+    rows += [(_WAYS[way.way], cost(way.input_cost), cost(way.max_output_cost), way.note) for way in ways]
     widths = [max(len(row[column]) for row in rows) for column in range(3)]
     for way, read, written, note in rows:
         yield f"  {way:<{widths[0]}}  {read:>{widths[1]}}  {written:>{widths[2]}}  {note}".rstrip()

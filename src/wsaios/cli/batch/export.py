@@ -95,7 +95,7 @@ def _original_input(batch: BatchView, *, keep_columns: bool) -> OriginalInput | 
 
 async def _is_of_run(path: Path, client: AsyncClient, batch: BatchView) -> bool:
     """Return whether a file is the results or errors file of this or a recent ``batch run``, in any format."""
-    outs = (each.meta.get("out") for each in (batch, *await client.batches(limit=_RECENT_BATCHES)))
+    outs = (view.meta.get("out") for view in (batch, *await client.batches(limit=_RECENT_BATCHES)))
     stems = {os.path.splitext(out)[0] for out in outs if isinstance(out, str)}  # noqa: PTH122  # it may have no name
     stem = str(path.with_suffix(""))
     return stem in stems or stem.removesuffix(".errors") in stems

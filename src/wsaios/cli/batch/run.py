@@ -198,31 +198,60 @@ def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_j
 
 def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     """Yield the summary lines: row counts, output files and what to do next."""
+    if summary.finished:
+        yield from _finished_lines(summary, request)
+        yield from _retry_lines(summary, request)
+    else:
+        yield from _unfinished_lines(summary, request)
+        yield from _resume_lines(summary, request)
+
+
+def _title(summary: Summary, request: BatchRequest) -> str:
     source = label_of(request.source)
-    suffix = spell(request.rerun_suffix(accepted=bool(summary.id)), flag_spelling)
-    source = Path(source).name or source
-    name = f"{summary.id} of {source}" if summary.id else source
-    counts = [(word, getattr(summary, word)) for word in ("succeeded", "failed", "cancelled", "expired", "lost")]
-    parts = ", ".join(f"{count:,} {word}" for word, count in counts if count or word in {"succeeded", "failed"})
-    if not summary.finished:
-        reason = "" if summary.stopped is None else summary.stopped.reason
-        verb = "waits for the provider" if reason == WAITING else "stopped"
-        yield f"{name} {verb}: {parts}, {summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
-        yield from _error_lines(summary)
-        yield from _usage_lines(summary, request)
-        if is_in_memory(summary.ledger):
-            yield STARTS_OVER
-            return
-        yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{suffix} to resume"
-        if reason in {"outage", "refused", "unusable", "attachment"} or (reason == "account" and summary.succeeded):
-            yield "if the error concerns only some rows, add --keep-going to let them fail"
-        elif reason == WAITING and request.finish_within_s is not None:
-            yield "--finish-within can send the rest online only while the command runs"
-        elif reason == "cap" and summary.succeeded:
-            export = f"wsaios batch export {summary.id} --out FILE{ledger_flag(summary.ledger)}"
-            yield f"to write the results so far: {export}"
+    file_name = Path(source).name or source
+    return f"{summary.id} of {file_name}" if summary.id else file_name
+
+
+def _counts(summary: Summary) -> str:
+    """Describe how many rows ended in each state. Succeeded and failed rows are counted even if there are none."""
+    counts = [(state, getattr(summary, state)) for state in ("succeeded", "failed", "cancelled", "expired", "lost")]
+    return ", ".join(f"{count:,} {state}" for state, count in counts if count or state in {"succeeded", "failed"})
+
+
+def _rerun_suffix(summary: Summary, request: BatchRequest) -> str:
+    return spell(request.rerun_suffix(accepted=bool(summary.id)), flag_spelling)
+
+
+def _stop_reason(summary: Summary) -> str:
+    return "" if summary.stopped is None else summary.stopped.reason
+
+
+def _unfinished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
+    verb = "waits for the provider" if _stop_reason(summary) == WAITING else "stopped"
+    remaining = f"{summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
+    yield f"{_title(summary, request)} {verb}: {_counts(summary)}, {remaining}"
+    yield from _error_lines(summary)
+    yield from _usage_lines(summary, request)
+
+
+def _resume_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
+    """Yield how to resume an unfinished batch, and the advice that fits the reason for its stop."""
+    if is_in_memory(summary.ledger):
+        yield STARTS_OVER
         return
-    yield f"{name}: {amount(summary.rows, 'row')}, {parts}"
+    reason = _stop_reason(summary)
+    yield f"{_BEFORE_RESUMING.get(reason, '')}run the same command again{_rerun_suffix(summary, request)} to resume"
+    if reason in {"outage", "refused", "unusable", "attachment"} or (reason == "account" and summary.succeeded):
+        yield "if the error concerns only some rows, add --keep-going to let them fail"
+    elif reason == WAITING and request.finish_within_s is not None:
+        yield "--finish-within can send the rest online only while the command runs"
+    elif reason == "cap" and summary.succeeded:
+        export = f"wsaios batch export {summary.id} --out FILE{ledger_flag(summary.ledger)}"
+        yield f"to write the results so far: {export}"
+
+
+def _finished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
+    yield f"{_title(summary, request)}: {amount(summary.rows, 'row')}, {_counts(summary)}"
     yield from _error_lines(summary)
     yield from map(printable, label_lines(summary.labels))
     yield from (spell(line, flag_spelling) for line in warning_lines(summary.prompt_warnings))
@@ -236,10 +265,14 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     yield f"results: {summary.out}" if summary.out else "to write the results to a file, add --out FILE"
     if summary.errors:
         yield f"errors:  {summary.errors}"
+
+
+def _retry_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
+    """Yield how to run the unsuccessful rows of a finished batch again, if it has any."""
     # Rows dropped by `drop_oldest` are not replayed.
     if summary.failed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
         where = " from the stage that failed" if request.then else ""
-        hint = f"to run them again{where}: repeat the command with --retry-failed{suffix}"
+        hint = f"to run them again{where}: repeat the command with --retry-failed{_rerun_suffix(summary, request)}"
         yield STARTS_OVER if is_in_memory(summary.ledger) else hint
 
 

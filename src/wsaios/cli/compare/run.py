@@ -48,7 +48,7 @@ def run_compare(flags: dict[str, Any]) -> None:
 
 def _hide_credentials(result: ComparisonResult) -> None:
     """Hide the credentials among the candidates' parameters, since their options are printed."""
-    for options in (each.options for each in result.candidates):
+    for options in (candidate.options for candidate in result.candidates):
         if any(credentials.credentials_in(params := parse_params(options.get("params", ())))):
             shown = credentials.without_credentials(params).items()
             options["params"] = [f"{name}={msgspec.json.encode(value).decode()}" for name, value in shown]
@@ -56,12 +56,12 @@ def _hide_credentials(result: ComparisonResult) -> None:
 
 def full_run_command(source: Named, options: Mapping[str, Any]) -> str:
     """Return the command that runs one candidate on all rows, and writes a file that does not exist yet."""
-    inputs = [without_credentials(each) for each in names_of(source)]
-    words = ["wsaios", "batch", "run", *(f"./{each}" if each.startswith("-") else each for each in inputs)]
+    inputs = [without_credentials(name) for name in names_of(source)]
+    words = ["wsaios", "batch", "run", *(f"./{path}" if path.startswith("-") else path for path in inputs)]
     stem = WILDCARD.sub("", Path(inputs[0]).stem).strip("-_") or "all"
     for name, value in options.items():
-        for each in value if isinstance(value, list | tuple) else [value]:
-            words += [flag_spelling(Option(name)), *([] if each is True else [str(each)])]
+        for argument in value if isinstance(value, list | tuple) else [value]:
+            words += [flag_spelling(Option(name)), *([] if argument is True else [str(argument)])]
     names = (f"{stem}-results{f'-{number}' if number > 1 else ''}.csv" for number in count(1))
     words += ["--out", next(name for name in names if not Path(name).exists())]
     return " ".join(map(shell.quote, words))

@@ -63,13 +63,16 @@ def apply(
 def versions(limit: LimitOption = 20, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """List who changed the configuration, what, and when. The first row is in force."""
     with open_client(ledger, as_json=as_json) as client:
-        found = _versions(client, 0, limit)
+        stored = _versions(client, 0, limit)
         if as_json:
-            print_json([plain(each) for each in found])
+            print_json([plain(version) for version in stored])
             return
         header = ("version", "applied (UTC)", "by", "source", "changed", "note")
-        rows = [(f"v{each.number}", each.at, each.who, each.source, _keys(each.changed), each.note) for each in found]
-        print_lines([*table(header, rows), *_restart_lines(found[0])] if found else ["no versions"])
+        rows = [
+            (f"v{version.number}", version.at, version.who, version.source, _keys(version.changed), version.note)
+            for version in stored
+        ]
+        print_lines([*table(header, rows), *_restart_lines(stored[0])] if stored else ["no versions"])
 
 
 @config.command()
@@ -85,7 +88,7 @@ def diff(
 
     with open_client(ledger, as_json=as_json) as client:
         if other is None:
-            before = next((each.document for each in _versions(client, 0, 1)), {})
+            before = next((latest.document for latest in _versions(client, 0, 1)), {})
         else:
             before = _document(client, one)
         lines = diff_lines(before, _document(client, other or one))
@@ -107,11 +110,11 @@ def rollback(
 ) -> None:
     """Apply an earlier version again, as a new version. No file is changed."""
     with open_client(ledger, as_json=as_json) as client:
-        found = _versions(client, 0, 2)[1:] if version is None else [_numbered(client, version)]
-        if not found:
+        earlier = _versions(client, 0, 2)[1:] if version is None else [_numbered(client, version)]
+        if not earlier:
             raise InvalidInput("version", "there is no earlier version")
-        text = f"rollback to v{found[0].number}"
-        _apply(client, found[0].document, f"{text}: {note}" if note else text, as_json=as_json)
+        text = f"rollback to v{earlier[0].number}"
+        _apply(client, earlier[0].document, f"{text}: {note}" if note else text, as_json=as_json)
 
 
 def _checked(file: str) -> dict[str, Any]:
@@ -175,10 +178,10 @@ def _number(text: str) -> int | None:
 
 def _numbered(client: "Client", text: str) -> "ConfigVersion":
     number = _number(text)
-    found = [] if number is None else _versions(client, number + 1, 1)
-    if not found or found[0].number != number:
+    stored = [] if number is None else _versions(client, number + 1, 1)
+    if not stored or stored[0].number != number:
         raise InvalidInput("version", f"there is no version {text!r:.80}; see `wsaios config versions`")
-    return found[0]
+    return stored[0]
 
 
 def _document(client: "Client", what: str) -> dict[str, Any]:

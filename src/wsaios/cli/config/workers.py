@@ -18,15 +18,17 @@ def worker_lines(client: "Client", version: int) -> list[str]:
     """Wait briefly for the workers that serve models. Return a summary, and a line for each that is behind."""
     until_s = time.monotonic() + _WAIT_S
     while True:
-        workers = [each for each in client.workers().items if any(name.startswith(MODEL) for name in each.handlers)]
-        behind = [each for each in workers if each.config_version != version]
-        if time.monotonic() > until_s or all(each.config_error or not each.release for each in behind):
+        workers = [
+            worker for worker in client.workers().items if any(name.startswith(MODEL) for name in worker.handlers)
+        ]
+        behind = [worker for worker in workers if worker.config_version != version]
+        if time.monotonic() > until_s or all(worker.config_error or not worker.release for worker in behind):
             break
         time.sleep(_POLL_S)
     if not workers:
         return []
     summary = f"v{version} is in force on {len(workers) - len(behind)} of {amount(len(workers), 'worker')} with models"
-    return [summary, *(f"worker {each.id} {_reason(each)}" for each in behind)]
+    return [summary, *(f"worker {worker.id} {_reason(worker)}" for worker in behind)]
 
 
 def _reason(worker: "WorkerView") -> str:

@@ -48,13 +48,13 @@ def show(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption
     from wsaios.cli.goal.views import chart, goal_fields
 
     with open_client(ledger, as_json=as_json) as client:
-        found = _find(client, name)
-        cycles = client.goal_cycles(found["id"], limit=_CHART_CYCLES)[::-1]
+        goal = _find(client, name)
+        cycles = client.goal_cycles(goal["id"], limit=_CHART_CYCLES)[::-1]
         if as_json:
-            history = [{"cycle": each.number, "ended_us": each.ended_us, "value": each.value} for each in cycles]
-            print_json({**found, "history": history})
+            history = [{"cycle": cycle.number, "ended_us": cycle.ended_us, "value": cycle.value} for cycle in cycles]
+            print_json({**goal, "history": history})
         else:
-            print_lines([*goal_fields(found), *chart(cycles, found["target"])])
+            print_lines([*goal_fields(goal), *chart(cycles, goal["target"])])
 
 
 @goal.command()
@@ -72,30 +72,28 @@ def explain(
     from wsaios.kernel.goals.cycle import WINDOW
 
     with open_client(ledger, as_json=as_json) as client:
-        found = _find(client, name)
-        wanted = number or found["cycles"]
-        cycles = {each.number: each for each in client.goal_cycles(found["id"], before=wanted + 1, limit=WINDOW + 1)}
+        goal = _find(client, name)
+        wanted = number or goal["cycles"]
+        cycles = {cycle.number: cycle for cycle in client.goal_cycles(goal["id"], before=wanted + 1, limit=WINDOW + 1)}
         cycle = cycles.get(wanted)
         if number and cycle is None:
             raise InvalidInput(
-                "--cycle", f"the ledger has no cycle {number} of this goal; its latest is {found['cycles']}"
+                "--cycle", f"the ledger has no cycle {number} of this goal; its latest is {goal['cycles']}"
             )
         if as_json:
             used = (
-                sorted({each for evidence in cycle.evidence for each in evidence.cycles} & cycles.keys())
+                sorted({number for evidence in cycle.evidence for number in evidence.cycles} & cycles.keys())
                 if cycle
                 else []
             )
-            print_json({"goal": found, "cycle": cycle, "measurements": [cycles[each] for each in used]})
+            print_json({"goal": goal, "cycle": cycle, "measurements": [cycles[number] for number in used]})
         elif cycle is None:
-            print_lines([*goal_fields(found), "", "It has not completed a cycle yet."])
+            print_lines([*goal_fields(goal), "", "It has not completed a cycle yet."])
         else:
             now = (
-                []
-                if number or not found["reason"]
-                else ["", f"It is now {found['state']}: {printable(found['reason'])}"]
+                [] if number or not goal["reason"] else ["", f"It is now {goal['state']}: {printable(goal['reason'])}"]
             )
-            print_lines([*explanation(found, cycle, cycles), *now])
+            print_lines([*explanation(goal, cycle, cycles), *now])
 
 
 @goal.command()
@@ -124,17 +122,17 @@ def _act(verb: str, name: str, ledger: str | None, *, as_json: bool) -> None:
 
 
 def _find(client: "Client", name: str) -> "GoalView":
-    found = [each for each in client.goals.all() if name in {each["id"], each["desc"]}]
-    if len(found) != 1:
-        problem = "several tenants have a goal" if found else "there is no goal"
+    matches = [goal for goal in client.goals.all() if name in {goal["id"], goal["desc"]}]
+    if len(matches) != 1:
+        problem = "several tenants have a goal" if matches else "there is no goal"
         raise InvalidInput("GOAL", f"{problem} {name!r}; `wsaios goal list` shows the ids")
-    return found[0]
+    return matches[0]
 
 
-def _print(found: "GoalView", *, as_json: bool) -> None:
+def _print(goal: "GoalView", *, as_json: bool) -> None:
     from wsaios.cli.goal.views import goal_fields
 
     if as_json:
-        print_json(found)
+        print_json(goal)
     else:
-        print_lines(goal_fields(found))
+        print_lines(goal_fields(goal))

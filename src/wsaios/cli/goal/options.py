@@ -74,21 +74,21 @@ class AddOptions(msgspec.Struct, frozen=True, kw_only=True):
             InvalidInput: an option is malformed.
         """
         params = {name: _values(text) for name, text in _pairs("--param", self.param)}
-        strategies = [{"actions": [name.strip() for name in each.split(",")]} for each in self.actions or ()]
-        named: list[dict[str, Any]] = [*strategies, *({"workflow": each} for each in self.workflow or ())]
+        strategies = [{"actions": [name.strip() for name in names.split(",")]} for names in self.actions or ()]
+        named: list[dict[str, Any]] = [*strategies, *({"workflow": name} for name in self.workflow or ())]
         if params and not named:
             raise InvalidInput("--param", "needs --actions or --workflow")
-        found = {
+        given = {
             name: getattr(self, name) for name in ("metric", "direction", "target", "weight", "deadline", "sampler")
         }
-        found["strategies"] = [each | {"params": params} for each in named] + [
+        given["strategies"] = [strategy | {"params": params} for strategy in named] + [
             *map(_value, self.strategy or ())
         ] or None
-        found["budget"] = {name: _value(text) for name, text in _pairs("--budget", self.budget)} or None
-        found |= {name: _value(text) for name, text in _pairs("--set", self.others)}
-        if found.keys() & {"self", "desc", "priority"}:
+        given["budget"] = {name: _value(text) for name, text in _pairs("--budget", self.budget)} or None
+        given |= {name: _value(text) for name, text in _pairs("--set", self.others)}
+        if given.keys() & {"self", "desc", "priority"}:
             raise InvalidInput("--set", "cannot set the description or the priority")
-        return {"cadence_s": self.cadence_s, "tenant": self.tenant} | {k: v for k, v in found.items() if v is not None}
+        return {"cadence_s": self.cadence_s, "tenant": self.tenant} | {k: v for k, v in given.items() if v is not None}
 
 
 def _pairs(option: str, texts: list[str] | None) -> list[tuple[str, str]]:
@@ -113,4 +113,4 @@ def _values(text: str) -> Any:
     low, _, high = map(_value, text.partition(".."))
     if isinstance(low, int | float) and isinstance(high, int | float):
         return {"low": low, "high": high}
-    return [_value(each) for each in text.split(",")]
+    return [_value(choice) for choice in text.split(",")]

@@ -23,15 +23,15 @@ def goal_lines(goals: Iterable[GoalView]) -> Iterator[str]:
     """Yield a table of goals."""
     rows = [
         (
-            each["id"],
-            each["state"],
-            each["priority"],
-            _number(each["value"]),
-            _number(each["target"]),
-            each["cycles"],
-            each["desc"],
+            goal["id"],
+            goal["state"],
+            goal["priority"],
+            _number(goal["value"]),
+            _number(goal["target"]),
+            goal["cycles"],
+            goal["desc"],
         )
-        for each in goals
+        for goal in goals
     ]
     yield from (
         table(("id", "state", "priority", "value", "target", "cycles", "description"), rows) if rows else ["no goals"]
@@ -84,9 +84,10 @@ def chart(cycles: Sequence[Cycle], target: float | None) -> Iterator[str]:
     rows = [[" "] * _WIDTH for _ in range(row_of(low) + 1)]
     labels = {0: _number(high), row_of(low): _number(low)}
     if target is not None:
-        rows[row_of(target)], labels[row_of(target)] = ["-"] * _WIDTH, f"target {_number(target)}"
-    for column, each in columns.items():
-        rows[row_of(fmean(each))][column] = "*"
+        rows[row_of(target)] = ["-"] * _WIDTH
+        labels[row_of(target)] = f"target {_number(target)}"
+    for column, column_values in columns.items():
+        rows[row_of(fmean(column_values))][column] = "*"
     margin = max(map(len, labels.values()))
     yield ""
     for number, row in enumerate(rows):
@@ -116,10 +117,10 @@ def explanation(goal: GoalView, cycle: Cycle, earlier: Mapping[int, Cycle]) -> I
     )
     if cycle.evidence:
         yield from ("", "The best settings known at the time:")
-    for each in cycle.evidence:
-        measured = [earlier[number] for number in each.cycles if number in earlier]
-        name = name_of(measured[0].actions, measured[0].workflow) if measured else each.strategy
-        yield printable(f"  {_setting(name, each.params)}: estimated reward {_number(each.reward)}")
+    for evidence in cycle.evidence:
+        measured = [earlier[number] for number in evidence.cycles if number in earlier]
+        name = name_of(measured[0].actions, measured[0].workflow) if measured else evidence.strategy
+        yield printable(f"  {_setting(name, evidence.params)}: estimated reward {_number(evidence.reward)}")
         for one in measured:
             result = f"failed: {one.error}" if one.error else f"{_number(one.before)} -> {_number(one.value)}"
             yield printable(f"    cycle {one.number}: {result}, {_spent(one.seconds, one.tokens, one.cost)}")

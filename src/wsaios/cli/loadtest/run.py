@@ -96,9 +96,9 @@ def _steps(options: LoadTestOptions) -> list[Step]:
             raise InvalidInput("--rate", "does not go with --users or --think")
         return [Step(options.seconds, rate=rate) for rate in _numbers("--rate", options.rate)]
     users = _numbers("--users", _USERS if options.users is None else options.users)
-    if users != sorted(users) or not all(each.is_integer() for each in users):
+    if users != sorted(users) or not all(count.is_integer() for count in users):
         raise InvalidInput("--users", "must be whole numbers that do not decrease, such as 1000,2000,5000")
-    return [Step(options.seconds, users=int(each)) for each in users]
+    return [Step(options.seconds, users=int(count)) for count in users]
 
 
 def _numbers(flag: str, text: str) -> list[float]:

@@ -21,7 +21,7 @@ def list_plugins(config: ConfigOption = None, *, as_json: JsonOption = False) ->
     with reporting_errors(as_json=as_json):
         from wsaios.registry.plugins.discovery import installed, version_of
 
-        rows = [_row(each) for each in _enabled(config)]
+        rows = [_row(plugin) for plugin in _enabled(config)]
         names = {row["name"] for row in rows}
         rows += [
             {"name": name, "version": version_of(entry), "enabled": False, "hooks": [], "description": ""}
@@ -48,13 +48,13 @@ def check(
         from wsaios.registry.plugins.manifest import read_manifest
 
         plugins = _enabled(config) if manifest is None else [read_manifest(Path(manifest), manifest)]
-        for each in plugins:
-            if each.register:
-                import_function(each.register, Path.cwd(), f"plugin {each.name!r}")
+        for plugin in plugins:
+            if plugin.register:
+                import_function(plugin.register, Path.cwd(), f"plugin {plugin.name!r}")
         if as_json:
-            print_json([{"name": each.name, "version": each.version} for each in plugins])
+            print_json([{"name": plugin.name, "version": plugin.version} for plugin in plugins])
         else:
-            print_lines([f"{each.name} {each.version}: ok" for each in plugins] or ["no plugins are enabled"])
+            print_lines([f"{plugin.name} {plugin.version}: ok" for plugin in plugins] or ["no plugins are enabled"])
 
 
 def _enabled(config: str | None) -> "list[Plugin]":
@@ -65,12 +65,12 @@ def _enabled(config: str | None) -> "list[Plugin]":
     return [] if configured.plugins is None else enabled_plugins(configured.plugins, configured.folder)
 
 
-def _row(found: "Plugin") -> dict[str, Any]:
-    hooks = [hook.event for hook in found.hooks]
+def _row(plugin: "Plugin") -> dict[str, Any]:
+    hooks = [hook.event for hook in plugin.hooks]
     return {
-        "name": found.name,
-        "version": found.version,
+        "name": plugin.name,
+        "version": plugin.version,
         "enabled": True,
         "hooks": hooks,
-        "description": found.description,
+        "description": plugin.description,
     }

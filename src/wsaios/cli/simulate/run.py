@@ -37,7 +37,7 @@ def simulate(request: SimulateOptions) -> None:
             _check_report_path(request.out)
         trace = trace_of(request)
         named = orderings_of(request, request.policy, trace)
-        orderings = {name: _feasible(name, each, trace) for name, each in named.items()}
+        orderings = {name: _feasible(name, policy, trace) for name, policy in named.items()}
         setting = setting_of(request, trace)
         progress = progress_for(quiet=request.as_json)
         try:
@@ -63,7 +63,7 @@ def _feasible(name: str, ordering: Ordering, trace: Trace) -> Ordering:
         return ordering
     scaled = with_longer_quanta(ordering, trace)
     if scaled != ordering and isinstance(policy := scaled.policy, Mlfq):
-        quanta = ",".join(f"{each:.0f}" for each in policy.quanta_ms)
+        quanta = ",".join(f"{quantum_ms:.0f}" for quantum_ms in policy.quanta_ms)
         print_stderr(
             f"{name}: the default quanta are too short to replay this trace quickly; using "
             f"mlfq:quanta_ms={quanta}:boost_s={policy.boost_s:g}. Give quanta_ms to choose others."
@@ -75,13 +75,13 @@ def _print_results(request: SimulateOptions, setting: ReplaySettings, trace: Tra
     slots = setting.all_slots
     if request.as_json:
         shown = {"trace": trace.name, "form": trace.form, "slots": slots, "seed": request.seed}
-        left_out = [spell(each, flag_spelling) for each in trace.left_out]
+        left_out = [spell(reason, flag_spelling) for reason in trace.left_out]
         details = {"limits": setting.limits, "left_out": left_out, "policies": results}
         print_json({**shown, **msgspec.to_builtins(details)})
     else:
         print_lines(_lines(trace, slots, results))
-        for each in trace.left_out:
-            print_stderr("not replayed: " + each)
+        for reason in trace.left_out:
+            print_stderr("not replayed: " + reason)
 
 
 def _runs(
@@ -157,26 +157,26 @@ def _lines(trace: Trace, slots: int, results: Sequence[Result]) -> Iterator[str]
         header,
         [
             (
-                each.policy,
-                f"{each.makespan_s:,.3f}",
-                f"{each.bound_s:,.3f}",
-                f"{each.utilisation:.1%}",
-                each.preemptions,
-                f"{each.fairness:.3f}",
+                result.policy,
+                f"{result.makespan_s:,.3f}",
+                f"{result.bound_s:,.3f}",
+                f"{result.utilisation:.1%}",
+                result.preemptions,
+                f"{result.fairness:.3f}",
             )
-            for each in results
+            for result in results
         ],
     )
 
 
 def _rows(results: Sequence[Result]) -> Iterator[tuple[object, ...]]:
-    for each in results:
-        for row in each.classes:
+    for of_policy in results:
+        for row in of_policy.classes:
             wait = row.wait_s
             done = row.completion_s
             times = (wait.mean, wait.p50, wait.p95, wait.p99, wait.longest, done.mean, done.p50, done.p95, done.p99)
             yield (
-                each.policy,
+                of_policy.policy,
                 row.grade,
                 row.count,
                 *(f"{number:,.3f}" for number in times),

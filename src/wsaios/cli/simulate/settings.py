@@ -190,14 +190,14 @@ def _number(option: str, text: str, low: float = 0.0, high: float = _MAX_NUMBER)
 
 
 def _pairs(option: str, given: Iterable[str] | None, value: Callable[[str], Any]) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    parsed: dict[str, Any] = {}
     for pair in given or ():
         name, equals, text = pair.rpartition("=")
         if not equals or not name:
             raise InvalidInput(
                 option, f"must be {_FORMATS.get(option, 'CLASS=NUMBER, as in short=20')}, not {pair!r:.80}"
             )
-        if name in found:
+        if name in parsed:
             raise InvalidInput(option, f"names {name!r:.80} twice; give each once")
-        found[name] = value(text)
-    return found
+        parsed[name] = value(text)
+    return parsed

@@ -20,7 +20,7 @@ def print_json(value: object) -> None:
     """Print a value as one line of JSON, with times in RFC 3339 format. It is ASCII unless the output is UTF-8."""
     text = msgspec.json.encode(value).decode()
     if (sys.stdout.encoding or "utf-8").lower() not in {"utf-8", "utf8"}:
-        text = re.sub(r"[^\x00-\x7f]+", lambda found: json.dumps(found[0])[1:-1], text)
+        text = re.sub(r"[^\x00-\x7f]+", lambda match: json.dumps(match[0])[1:-1], text)
     write((text, "\n"))
 
 
@@ -53,7 +53,7 @@ def fields(pairs: Iterable[tuple[str, object]]) -> Iterator[str]:
 def plain(value: object) -> Any:
     """Convert a Struct or NamedTuple to a dict, so that `print_json` prints its field names."""
     if isinstance(value, msgspec.Struct):
-        return {name: plain(each) for name, each in msgspec.structs.asdict(value).items()}
+        return {name: plain(field) for name, field in msgspec.structs.asdict(value).items()}
     if isinstance(value, tuple) and hasattr(value, "_asdict"):
         return value._asdict()
     return value

@@ -55,11 +55,11 @@ def list_triggers(ledger: LedgerOption = None, *, as_json: JsonOption = False) -
     from wsaios.cli.trigger.views import trigger_json, trigger_lines
 
     with open_client(ledger, as_json=as_json) as client:
-        found = client.triggers.list()
+        views = client.triggers.list()
         if as_json:
-            print_json([trigger_json(view) for view in found])
+            print_json([trigger_json(view) for view in views])
         else:
-            print_lines(trigger_lines(found))
+            print_lines(trigger_lines(views))
 
 
 @trigger.command()
@@ -128,16 +128,16 @@ def next_times(
         if (name is None) == (cron is None):
             raise InvalidInput("trigger", "give either a trigger name or --cron")
         if cron is not None:
-            found = next_of(OnCron(cron, tz), count)
+            times = next_of(OnCron(cron, tz), count)
         else:
             with open_client(ledger, as_json=as_json) as client:
                 view = client.triggers.get(name or "")
-            found = next_times(view, count)
+            times = next_times(view, count)
             tz = view.spec.when.tz if isinstance(view.spec.when, OnCron) else "UTC"
         if as_json:
-            print_json(found)
+            print_json(times)
         else:
-            print_lines(time_lines(found, zone_of(tz, TRIGGER_PARSERS.zones)))
+            print_lines(time_lines(times, zone_of(tz, TRIGGER_PARSERS.zones)))
 
 
 def emit(

@@ -30,7 +30,7 @@ def spec_of(given: TriggerOptions) -> TriggerSpec:
     caught = {"catch_up": given.catch_up, "catch_up_limit": given.catch_up_limit}
     options: dict[str, Any] = {**dict(map(_pair, given.options or ())), **own, **caught}
     options["rows"] = None if given.rows is None else _rows(given.rows)
-    options["input"] = dict(_pair(each, "--input", "NAME=VALUE") for each in given.input) if given.input else None
+    options["input"] = dict(_pair(text, "--input", "NAME=VALUE") for text in given.input) if given.input else None
     when: Any
     if given.cron is not None:
         when = declare.cron(given.cron, given.tz, options)
@@ -61,8 +61,8 @@ def json_of(field: str, text: str) -> Any:
 
 def trigger_json(view: TriggerView) -> dict[str, Any]:
     """Return a trigger as a JSON object."""
-    found: dict[str, Any] = plain(view)
-    return {**found, "spec": msgspec.to_builtins(view.spec)}
+    document: dict[str, Any] = plain(view)
+    return {**document, "spec": msgspec.to_builtins(view.spec)}
 
 
 def trigger_lines(views: Iterable[TriggerView]) -> Iterator[str]:
@@ -116,7 +116,7 @@ def trigger_fields(view: TriggerView) -> Iterator[str]:
 
 def time_lines(times: Iterable[datetime], zone: Any) -> Iterator[str]:
     """Format times as a table, in `zone` and in UTC."""
-    rows = [(each.astimezone(zone).isoformat(), each) for each in times]
+    rows = [(due_at.astimezone(zone).isoformat(), due_at) for due_at in times]
     return table(("at", "UTC"), rows) if rows else iter(("no upcoming times",))
 
 
@@ -133,8 +133,8 @@ def _what(start: Start) -> str:
 
 
 def _pair(text: str, field: str = "--set", form: str = "OPTION=VALUE") -> tuple[str, Any]:
-    option, found, value = text.partition("=")
-    if not found:
+    option, separator, value = text.partition("=")
+    if not separator:
         raise InvalidInput(field, f"must be {form}, not {text!r:.80}")
     try:
         return option, msgspec.json.decode(value)
@@ -150,12 +150,12 @@ def _rows(text: str) -> Any:
 
 def _time(text: str) -> datetime:
     try:
-        found = datetime.fromisoformat(text)
+        parsed = datetime.fromisoformat(text)
     except ValueError:
         raise InvalidInput("--at", f"must be a time such as 2026-12-24T18:00+01:00, not {text!r:.80}") from None
-    if found.tzinfo is None:
+    if parsed.tzinfo is None:
         raise InvalidInput("--at", f"{text!r:.80} has no time zone; append one, such as Z or +01:00")
-    return found
+    return parsed
 
 
 def _utc(at: datetime | None) -> str | None:

@@ -78,17 +78,17 @@ def tune(request: TuneOptions) -> None:
             tried = explore(space, search, request.trials, replay)
         finally:
             progress.close()
-        best = min(tried, key=lambda each: tried[each].score)
+        best = min(tried, key=lambda setting: tried[setting].score)
         first = compare(earlier, best)
         second = compare(later, best)
-        left_out = [spell(each, flag_spelling) for each in trace.left_out]
+        left_out = [spell(reason, flag_spelling) for reason in trace.left_out]
         report = _Report(objective, len(tried), best, min(first.gain, second.gain) > 0, first, second, left_out)
         if request.as_json:
             print_json(report)
             return
         print_lines(_lines(report, setting, slots))
-        for each in trace.left_out:
-            print_stderr("not replayed: " + each)
+        for reason in trace.left_out:
+            print_stderr("not replayed: " + reason)
 
 
 def _objective(request: TuneOptions, parts: Sequence[Trace]) -> Objective:
@@ -134,9 +134,14 @@ def _lines(report: _Report, setting: ReplaySettings, slots: range) -> Iterator[s
     yield ""
     yield f"On the later {later.current.classes[0].count:,} requests, which it did not tune on (times in seconds):"
     figures = [
-        (label, each.grade, *(_number(measure(each)) for measure in MEASURES.values()), _number(each.wait_s.longest))
+        (
+            label,
+            of_class.grade,
+            *(_number(measure(of_class)) for measure in MEASURES.values()),
+            _number(of_class.wait_s.longest),
+        )
         for pair in zip(later.current.classes, later.tuned.classes, strict=True)
-        for label, each in zip(("current", "tuned"), pair, strict=True)
+        for label, of_class in zip(("current", "tuned"), pair, strict=True)
     ]
     yield from table(("settings", "class", *MEASURES, "longest-wait"), figures)
     yield ""

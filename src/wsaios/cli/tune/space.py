@@ -17,11 +17,11 @@ from wsaios.simulation.replay import Replay, ReplaySettings
 from wsaios.simulation.trace import S, Trace
 
 MEASURES: Final[dict[str, Callable[[Figures], float]]] = {
-    "mean": lambda each: each.completion_s.mean,
-    "p95": lambda each: each.completion_s.p95,
-    "p99": lambda each: each.completion_s.p99,
-    "slowdown": lambda each: each.slowdown.mean,
-    "missed": lambda each: each.deadlines - each.deadlines_met,
+    "mean": lambda of_class: of_class.completion_s.mean,
+    "p95": lambda of_class: of_class.completion_s.p95,
+    "p99": lambda of_class: of_class.completion_s.p99,
+    "slowdown": lambda of_class: of_class.slowdown.mean,
+    "missed": lambda of_class: of_class.deadlines - of_class.deadlines_met,
 }
 _AGEING: Final = {
     "priority": ("point_s", 0.05),
@@ -64,7 +64,9 @@ class Objective(msgspec.Struct, frozen=True):
         """Replay a trace that has requests of the class, and score it."""
         classes = result("", trace, Replay(trace, ordering, setting).run(), setting).classes
         # A trace with only one class has only the figures of all requests.
-        value = MEASURES[self.measure](next((each for each in classes if each.grade == self.grade), classes[0]))
+        value = MEASURES[self.measure](
+            next((of_class for of_class in classes if of_class.grade == self.grade), classes[0])
+        )
         # Slots must keep their price when the measure reaches zero.
         positive = value + 1 if self.measure == "missed" else max(value, 1 / S)
         return Outcome(value, positive * setting.all_slots**self.slot_price, classes)

@@ -60,7 +60,7 @@ def rollout(
         plan = read_plan(file)
         now = client.rollout(
             plan,
-            input=dict(parse_input(plan, each) for each in given or ()),
+            input=dict(parse_input(plan, text) for text in given or ()),
             test=test,
             share=share,
             min_runs=min_runs,
@@ -91,27 +91,28 @@ def rollout(
 def rollout_status(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Show the latest rollout of a workflow."""
     with open_client(ledger, as_json=as_json) as client:
-        found = client.rollout_status(name)
-        if found is None:
+        latest = client.rollout_status(name)
+        if latest is None:
             raise UnknownWorkflow(name, "it has had no rollout")
-        _show(found, as_json=as_json)
+        _show(latest, as_json=as_json)
 
 
-def _show(found: "Rollout", *, as_json: bool) -> None:
+def _show(latest: "Rollout", *, as_json: bool) -> None:
     if as_json:
-        print_json(plain(found))
+        print_json(plain(latest))
     else:
-        print_lines([_line(found)])
+        print_lines([_line(latest)])
 
 
-def _line(found: "Rollout") -> str:
-    options = found.options
-    if found.ended:
-        detail = found.reason
-    elif found.state == "canary":
-        detail = (
-            f"{options.share}% of new runs; {found.succeeded} succeeded and {found.failed} failed of {options.min_runs}"
-        )
+def _line(latest: "Rollout") -> str:
+    options = latest.options
+    if latest.ended:
+        detail = latest.reason
+    elif latest.state == "canary":
+        outcomes = f"{latest.succeeded} succeeded and {latest.failed} failed"
+        detail = f"{options.share}% of new runs; {outcomes} of {options.min_runs}"
     else:
-        detail = found.test_run or "no run has started yet"
-    return printable(f"{found.name} v{found.stable} -> v{found.candidate}: {found.state.replace('_', ' ')}; {detail}")
+        detail = latest.test_run or "no run has started yet"
+    return printable(
+        f"{latest.name} v{latest.stable} -> v{latest.candidate}: {latest.state.replace('_', ' ')}; {detail}"
+    )

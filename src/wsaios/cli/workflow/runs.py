@@ -245,8 +245,8 @@ def signal(
             print_lines([f"{run_id}: delivered to a step"])
         else:
             outcome = "kept for the first step that waits for it"
-            now = [each for each in client.run_steps(run_id) if each.state == "waiting" and each.kept]
-            refused = [printable(each.id) for each in now if (each.id == step if step else each.event == event)]
+            now = [view for view in client.run_steps(run_id) if view.state == "waiting" and view.kept]
+            refused = [printable(view.id) for view in now if (view.id == step if step else view.event == event)]
             if refused:
                 outcome = (
                     f"rejected by the filter of {', '.join(refused)}, and kept for the next step that waits for it"
@@ -277,7 +277,7 @@ def _starter(request: RunOptions, origin: Path, models: list[str]) -> Any:
     find = partial(look_up, models=models) if here else None
     plan = None if name_in(request.file) else read_plan(request.file, find=find)
     declared = plan or (_published(request) if request.given else None)
-    values = dict(parse_input(declared, each) for each in request.given or ())
+    values = dict(parse_input(declared, text) for text in request.given or ())
     options: dict[str, Any] = {"priority": request.priority, "tenant": request.tenant, "callback": request.callback}
     if request.max_cost is not None:
         options["max_cost"] = request.max_cost
@@ -301,8 +301,8 @@ def _published(request: RunOptions) -> "WorkflowPlan":
     from wsaios.definitions.workflow.plan import plan_of
 
     with open_client(request.ledger, as_json=request.as_json) as client:
-        found = client.published(request.file)
-        usual = max(found.versions, key=lambda each: (found.route.get(each.number, 0), each.number))
+        published = client.published(request.file)
+        usual = max(published.versions, key=lambda version: (published.route.get(version.number, 0), version.number))
         return plan_of(client.run_definition(usual.version))
 
 

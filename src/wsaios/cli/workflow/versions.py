@@ -74,7 +74,7 @@ def diff(one: OneArgument, other: OtherArgument, ledger: LedgerOption = None, *,
     with open_client(ledger, as_json=as_json) as client:
         from difflib import unified_diff
 
-        first, second = (_canonical_lines(client, each) for each in (one, other))
+        first, second = (_canonical_lines(client, name) for name in (one, other))
         lines = [printable(line) for line in unified_diff(first, second, one, other, lineterm="")]
         if as_json:
             print_json({"same": not lines, "diff": lines})
@@ -107,20 +107,20 @@ def route(
 ) -> None:
     """Split new runs between versions."""
     with open_client(ledger, as_json=as_json) as client:
-        _show(client.route(name, dict(_share(each) for each in shares)), as_json=as_json)
+        _show(client.route(name, dict(_share(text) for text in shares)), as_json=as_json)
 
 
-def _show(found: "Published", *, as_json: bool) -> None:
+def _show(published: "Published", *, as_json: bool) -> None:
     from wsaios.kernel.views import moment
 
     rows = [
-        {**plain(each), "at": moment(each.at_us), "share": found.route.get(each.number, 0)}
-        for each in reversed(found.versions)
+        {**plain(version), "at": moment(version.at_us), "share": published.route.get(version.number, 0)}
+        for version in reversed(published.versions)
     ]
     for row in rows:
         row["state"] = "active" if row["share"] else "archived"
     if as_json:
-        print_json({"name": found.name, "versions": rows})
+        print_json({"name": published.name, "versions": rows})
         return
     header = ("version", "", "state", "share", "published (UTC)", "by", "note")
     lines = [
@@ -141,9 +141,9 @@ def _canonical_lines(client: "Client", what: str) -> list[str]:
         content = read_plan(what).content
     else:
         name, mark, number = what.partition("@")
-        found = client.published(name)
-        wanted = _number(number) if mark else max(found.route, key=lambda each: found.route[each])
-        version = found.numbered(wanted)
+        published = client.published(name)
+        wanted = _number(number) if mark else max(published.route, key=lambda routed: published.route[routed])
+        version = published.numbered(wanted)
         if version is None:
             raise UnknownWorkflow(name, f"it has no version {wanted}")
         content = client.run_definition(version.version)
@@ -156,12 +156,12 @@ async def _watch(folder: str, ledger: str | None, *, as_json: bool) -> None:
     from wsaios.sdk.remote.client import AsyncClient
 
     async with AsyncClient(ledger) as client:
-        async for found in Folder(folder, client).follow():
-            for each in found:
+        async for changes in Folder(folder, client).follow():
+            for change in changes:
                 if as_json:
-                    print_json(each._asdict())
+                    print_json(change._asdict())
                 else:
-                    print_lines(map(printable, str(each).splitlines()))
+                    print_lines(map(printable, str(change).splitlines()))
 
 
 def _number(text: str) -> int:

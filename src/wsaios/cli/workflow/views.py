@@ -17,16 +17,16 @@ _ENDED: Final = ("succeeded", "failed", "cancelled", "skipped")
 
 def run_json(view: RunView) -> dict[str, Any]:
     """Return a run as a JSON object."""
-    found: dict[str, Any] = plain(view)
-    found["failure"] = plain(view.failure) if view.failure is not None else None
-    return found
+    document: dict[str, Any] = plain(view)
+    document["failure"] = plain(view.failure) if view.failure is not None else None
+    return document
 
 
 def step_json(step: StepView) -> dict[str, Any]:
     """Return a step as a JSON object."""
-    found: dict[str, Any] = plain(step)
-    found["failure"] = plain(step.failure) if step.failure is not None else None
-    return found
+    document: dict[str, Any] = plain(step)
+    document["failure"] = plain(step.failure) if step.failure is not None else None
+    return document
 
 
 def run_lines(views: Iterable[RunView]) -> Iterator[str]:
@@ -118,8 +118,16 @@ def _bar(view: RunView, step: StepView, until: datetime, total_s: float) -> str:
     ended = step.ended_at or until
     first = min(BAR - 1, int((step.began_at - view.created_at).total_seconds() / total_s * BAR))
     last = min(BAR, max(first + 1, round((ended - view.created_at).total_seconds() / total_s * BAR)))
-    mark = _MARKS.get(step.state, "…" if _only_waited(step) else "█" if step.ended_at else "▒")
-    return " " * first + mark * (last - first) + " " * (BAR - last)
+    return " " * first + _mark(step) * (last - first) + " " * (BAR - last)
+
+
+def _mark(step: StepView) -> str:
+    """Return the character that a step's bar is drawn with."""
+    if step.state in _MARKS:
+        return _MARKS[step.state]
+    if _only_waited(step):
+        return "…"
+    return "█" if step.ended_at else "▒"
 
 
 def _step_duration(step: StepView, until: datetime | None) -> str:

@@ -63,25 +63,25 @@ class Cron:
 
     def after(self, at_us: int) -> int | None:
         """Return the first due time after `at_us`, or None if there is none within fifty years."""
-        found = self._after(at_us // _SECOND_US)
-        return None if found is None else found * _SECOND_US
+        next_s = self._after(at_us // _SECOND_US)
+        return None if next_s is None else next_s * _SECOND_US
 
     def between(self, after_us: int, upto_us: int) -> Iterator[int]:
         """Yield the due times with `after_us` < time ≤ `upto_us`."""
-        found = self.after(after_us)
-        while found is not None and found <= upto_us:
-            yield found
-            found = self.after(found)
+        next_us = self.after(after_us)
+        while next_us is not None and next_us <= upto_us:
+            yield next_us
+            next_us = self.after(next_us)
 
     def latest(self, after_us: int, upto_us: int, most: int) -> list[int]:
         """Return up to `most` of the latest due times with `after_us` < time ≤ `upto_us`, oldest first."""
         back_us = 60 * _SECOND_US
         while True:
             begin_us = max(after_us, upto_us - back_us)
-            found = list(self.between(begin_us, upto_us))
-            if begin_us == after_us or len(found) >= most:
-                return found[-most:] if most else []
-            back_us *= 4 if not found else 2
+            times_us = list(self.between(begin_us, upto_us))
+            if begin_us == after_us or len(times_us) >= most:
+                return times_us[-most:] if most else []
+            back_us *= 4 if not times_us else 2
 
     def _after(self, at_s: int) -> int | None:
         if at_s > _LAST_S:
@@ -90,7 +90,7 @@ class Cron:
         change = None if self._offset(at_s + _CHANGE_S) == offset else self._change(at_s, at_s + _CHANGE_S)
         if self._fixed:
             came = map(self._first_shown, self._walls(at_s + offset))
-            return next((found for found in came if found > at_s), None)
+            return next((time_s for time_s in came if time_s > at_s), None)
         wall = next(self._walls(at_s + offset), None)
         if change is not None and (wall is None or wall - offset >= change):
             # Nothing is due before the change. Continue from the new wall-clock time, which may repeat an earlier one.
@@ -103,7 +103,7 @@ class Cron:
         if wall - offset <= at_s + _CHANGE_S and self._offset(wall - offset) == offset:
             return wall - offset
         shown = map(self._shown, self._walls(wall - 1))
-        return next((found for found in shown if found is not None), None)
+        return next((time_s for time_s in shown if time_s is not None), None)
 
     def _walls(self, after_s: int) -> Iterator[int]:
         """Yield the matching wall-clock times after `after_s`, in wall-clock seconds since 1970."""

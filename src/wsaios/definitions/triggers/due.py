@@ -28,14 +28,14 @@ def due(cron: Cron, after_us: int, now_us: int, catch_up: CatchUp, limit: int) -
         return Due([], 0)
     if first >= late_us:
         return Due(list(cron.between(after_us, now_us)), 0)
-    found = cron.latest(after_us, now_us, max(_MAX_COUNTED, limit if catch_up == "all" else 0))
+    times_us = cron.latest(after_us, now_us, max(_MAX_COUNTED, limit if catch_up == "all" else 0))
     if catch_up == "all":
-        fires = found[-limit:]
+        fires = times_us[-limit:]
     elif catch_up == "one":
-        fires = found[-1:]
+        fires = times_us[-1:]
     else:
         fires = list(cron.between(max(after_us, late_us - 1), now_us))
-    return Due(fires, max(0, len(found) - len(fires)))
+    return Due(fires, max(0, len(times_us) - len(fires)))
 
 
 def through_after_edit(old: Cron, new: Cron, through_us: int, now_us: int) -> int:

@@ -38,7 +38,7 @@ def placed(tree: Tree, key: str, value: JsonValue, *, gone: bool = False) -> Tre
     else:
         below = value
     if gone:
-        return {each: found for each, found in tree.items() if each != name}
+        return {child_name: child for child_name, child in tree.items() if child_name != name}
     return {**tree, name: below}
 
 
@@ -53,16 +53,16 @@ def changed(old: Tree, new: Tree, pattern: str) -> Iterator[Changed]:
             yield Changed(pattern, before, after)
         return
     prefix = pattern[:-1]
-    yield from (each for each in _leaves(old, new, "", prefix) if each.key.startswith(prefix))
+    yield from (change for change in _leaves(old, new, "", prefix) if change.key.startswith(prefix))
 
 
 def _at(tree: Tree, key: str) -> JsonValue:
-    found: Any = tree
+    node: Any = tree
     for name in key.split("."):
-        if not isinstance(found, dict) or name not in found:
+        if not isinstance(node, dict) or name not in node:
             return None
-        found = found[name]
-    value: JsonValue = found
+        node = node[name]
+    value: JsonValue = node
     return value
 
 

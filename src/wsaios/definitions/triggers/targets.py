@@ -128,14 +128,14 @@ def check_names(expression: Expression, roots: tuple[str, ...]) -> None:
 
 def context_of(name: str, moment: Occurrence) -> dict[str, JsonValue]:
     """Return the variables that expressions can read for one firing of the trigger `name`."""
-    found: dict[str, JsonValue] = {
+    context: dict[str, JsonValue] = {
         "trigger": {"name": name, "at": utc(moment.at_us).isoformat(), "at_us": moment.at_us, "key": moment.key}
     }
     if moment.event is not None:
-        found["event"] = moment.event
+        context["event"] = moment.event
     if moment.change is not None:
-        found["change"] = moment.change
-    return found
+        context["change"] = moment.change
+    return context
 
 
 def call_of(
@@ -171,7 +171,8 @@ def batch_of(
     spec = specs(start.handler)
     template = _template(start.handler, with_defaults(start.options, spec), now_us)
     draft = batch.draft(template, move_callback_to_batch(template, {"name": name}), context, specs, budget)
-    draft.batch.key, columns = f"trigger {moment.key}", batch.columns(context, budget)
+    draft.batch.key = f"trigger {moment.key}"
+    columns = batch.columns(context, budget)
     for number, row in enumerate(rows, start=1):
         try:
             draft.add(_BUILDER.encode(row | columns, None if draft.definition.renders else spec))

@@ -75,7 +75,7 @@ class PreparedBatch:
 
     def _with_columns(self, value: object, compiled: Compile) -> object:
         if isinstance(value, list):
-            return [self._with_columns(each, compiled) for each in value]
+            return [self._with_columns(element, compiled) for element in value]
         if not isinstance(value, str):
             return value
         text = between = ""

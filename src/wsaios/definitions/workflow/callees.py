@@ -16,7 +16,7 @@ def check_callees(definition: Definition, find: Find, findings: Findings) -> Non
     """Add a finding for each call that cannot be made. Each handler name is looked up once."""
 
     @cache
-    def found(name: str) -> HandlerSignature | CallerError | None:
+    def look_up(name: str) -> HandlerSignature | CallerError | None:
         try:
             return find(name) if name else None
         except CallerError as error:
@@ -24,17 +24,32 @@ def check_callees(definition: Definition, find: Find, findings: Findings) -> Non
 
     for number, step in enumerate(definition.steps):
         for position, name in enumerate(handlers_of(step)):
-            callee = found(name)
+            callee = look_up(name)
             if isinstance(callee, CallerError):
-                at: Path = ("then", position - 1) if position else ("model" if step.model else "handler",)
-                at = ("cheap_model",) if position > len(step.then) else at
-                findings.append(Finding(("steps", number, *at), "unknown-handler", f"step {step.id!r}: {callee}", name))
-            elif callee is not None and not position and (step.handler or step.model) and _args_are_the_call(step):
-                try:
-                    check_names(step.args, callee)
-                except InvalidInput as error:
-                    message = f"step {step.id!r}: {error.reason}"
-                    findings.append(Finding(("steps", number, "args"), "type", message, name))
+                path = ("steps", number, *_field_naming(step, position))
+                findings.append(Finding(path, "unknown-handler", f"step {step.id!r}: {callee}", name))
+            elif callee is not None and position == 0 and (mismatch := _args_mismatch(step, callee)):
+                findings.append(Finding(("steps", number, "args"), "type", f"step {step.id!r}: {mismatch}", name))
+
+
+def _field_naming(step: Step, position: int) -> Path:
+    """Return the path, within a step, of the field that names the handler at `position` in `handlers_of(step)`."""
+    if position == 0:
+        return ("model",) if step.model else ("handler",)
+    if position <= len(step.then):
+        return ("then", position - 1)
+    return ("cheap_model",)
+
+
+def _args_mismatch(step: Step, callee: HandlerSignature) -> str | None:
+    """Return why a step's own handler does not accept the names in its `args`, or None if it does."""
+    if not (step.handler or step.model) or not _args_are_the_call(step):
+        return None
+    try:
+        check_names(step.args, callee)
+    except InvalidInput as error:
+        return error.reason
+    return None
 
 
 def _args_are_the_call(step: Step) -> bool:

@@ -32,10 +32,10 @@ def format_of(filename: str) -> Format:
     Raises:
         InputError: the extension is not supported.
     """
-    found = _FORMATS.get(filename.rpartition(".")[2].lower())
-    if found is None:
+    file_format = _FORMATS.get(filename.rpartition(".")[2].lower())
+    if file_format is None:
         raise InputError(filename, "", "unknown file format; the name must end in .yaml, .yml or .json")
-    return found
+    return file_format
 
 
 def check_text(

@@ -56,5 +56,5 @@ class Findings(list[Finding]):
         self._suggested += 1
         if self._suggested > _SUGGESTED:
             return ""
-        near = (each for each in known if abs(len(each) - len(name)) <= 3)  # noqa: PLR2004  # plausible typos only
+        near = (candidate for candidate in known if abs(len(candidate) - len(name)) <= 3)  # noqa: PLR2004  # plausible typos only
         return next(iter(get_close_matches(name, list(islice(near, _COMPARED)), 1)), "")

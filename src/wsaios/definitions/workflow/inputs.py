@@ -100,7 +100,7 @@ def _mismatches(declaration: Mapping[str, Any], value: JsonValue) -> list[str]:
     items = declaration.get("items")
     while isinstance(items, dict):
         options = items.get("enum", ())
-        if len(options) * size_bytes > _MAX_COMPARISONS and not all(isinstance(each, str) for each in options):
+        if len(options) * size_bytes > _MAX_COMPARISONS and not all(isinstance(option, str) for option in options):
             return [f"it is too long to compare each item with {len(options):,} allowed values"]
         items = items.get("items")
     check = validator(declaration)

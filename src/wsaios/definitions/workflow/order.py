@@ -23,8 +23,8 @@ class StepOrder(NamedTuple):
 def children_of(parents: Links) -> list[list[int]]:
     """Return each step's children, given each step's parents."""
     children: list[list[int]] = [[] for _ in parents]
-    for number, each in enumerate(parents):
-        for parent in each:
+    for number, own_parents in enumerate(parents):
+        for parent in own_parents:
             children[parent].append(number)
     return children
 
@@ -34,7 +34,7 @@ def ordered(parents: Links, children: Links, rank: Sequence[int] | None = None) 
 
     `rank` is a permutation of 0, 1, 2, … A step's depth is the number of steps before it on the longest path to it.
     """
-    left = [len(each) for each in parents]
+    left = [len(own_parents) for own_parents in parents]
     ranks: Sequence[int] = range(len(left)) if rank is None else rank
     at = ranks if rank is None else sorted(range(len(left)), key=rank.__getitem__)
     heap = [ranks[number] for number, count in enumerate(left) if not count]
@@ -85,12 +85,12 @@ def cycles(parents: Links, children: Links) -> list[list[int]]:
     """
     done = set(ordered(parents, children).steps)
     left = [number for number in range(len(parents)) if number not in done]
-    found = []
+    shortest_cycles = []
     for group in _groups(left, children, done):
         first = min(group)
         if len(group) > 1 or first in children[first]:
-            found.append(_shortest(first, group, children))
-    return sorted(found)
+            shortest_cycles.append(_shortest(first, group, children))
+    return sorted(shortest_cycles)
 
 
 def _groups(left: list[int], children: Links, done: set[int]) -> list[set[int]]:
@@ -112,7 +112,7 @@ def _groups(left: list[int], children: Links, done: set[int]) -> list[set[int]]:
         on_stack.add(root)
         while path:
             number, rest = path[-1]
-            child = next((each for each in rest if each not in done), None)
+            child = next((candidate for candidate in rest if candidate not in done), None)
             if child is None:
                 path.pop()
                 if path:
@@ -160,7 +160,7 @@ def unreached(
     `queries` maps each step to its targets. The time stays near linear even with many queries, because a step's
     ancestors are held in one bit mask that covers up to `chunk` targets per pass.
     """
-    targets = sorted({target for each in queries.values() for target in each})
+    targets = sorted({target for asked in queries.values() for target in asked})
     missing: set[tuple[int, int]] = set()
     for begin in range(0, len(targets), chunk):
         bits = {target: 1 << position for position, target in enumerate(targets[begin : begin + chunk])}

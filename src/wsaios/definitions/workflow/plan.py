@@ -48,7 +48,7 @@ class WorkflowPlan(msgspec.Struct, frozen=True):
     @property
     def ends(self) -> list[int]:
         """The steps that no other step depends on. A run returns their results if the definition has no `output`."""
-        return [number for number, each in enumerate(self.children) if not each]
+        return [number for number, children in enumerate(self.children) if not children]
 
     def critical_first(self, seconds: Sequence[float] | None = None) -> list[int]:
         """Return a topological order that prefers the step with the longest remaining path.

@@ -45,7 +45,7 @@ class PreparedStep:
         self._http = prepared({name: value for name, value in call.items() if value is not None}, compiled)
         if isinstance(self._http.get("url"), Template):
             self._http["url"] = UrlTemplate(*self._http["url"])
-        alone = [each for each in (self._when, self._foreach, self._filter) if each is not None]
+        alone = [expression for expression in (self._when, self._foreach, self._filter) if expression is not None]
         filled_in = [*expressions_in(self._args), *expressions_in(self._http)]
         self._of_each = list(filled_in)
         self.batch = PreparedBatch(options, compiled) if (options := step.batch_options) else None
@@ -60,7 +60,7 @@ class PreparedStep:
 
     def reads_input(self, names: set[str]) -> bool:
         """Return whether an expression may read one of these inputs of the run."""
-        paths = (reference.path for each in self._expressions for reference in each.references)
+        paths = (reference.path for expression in self._expressions for reference in expression.references)
         return any(path[0] == "input" and (len(path) == 1 or path[1] in names) for path in paths)
 
     def runs(self, context: Context) -> bool:
@@ -106,12 +106,12 @@ class PreparedStep:
         is_null = not lists.isdisjoint(missing) and context["item"] is None
         if is_null and self._element_is_row:
             return True
-        for each in self._of_each:
-            of_item = any(reference.path[0] == "item" for reference in each.references)
-            if (of_item and (is_null or lists & aligned)) or reads([each]) & missing:
+        for expression in self._of_each:
+            of_item = any(reference.path[0] == "item" for reference in expression.references)
+            if (of_item and (is_null or lists & aligned)) or reads([expression]) & missing:
                 # `arguments` reports the failure.
                 with suppress(ExpressionFailed):
-                    if each.evaluate(context) is None:
+                    if expression.evaluate(context) is None:
                         return True
         return False
 
@@ -134,8 +134,8 @@ class PreparedStep:
         """
         http = self.step.http
         if http is None:
-            found: Any = filled(self._args, context, budget)
-            return _step_arguments(self.step, found)
+            values: Any = filled(self._args, context, budget)
+            return _step_arguments(self.step, values)
         call = cast("dict[str, Any]", filled(self._http, context, budget))
         call["method"] = http.method
         call["allow_private"] = http.allow_private
@@ -144,16 +144,16 @@ class PreparedStep:
         return call
 
 
-def _step_arguments(step: Step, found: dict[str, Any]) -> dict[str, Any]:
+def _step_arguments(step: Step, values: dict[str, Any]) -> dict[str, Any]:
     """Convert a step's filled templates to the arguments of its handler. A command gets only text."""
     if step.command:
         return {
-            "argv": [written(each) for each in found["command"]],
-            "env": {name: written(value) for name, value in found["env"].items()},
-            "cwd": written(found["cwd"]) if step.cwd else None,
-            "stdin": written(found["stdin"]),
+            "argv": [written(word) for word in values["command"]],
+            "env": {name: written(value) for name, value in values["env"].items()},
+            "cwd": written(values["cwd"]) if step.cwd else None,
+            "stdin": written(values["stdin"]),
         }
-    return {"name": step.workflow, "version": step.version, "values": found} if step.workflow else found
+    return {"name": step.workflow, "version": step.version, "values": values} if step.workflow else values
 
 
 class Output:

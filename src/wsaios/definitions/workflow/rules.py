@@ -112,15 +112,15 @@ def _parents(definition: Definition, index: dict[str, int], findings: Findings) 
     return parents
 
 
-def _report_cycles(definition: Definition, found: list[list[int]], findings: Findings) -> None:
-    for cycle in found[:_CYCLES_SHOWN]:
+def _report_cycles(definition: Definition, loops: list[list[int]], findings: Findings) -> None:
+    for cycle in loops[:_CYCLES_SHOWN]:
         names = [definition.steps[number].id for number in reversed(cycle)]
         if len(names) > _SHOWN:
             names[_SHOWN // 2 : -_SHOWN // 2] = [f"… {len(names) - _SHOWN:,} more …"]
         message = f"steps depend on each other: {' → '.join(names)}"
         findings.append(Finding(("steps", cycle[0], "depends_on"), "cycle", message, names[0]))
-    if len(found) > _CYCLES_SHOWN:
-        message = f"there are {len(found) - _CYCLES_SHOWN:,} more groups of steps that depend on each other"
+    if len(loops) > _CYCLES_SHOWN:
+        message = f"there are {len(loops) - _CYCLES_SHOWN:,} more groups of steps that depend on each other"
         findings.append(Finding(("steps",), "cycle", message))
 
 
@@ -272,12 +272,12 @@ class _ExpressionChecker:
         """Check a bare expression's type where it is known: for a declared input, or a constant without calls."""
         field = str(path[-1])
         source = expression.source.strip()
-        found = self._definition.input.get(source.removeprefix("input."), {}).get("type")
+        actual_type = self._definition.input.get(source.removeprefix("input."), {}).get("type")
         if not expression.references and "(" not in source:
             with suppress(ExpressionFailed):
-                found = _TYPES.get(type(expression.evaluate({})), "null")
-        if found is not None and _BARE[field] not in found:
-            message = f"{field} needs a value of type {_BARE[field]}, but {_short(source)} is of type {found}"
+                actual_type = _TYPES.get(type(expression.evaluate({})), "null")
+        if actual_type is not None and _BARE[field] not in actual_type:
+            message = f"{field} needs a value of type {_BARE[field]}, but {_short(source)} is of type {actual_type}"
             self._findings.append(Finding(path, "type", message, field))
 
     def _report_invalid(self, path: Path, placeholder: Placeholder, error: InvalidExpression) -> None:
@@ -292,69 +292,78 @@ class _ExpressionChecker:
         self,
         path: Path,
         placeholder: Placeholder,
-        found: Reference,
+        reference: Reference,
         names: frozenset[str],
         number: int,
         known: Container[int],
     ) -> None:
-        root = found.path[0]
-        rest = found.path[1:]
+        root = reference.path[0]
+        rest = reference.path[1:]
         if root not in names:
             reason = _SCOPE_HINTS.get(
                 root, f"unknown variable {root!r}; available variables: {', '.join(sorted(names))}"
             )
             if root in {"item", "index"} and number >= 0 and path[_FIELD] in OPTIONS:
                 reason = f"{path[_FIELD]} applies to all elements, so it cannot read {root!r}"
-            self._report(path, placeholder, found, reason, root, self._findings.suggest(root, names))
+            self._report(path, placeholder, reference, reason, root, self._findings.suggest(root, names))
         elif root == "input" and rest and rest[0] not in self._definition.input:
             declared = self._definition.input
             self._report(
-                path, placeholder, found, f"no input {rest[0]!r} is declared", rest[0], self._suggest(rest[0], declared)
+                path,
+                placeholder,
+                reference,
+                f"no input {rest[0]!r} is declared",
+                rest[0],
+                self._suggest(rest[0], declared),
             )
         elif root == "run" and rest and rest[0] not in RUN_FIELDS:
             reason = f"a run has no {rest[0]!r}; it has {', '.join(RUN_FIELDS)}"
-            self._report(path, placeholder, found, reason, rest[0], self._suggest(rest[0], RUN_FIELDS))
+            self._report(path, placeholder, reference, reason, rest[0], self._suggest(rest[0], RUN_FIELDS))
         elif root == "event" and (not rest or rest[0] not in EVENT_FIELDS):
             reason = f"an event has {' and '.join(EVENT_FIELDS)}; its payload is in event.data"
             name, suggestion = (rest[0], f"data.{rest[0]}") if rest else (root, "event.data")
-            self._report(path, placeholder, found, reason, name, suggestion)
+            self._report(path, placeholder, reference, reason, name, suggestion)
         elif root == "steps":
-            self._step(path, placeholder, found, number, known)
+            self._step(path, placeholder, reference, number, known)
 
-    def _step(self, path: Path, placeholder: Placeholder, found: Reference, number: int, known: Container[int]) -> None:
-        rest = found.path[1:]
+    def _step(
+        self, path: Path, placeholder: Placeholder, reference: Reference, number: int, known: Container[int]
+    ) -> None:
+        rest = reference.path[1:]
         if not rest:
-            self._report(path, placeholder, found, 'name the step: steps.ID.result or steps["ID"].result', "steps")
+            self._report(path, placeholder, reference, 'name the step: steps.ID.result or steps["ID"].result', "steps")
             return
         target = self._index.get(rest[0])
         if target is None:
-            dashed = next((each for each in self._index if each.startswith(f"{rest[0]}-")), "")
+            dashed = next((step_id for step_id in self._index if step_id.startswith(f"{rest[0]}-")), "")
             hint = f'; write an id that contains - as steps["{dashed}"]' if dashed else ""
             reason = f"no step has the id {rest[0]!r}{hint}"
             self._report(
-                path, placeholder, found, reason, rest[0], "" if dashed else self._suggest(rest[0], self._index)
+                path, placeholder, reference, reason, rest[0], "" if dashed else self._suggest(rest[0], self._index)
             )
             return
         if len(rest) > 1 and rest[1] not in STEP_FIELDS:
             reason = f"a step has no {rest[1]!r}; it has {' and '.join(STEP_FIELDS)}"
-            self._report(path, placeholder, found, reason, rest[1], self._suggest(rest[1], STEP_FIELDS))
+            self._report(path, placeholder, reference, reason, rest[1], self._suggest(rest[1], STEP_FIELDS))
         if number >= 0 and target not in known and (number, target) not in self._locations:
-            self._locations[number, target] = (path, placeholder, found)
+            self._locations[number, target] = (path, placeholder, reference)
             self.indirect_reads.setdefault(number, []).append(target)
 
     def _suggest(self, name: str, known: Collection[str]) -> str:
         return self._findings.suggest(name, known)
 
     def _report(
-        self, path: Path, placeholder: Placeholder, found: Reference, reason: str, name: str, suggestion: str = ""
+        self, path: Path, placeholder: Placeholder, reference: Reference, reason: str, name: str, suggestion: str = ""
     ) -> None:
         message = f"expression {_short(placeholder.source)}: {reason}"
-        finding = Finding(path, "reference", message, name, suggestion, part=placeholder.source, offset=found.position)
+        finding = Finding(
+            path, "reference", message, name, suggestion, part=placeholder.source, offset=reference.position
+        )
         self._findings.append(finding)
 
     def report_missing_dependency(self, number: int, target: int) -> None:
         """Report that a step reads another step that it does not depend on, and that may not have finished."""
-        path, placeholder, found = self._locations[number, target]
+        path, placeholder, reference = self._locations[number, target]
         step = self._definition.steps[number].id
         other = self._definition.steps[target].id
         reason = (
@@ -362,7 +371,7 @@ class _ExpressionChecker:
             if number == target
             else f"step {step!r} does not depend on {other!r}, directly or indirectly; add it to depends_on"
         )
-        self._report(path, placeholder, found, reason, other)
+        self._report(path, placeholder, reference, reason, other)
 
 
 def _call(http: Http) -> dict[str, Any]:

@@ -145,8 +145,8 @@ _STEP: Final = _object(
     "One step. It calls a handler, a model or an HTTP service, runs a command or a workflow, or only waits.",
 ) | {
     "oneOf": [
-        *({"required": [each]} for each in WORK),
-        {"required": ["wait_for"], "not": {"anyOf": [{"required": [each]} for each in WORK]}},
+        *({"required": [field]} for field in WORK),
+        {"required": ["wait_for"], "not": {"anyOf": [{"required": [field]} for field in WORK]}},
     ],
     "dependentRequired": {field: list(needed) for field, needed in REQUIRES.items()},
 }

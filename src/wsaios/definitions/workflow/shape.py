@@ -113,8 +113,8 @@ def _findings_for(error: Any, document: Any, findings: Findings) -> list[Finding
     if "dependentRequired" in error.schema_path:
         alone = [field for field, needed in REQUIRES.items() if field in value and not value.keys() >= {*needed}]
         return [
-            Finding((*path, each), "type", f"{each} requires {' and '.join(REQUIRES[each])}", each, at_key=True)
-            for each in alone
+            Finding((*path, field), "type", f"{field} requires {' and '.join(REQUIRES[field])}", field, at_key=True)
+            for field in alone
         ]
     if kind == "required":
         name = str(detail)
@@ -162,7 +162,7 @@ def _explain(kind: str, error: Any, value: Any) -> str:
         side, noun = _COUNTS[kind]
         return f"must have at {side} {amount(error.kind.limit, noun)}"
     if kind == "type":
-        wanted = " or ".join(_TYPES.get(each, each) for each in error.kind.types)
+        wanted = " or ".join(_TYPES.get(type_name, type_name) for type_name in error.kind.types)
         return f"must be {wanted}, not {_type_name(value)}"
     if kind in {"enum", "anyOf"}:
         options = (

@@ -86,12 +86,12 @@ def split_template(text: str) -> list[str | Placeholder]:
 
 def _end(text: str, start: int) -> int:
     depth = 0
-    for found in _INSIDE.finditer(text, start, start + _LONGEST):
-        if found[0] == "{":
+    for match in _INSIDE.finditer(text, start, start + _LONGEST):
+        if match[0] == "{":
             depth += 1
-        elif found[0] == "}":
+        elif match[0] == "}":
             if not depth:
-                return found.start()
+                return match.start()
             depth -= 1
     raise InvalidExpression(text, "this ${ is not closed by a }", start - 2, "${")
 

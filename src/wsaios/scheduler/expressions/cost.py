@@ -62,7 +62,7 @@ def check(source: str, scan: Scan) -> None:
             expression inside a macro is not a short literal.
     """
     if len(scan.macros) > MAX_MACROS:
-        names = ", ".join(sorted({each.kind for each in scan.macros}))
+        names = ", ".join(sorted({macro.kind for macro in scan.macros}))
         raise InvalidExpression(source, f"it has {len(scan.macros)} macros ({names}); the maximum is {MAX_MACROS}")
     deepest = max((_nesting(scan.macros, number) for number in range(len(scan.macros))), default=0)
     if deepest > MAX_NESTING:
@@ -112,7 +112,7 @@ def weigh(references: Iterable[Reference], context: Mapping[str, JsonValue]) -> 
         if reference.path in read.weights or read.values > MAX_READ:
             continue
         before = read.values
-        value = found(reference, context)
+        value = value_at(reference, context)
         read.longest = max(read.longest, len(value) if isinstance(value, list | dict) else 1)
         waiting = _counted(value, read)
         while waiting and read.values <= MAX_READ:
@@ -136,7 +136,7 @@ def _counted(value: JsonValue, read: Read) -> list[JsonValue]:
     return list(value) if isinstance(value, list) else []
 
 
-def found(reference: Reference, context: Mapping[str, JsonValue]) -> JsonValue:
+def value_at(reference: Reference, context: Mapping[str, JsonValue]) -> JsonValue:
     """Return the value that a reference points to, or the deepest value on its path that exists."""
     value: JsonValue = None
     here: object = context
@@ -149,18 +149,20 @@ def found(reference: Reference, context: Mapping[str, JsonValue]) -> JsonValue:
 
 def grown(scan: Scan) -> int:
     """Return the largest factor by which all ``+`` operators together can lengthen a list or string."""
-    return prod((1 + each.sums for each in scan.macros), start=1 + scan.sums)
+    return prod((1 + macro.sums for macro in scan.macros), start=1 + scan.sums)
 
 
 class Cost:
     """Upper bounds for the macros of an expression: `steps` to evaluate them, and `largest` values in the result."""
 
     def __init__(self, scan: Scan, read: Read, context: Mapping[str, JsonValue]) -> None:
-        commas = scan.commas + sum(each.commas for each in scan.macros)
+        commas = scan.commas + sum(macro.commas for macro in scan.macros)
         self._macros = scan.macros
         self._read = read
         self._context = context
-        self._width, self._inside = (max(each, commas + 1) * grown(scan) for each in (read.longest, read.inside))
+        growth = grown(scan)
+        self._width = max(read.longest, commas + 1) * growth
+        self._inside = max(read.inside, commas + 1) * growth
         self.steps = 0
         # Literals in the source count as values even if nothing is read.
         self._values = read.values + commas + 1
@@ -184,14 +186,14 @@ class Cost:
         total = around if macro.own and macro.outer >= 0 else times * self._values * joins
         if macro.outer < 0 and macro.over is not None:
             total = self._read.weights.get(macro.over.path, total)
-            elements = found(macro.over, self._context)
+            elements = value_at(macro.over, self._context)
             width = len(elements) if isinstance(elements, list | dict) else width
         rounds = min(times * width, total)
-        foreign = sum(self._read.weights.get(path, 0) for path in {each.path for each in macro.foreign})
+        foreign = sum(self._read.weights.get(path, 0) for path in {reference.path for reference in macro.foreign})
         if macro.captures:
             foreign += around // max(times, 1) + 1
         body = 1 + macro.sums + macro.commas
-        inner = sum(self._made(each, rounds, total, body) for each in self._inner[number])
+        inner = sum(self._made(nested, rounds, total, body) for nested in self._inner[number])
         made = times
         if macro.kind == "filter":
             made = total
@@ -207,7 +209,7 @@ class Cost:
         """Return the number of values in those parts of the elements that the macro's body reads."""
         if macro.over is None or macro.outer >= 0:
             return total * len(macro.paths)
-        elements = found(macro.over, self._context)
+        elements = value_at(macro.over, self._context)
         if not isinstance(elements, list | dict):
             return 0
         count = 0
@@ -222,7 +224,7 @@ class Cost:
 def _weight(element: JsonValue, path: tuple[str, ...], most: int) -> int:
     """Return the number of values under `path` in `element`. Counting stops above `most`."""
     part = Read()
-    waiting = [found(Reference(path, 0), element) if path and isinstance(element, dict) else element]
+    waiting = [value_at(Reference(path, 0), element) if path and isinstance(element, dict) else element]
     while waiting and part.values <= most:
         waiting += _counted(waiting.pop(), part)
     return part.values

@@ -28,7 +28,7 @@ def fault_of(source: str, message: str) -> InvalidExpression:
     specific = [fault for fault in faults if not fault[2].startswith(("Incomplete", "No `"))] or faults
     line, column, text = specific[0]
     lines = source.split("\n")
-    position = sum(len(each) + 1 for each in lines[: line - 1]) + column - 1
+    position = sum(len(earlier) + 1 for earlier in lines[: line - 1]) + column - 1
     reason, name = _reason_and_name(text.removeprefix("Syntax error: "))
     return InvalidExpression(source, reason, min(position, len(source)), name)
 
@@ -38,7 +38,7 @@ def reason_of(error: Exception, references: Sequence[Reference]) -> str:
     text = str(error)
     if isinstance(error, KeyError):
         key = error.args[0] if error.args else ""
-        paths = (each.path for each in references if key in each.path[1:])
+        paths = (reference.path for reference in references if key in reference.path[1:])
         parent = next((".".join(path[: path.index(key, 1)]) for path in paths), "")
         return f"there is no {key!r}" + (f" in {parent}" if parent else "")
     if own := _OWN.search(text):

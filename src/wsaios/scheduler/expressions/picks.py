@@ -72,13 +72,13 @@ class Picking:
     def _found(self, lookup: Lookup, context: Mapping[str, JsonValue]) -> JsonValue:
         here: Any = context
         keys, pick = lookup
-        for each in keys:
-            key: object = each
-            if isinstance(each, Picking):
-                key = each.narrowed(context)
-            elif not isinstance(each, str):
-                key = each.evaluate(context)
-            if pick.sought and each is keys[-1]:
+        for written_key in keys:
+            key: object = written_key
+            if isinstance(written_key, Picking):
+                key = written_key.narrowed(context)
+            elif not isinstance(written_key, str):
+                key = written_key.evaluate(context)
+            if pick.sought and written_key is keys[-1]:
                 return self._has(here, key)
             if isinstance(here, list):
                 known = type(key) is int and 0 <= key < len(here)

@@ -90,13 +90,13 @@ class Piecewise:
     def _through(
         self, pipe: Pipeline, name: str, rows: list[JsonValue], values: dict[str, JsonValue], until: int
     ) -> JsonValue:
-        each = self._compiled(name + self.source[pipe.start : pipe.end])
+        expression = self._compiled(name + self.source[pipe.start : pipe.end])
         made = list[JsonValue]()
         for first in range(0, len(rows), _PIECE):
             if self._spent() > until:
                 raise too_long(self.source, len(rows))
             values[name] = rows[first : first + _PIECE]
-            piece = each.evaluate(values)
+            piece = expression.evaluate(values)
             assert isinstance(piece, list)  # map and filter always return lists
             made += piece
         return made

@@ -136,9 +136,9 @@ def scan(source: str) -> Scan:
 def tokens_of(source: str) -> list[Token]:
     """Return the kind, text and position of each token, without spaces and comments."""
     return [
-        (str(found.lastgroup), found[0], found.start())
-        for found in _TOKEN.finditer(source)
-        if found.lastgroup != "space"
+        (str(match.lastgroup), match[0], match.start())
+        for match in _TOKEN.finditer(source)
+        if match.lastgroup != "space"
     ]
 
 
@@ -312,7 +312,8 @@ class _Scanner:
         if self._after_value():
             pick = self._picking() if text == "[" else None
             self._open(self._inside, self._root)
-            self._frames[-1].pick, self._frames[-1].start = pick, self._tokens[self._at][2] + 1
+            self._frames[-1].pick = pick
+            self._frames[-1].start = self._tokens[self._at][2] + 1
             return
         if text != "(":
             self._counts().commas += 1

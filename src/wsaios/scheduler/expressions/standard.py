@@ -115,9 +115,9 @@ def _part(name: str, value: object = None, *zone: object) -> int:
 
 
 def _zone(name: object) -> tzinfo:
-    if found := _OFFSET.fullmatch(str(name)):
-        offset = timedelta(hours=int(found[2]), minutes=int(found[3]))
-        return timezone(-offset if found[1] == "-" else offset)
+    if match := _OFFSET.fullmatch(str(name)):
+        offset = timedelta(hours=int(match[2]), minutes=int(match[3]))
+        return timezone(-offset if match[1] == "-" else offset)
     try:
         return ZoneInfo(str(name))
     except (KeyError, ValueError, OSError):

@@ -15,24 +15,27 @@ _BINS: Final = 8
 
 def thompson(question: Question, rng: random.Random) -> tuple[str, dict[str, Any]]:
     """Choose a strategy, then each of its parameters on its own. A range is divided into at most 8 arms."""
-    rewards = [each.reward for each in question.estimates]
+    rewards = [estimate.reward for estimate in question.estimates]
     prior = fmean(rewards)
     deviation = pstdev(rewards) or 1.0
 
     def draw(arm: Sequence[Estimate]) -> float:
         # The prior counts as one trial.
-        weight = 1 + sum(each.weight for each in arm)
-        mean = (prior + sum(each.weight * each.reward for each in arm)) / weight
+        weight = 1 + sum(estimate.weight for estimate in arm)
+        mean = (prior + sum(estimate.weight * estimate.reward for estimate in arm)) / weight
         return rng.gauss(mean, deviation / math.sqrt(weight))
 
-    tried = {one.key: [each for each in question.estimates if each.strategy == one.key] for one in question.strategies}
-    strategy = max(question.strategies, key=lambda each: draw(tried[each.key]))
+    tried = {
+        one.key: [estimate for estimate in question.estimates if estimate.strategy == one.key]
+        for one in question.strategies
+    }
+    strategy = max(question.strategies, key=lambda candidate: draw(tried[candidate.key]))
     params = {}
     for name, dimension in strategy.space.items():
         count = int(dimension.count if isinstance(dimension, Choices) else min(dimension.count, _BINS))
         arms: list[list[Estimate]] = [[] for _ in range(count)]
-        for each in tried[strategy.key]:
-            arms[_arm_of(dimension, each.params[name], count)].append(each)
+        for estimate in tried[strategy.key]:
+            arms[_arm_of(dimension, estimate.params[name], count)].append(estimate)
         draws = [draw(arm) for arm in arms]
         params[name] = dimension.at((draws.index(max(draws)) + rng.random()) / count)
     return strategy.key, params

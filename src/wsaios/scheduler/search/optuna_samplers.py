@@ -42,8 +42,8 @@ def genetic(question: Question, rng: random.Random) -> tuple[str, dict[str, Any]
     study = _study(sampler)
     unused: dict[str, Any] = {}
     for strategy in question.strategies:
-        drawn = {name: each.at(rng.random()) for name, each in strategy.space.items()}
-        best = (each.params for each in question.estimates if each.strategy == strategy.key)
+        drawn = {name: dimension.at(rng.random()) for name, dimension in strategy.space.items()}
+        best = (estimate.params for estimate in question.estimates if estimate.strategy == strategy.key)
         unused |= _encode(strategy, next(best, drawn))
     for number, parent in enumerate(parents):
         genome = unused | _genome(question, parent)
@@ -58,7 +58,7 @@ def tpe(question: Question, rng: random.Random) -> tuple[str, dict[str, Any]]:
     """Sample one setting with the tree-structured Parzen estimator."""
     genes = _genes(question)
     study = _study(TPESampler(n_startup_trials=0, seed=rng.getrandbits(32)))
-    for estimate in sorted(question.estimates, key=lambda each: each.trials[-1]):
+    for estimate in sorted(question.estimates, key=lambda estimate: estimate.trials[-1]):
         genome = _genome(question, estimate)
         used = {name: genes[name] for name in genome}
         study.add_trial(optuna.trial.create_trial(params=genome, distributions=used, value=estimate.reward))
@@ -79,54 +79,54 @@ def _ask(study: optuna.Study, question: Question, genes: dict[str, BaseDistribut
     genome = study.ask(genes).params
     strategy = question.strategies[genome.get(_STRATEGY, 0)]
     params = {}
-    for name, each in strategy.space.items():
+    for name, dimension in strategy.space.items():
         gene = genome.get(f"{strategy.key}.{name}")
         if gene is None:
-            params[name] = each.at(0)
-        elif isinstance(each, Choices) or each.step:
-            params[name] = each.at((gene + 0.5) / each.count)
+            params[name] = dimension.at(0)
+        elif isinstance(dimension, Choices) or dimension.step:
+            params[name] = dimension.at((gene + 0.5) / dimension.count)
         else:
-            params[name] = int(gene) if each.integer else float(gene)
+            params[name] = int(gene) if dimension.integer else float(gene)
     return strategy.key, params
 
 
 def _genes(question: Question) -> dict[str, BaseDistribution]:
     genes = {
-        f"{strategy.key}.{name}": _distribution(each)
+        f"{strategy.key}.{name}": _distribution(dimension)
         for strategy in question.strategies
-        for name, each in strategy.space.items()
-        if each.count > 1
+        for name, dimension in strategy.space.items()
+        if dimension.count > 1
     }
     if len(question.strategies) > 1:
         genes[_STRATEGY] = CategoricalDistribution(range(len(question.strategies)))
     return genes
 
 
-def _distribution(each: Dimension) -> BaseDistribution:
+def _distribution(dimension: Dimension) -> BaseDistribution:
     """Return the distribution of a gene. For choices and for a range with a step, the gene is the value's index."""
-    if isinstance(each, Choices):
-        return CategoricalDistribution(range(len(each.choices)))
-    if each.step:
-        return IntDistribution(0, int(each.count) - 1)
-    if each.integer:
-        return IntDistribution(int(each.low), int(each.high), log=each.log)
-    return FloatDistribution(each.low, each.high, log=each.log)
+    if isinstance(dimension, Choices):
+        return CategoricalDistribution(range(len(dimension.choices)))
+    if dimension.step:
+        return IntDistribution(0, int(dimension.count) - 1)
+    if dimension.integer:
+        return IntDistribution(int(dimension.low), int(dimension.high), log=dimension.log)
+    return FloatDistribution(dimension.low, dimension.high, log=dimension.log)
 
 
 def _genome(question: Question, estimate: Estimate) -> dict[str, Any]:
-    place = next(place for place, each in enumerate(question.strategies) if each.key == estimate.strategy)
+    place = next(place for place, strategy in enumerate(question.strategies) if strategy.key == estimate.strategy)
     genome = _encode(question.strategies[place], estimate.params)
     return genome | {_STRATEGY: place} if len(question.strategies) > 1 else genome
 
 
 def _encode(strategy: Strategy, params: Mapping[str, Any]) -> dict[str, Any]:
     genome = {}
-    for name, each in strategy.space.items():
+    for name, dimension in strategy.space.items():
         gene = params[name]
-        if isinstance(each, Choices):
-            gene = next(place for place, choice in enumerate(each.choices) if same(choice, gene))
-        elif each.step:
-            gene = round((gene - each.low) / each.step)
-        if each.count > 1:
+        if isinstance(dimension, Choices):
+            gene = next(place for place, choice in enumerate(dimension.choices) if same(choice, gene))
+        elif dimension.step:
+            gene = round((gene - dimension.low) / dimension.step)
+        if dimension.count > 1:
             genome[f"{strategy.key}.{name}"] = gene
     return genome

@@ -64,7 +64,10 @@ class Search:
     @property
     def best(self) -> tuple[dict[str, Any], float] | None:
         """The parameters with the largest mean value, and that value; None until a trial succeeds."""
-        return next(((dict(each.params), each.value) for each in self._estimates() if each.value is not None), None)
+        return next(
+            ((dict(estimate.params), estimate.value) for estimate in self._estimates() if estimate.value is not None),
+            None,
+        )
 
     def _estimates(self) -> list[Estimate]:
         key = self._strategy.key
@@ -74,9 +77,9 @@ class Search:
         numbers: dict[bytes, list[int]] = {}
         for number, (params, _) in enumerate(trials):
             numbers.setdefault(setting_key(key, params), []).append(number)
-        found = []
+        estimates = []
         for own in numbers.values():
             values = [value for number in own if (value := trials[number][1]) is not None]
             reward = fmean(values + [failed] * (len(own) - len(values)))
-            found.append(Estimate(key, trials[own[0]][0], reward, len(own), own, fmean(values) if values else None))
-        return sorted(found, key=lambda each: -each.reward)
+            estimates.append(Estimate(key, trials[own[0]][0], reward, len(own), own, fmean(values) if values else None))
+        return sorted(estimates, key=lambda estimate: -estimate.reward)

@@ -30,7 +30,7 @@ def suggest(question: Question, rng: random.Random, pending: Collection[bytes] =
     sampler = sampler_of(question.sampler) if any(map(_dimensions, question.strategies)) else None
     if question.repeats and (first := _overdue(question, rng)):
         return first
-    known = {setting_key(each.strategy, each.params) for each in estimates}.union(pending)
+    known = {setting_key(estimate.strategy, estimate.params) for estimate in estimates}.union(pending)
     complete = len(known) >= sum(map(_count, question.strategies))
     if question.repeats and (
         (complete and len(known) == 1) or rng.random() >= _exploration(question, complete=complete)
@@ -69,13 +69,13 @@ def _overdue(question: Question, rng: random.Random) -> Suggestion | None:
     That is a setting of a strategy without measurements, or else one whose latest result beat the best setting.
     """
     estimates = question.estimates
-    tried = {each.strategy for each in estimates}
+    tried = {estimate.strategy for estimate in estimates}
     for strategy in question.strategies:
         if strategy.key not in tried:
             return Suggestion(*_random_setting(strategy, rng), "this strategy has no recent measurement")
-    for each in estimates[1:]:
-        if each.latest > max(estimates[0].reward, estimates[0].latest):
-            return Suggestion(each.strategy, each.params, "its latest result beat the best setting")
+    for estimate in estimates[1:]:
+        if estimate.latest > max(estimates[0].reward, estimates[0].latest):
+            return Suggestion(estimate.strategy, estimate.params, "its latest result beat the best setting")
     return None
 
 
@@ -84,7 +84,7 @@ def _exploration(question: Question, *, complete: bool) -> float:
     if complete:
         # Half of the bandit's turns go to the oldest measurement, which it would otherwise neglect.
         return MIN_EXPLORATION * (2 if question.sampler == "bandit" else 1)
-    trials = sum(len(each.trials) for each in question.estimates)
+    trials = sum(len(estimate.trials) for estimate in question.estimates)
     wanted = question.size * max(1, sum(map(_dimensions, question.strategies)))
     return min(MAX_EXPLORATION, max(MIN_EXPLORATION, wanted / trials))
 
@@ -94,7 +94,7 @@ def _measure_again(question: Question, rng: random.Random) -> Suggestion:
     others = question.estimates[1:] or question.estimates
     if question.sampler == "bandit" and rng.random() < 1 / 2:
         return Suggestion(*thompson(question, rng), "the bandit proposed it")
-    oldest = min(others, key=lambda each: each.trials[-1])
+    oldest = min(others, key=lambda estimate: estimate.trials[-1])
     return Suggestion(oldest.strategy, oldest.params, "its measurement is the oldest")
 
 
@@ -103,12 +103,12 @@ def _random(question: Question, rng: random.Random) -> Setting:
 
 
 def _random_setting(strategy: Strategy, rng: random.Random) -> Setting:
-    return strategy.key, {name: each.at(rng.random()) for name, each in strategy.space.items()}
+    return strategy.key, {name: dimension.at(rng.random()) for name, dimension in strategy.space.items()}
 
 
 def _dimensions(strategy: Strategy) -> int:
-    return sum(each.count > 1 for each in strategy.space.values())
+    return sum(dimension.count > 1 for dimension in strategy.space.values())
 
 
 def _count(strategy: Strategy) -> float:
-    return math.prod(float(each.count) for each in strategy.space.values())
+    return math.prod(float(dimension.count) for dimension in strategy.space.values())

@@ -48,38 +48,71 @@ def locate_json(
     text: str, wanted: Container[Path], findings: Findings | None = None
 ) -> dict[Path, tuple[TextSpan, TextSpan]]:
     """Return the spans of the key and the value at each wanted path, and add duplicate keys to `findings`."""
-    spans: dict[Path, tuple[TextSpan, TextSpan]] = {}
-    frames: list[_Frame] = []
-    here: Path = ()
-    key = TextSpan(0, 0)
-    for found in _TOKEN.finditer(text):
-        string, sign, _ = found.groups()
-        span = TextSpan(found.start(found.lastindex or 0), found.end())
-        frame = frames[-1] if frames else None
+    locator = _Locator(wanted, findings)
+    for token in _TOKEN.finditer(text):
+        string, sign, _ = token.groups()
+        span = TextSpan(token.start(token.lastindex or 0), token.end())
         if sign in {"{", "["}:
-            frames.append(_Frame(here, key, span, is_object=sign == "{"))
-            here = (*here, 0) if sign == "[" else here
-        elif sign in {"}", "]"} and frame:
-            frames.pop()
-            here = frame.path
-            key = frame.key
-            if here in wanted:
-                spans[here] = (key, TextSpan(frame.value.start, span.end))
-        elif sign == "," and frame:
-            here = frame.path if frame.is_object else (*frame.path, frame.next_index())
-            frame.named = False
-            key = span
-        elif sign == ":":
-            continue
-        elif string and frame and frame.is_object and not frame.named:
-            name = str(json.loads(string))
-            here = (*frame.path, name)
-            key = span
-            if frame.repeats(name) and findings is not None:
-                findings.append(Finding((), "duplicate-key", f"duplicate key {name!r}", name, offset=span[0]))
-        elif here in wanted:
-            spans[here] = (key, span)
-    return spans
+            locator.open(span, is_object=sign == "{")
+        elif sign in {"}", "]"} and locator.is_nested:
+            locator.close(span)
+        elif sign == "," and locator.is_nested:
+            locator.next_member(span)
+        elif string and locator.expects_key:
+            locator.read_key(str(json.loads(string)), span)
+        elif sign != ":":
+            locator.read_value(span)
+    return locator.spans
+
+
+class _Locator:
+    """Follows the tokens of a JSON text, and records where the values at the wanted paths are."""
+
+    def __init__(self, wanted: Container[Path], findings: Findings | None) -> None:
+        self.spans: dict[Path, tuple[TextSpan, TextSpan]] = {}
+        self._wanted = wanted
+        self._findings = findings
+        self._frames: list[_Frame] = []
+        # The path and the key of the value that comes next.
+        self._path: Path = ()
+        self._key = TextSpan(0, 0)
+
+    @property
+    def is_nested(self) -> bool:
+        return bool(self._frames)
+
+    @property
+    def expects_key(self) -> bool:
+        return self.is_nested and self._frames[-1].is_object and not self._frames[-1].named
+
+    def open(self, bracket: TextSpan, *, is_object: bool) -> None:
+        self._frames.append(_Frame(self._path, self._key, bracket, is_object=is_object))
+        if not is_object:
+            self._path = (*self._path, 0)
+
+    def close(self, bracket: TextSpan) -> None:
+        frame = self._frames.pop()
+        self._path = frame.path
+        self._key = frame.key
+        self.read_value(TextSpan(frame.value.start, bracket.end))
+
+    def next_member(self, comma: TextSpan) -> None:
+        frame = self._frames[-1]
+        frame.named = False
+        self._path = frame.path if frame.is_object else (*frame.path, frame.next_index())
+        # An element of an array has no key, so the comma before it stands in for one.
+        self._key = comma
+
+    def read_key(self, name: str, span: TextSpan) -> None:
+        frame = self._frames[-1]
+        self._path = (*frame.path, name)
+        self._key = span
+        if frame.repeats(name) and self._findings is not None:
+            self._findings.append(Finding((), "duplicate-key", f"duplicate key {name!r}", name, offset=span.start))
+
+    def read_value(self, span: TextSpan) -> None:
+        if self._path in self._wanted:
+            self.spans[self._path] = (self._key, span)
 
 
 class _Frame:
@@ -122,5 +155,5 @@ def _estimate_offset(text: str, reason: str) -> int:
     if name not in {"NaN", "Infinity", "-Infinity"}:
         suspicious = _SUSPICIOUS.search(text)
         return suspicious.start() if suspicious else 0
-    token = next((found for found in _TOKEN.finditer(text) if found[3] == name), None)
+    token = next((match for match in _TOKEN.finditer(text) if match[3] == name), None)
     return token.start(3) if token else 0

@@ -41,7 +41,7 @@ def _box(step: Step) -> str:
     first = f"{step.http.method} {step.http.url}" if step.http else work_of(step)
     work = " → ".join((first, *step.then))
     event = f"waits for {step.wait_for.event}" if step.wait_for is not None else ""
-    lines = [step.id, *(each for each in (work, event) if each), *(["for each item"] if step.foreach else [])]
+    lines = [step.id, *(line for line in (work, event) if line), *(["for each item"] if step.foreach else [])]
     text = "<br/>".join(line.translate(_ESCAPED) for line in lines)
     if step.foreach:
         return f'[["{text}"]]'

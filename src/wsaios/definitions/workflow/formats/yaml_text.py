@@ -198,11 +198,11 @@ class _Reader:
         """Return the nesting depth of a value that was already parsed, and so is within the limit."""
         depth = 0
         level = [value]
-        while level := [each for each in level if isinstance(each, dict | list)]:
+        while level := [node for node in level if isinstance(node, dict | list)]:
             depth += 1
             seen: dict[int, Any] = {}
-            for each in level:
-                for item in each.values() if isinstance(each, dict) else each:
+            for container in level:
+                for item in container.values() if isinstance(container, dict) else container:
                     seen[id(item)] = item
             level = list(seen.values())
         return depth
@@ -249,7 +249,8 @@ def locate_yaml(text: str, wanted: Container[Path]) -> dict[Path, tuple[TextSpan
                     spans[here] = (key, span)
                 if frames:
                     frame = frames[-1]
-                    frame[4], frame[5] = False, frame[5] + 1
+                    frame[4] = False
+                    frame[5] += 1
                     here = frame[1] if frame[0] == "begin_mapping" else (*frame[1], frame[5])
     finally:
         loader.dispose()
