@@ -30,10 +30,10 @@ class UploadedAttachments(Attachments):
             self._archive = zipfile.ZipFile(io.BytesIO(), "w") if archive is None else zipfile.ZipFile(archive)
         except _DAMAGED as error:
             raise InvalidInput("attachments", f"must be a ZIP file: {error}") from None
-        members = [each for each in self._archive.infolist() if not each.is_dir()]
-        if sum(each.file_size for each in members) > MAX_EXPANDED_BYTES:
+        members = [member for member in self._archive.infolist() if not member.is_dir()]
+        if sum(member.file_size for member in members) > MAX_EXPANDED_BYTES:
             raise InvalidInput("attachments", f"may expand to at most {MAX_EXPANDED_BYTES >> 20} MiB")
-        self._members = {_normalized(each.filename): each for each in members}
+        self._members = {_normalized(member.filename): member for member in members}
         if len(self._members) < len(members):
             raise InvalidInput("attachments", "two of the files have the same name")
         self._by_name: dict[str, list[str]] = {}
@@ -44,15 +44,17 @@ class UploadedAttachments(Attachments):
     def locate(self, text: str) -> Path:
         """Return the member of the archive that a cell names."""
         path = _normalized(text)
-        found = [path] if path in self._members else self._by_name.get(posixpath.basename(path), [])
-        if not found:
+        candidates = [path] if path in self._members else self._by_name.get(posixpath.basename(path), [])
+        if not candidates:
             raise InvalidInput(f"{text!r:.200}", "is not among the uploaded attachments")
-        if found[1:]:
-            raise InvalidInput(f"{text!r:.200}", f"could be {found[0]} or {found[1]}; give its path in the ZIP file")
-        if (other := self._named_as.setdefault(found[0], path)) != path:
+        if candidates[1:]:
+            raise InvalidInput(
+                f"{text!r:.200}", f"could be {candidates[0]} or {candidates[1]}; give its path in the ZIP file"
+            )
+        if (other := self._named_as.setdefault(candidates[0], path)) != path:
             reason = f"has the same file name as {other!r:.200}; upload a ZIP file that has their folders"
             raise InvalidInput(f"{text!r:.200}", reason)
-        return Path(found[0])
+        return Path(candidates[0])
 
     def read(self, path: Path) -> bytes:
         """Return the content of a member."""

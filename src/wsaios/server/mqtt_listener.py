@@ -56,10 +56,10 @@ class MqttListener:
 def _secret(key: str, variable: str | None) -> str | None:
     if variable is None:
         return None
-    found = os.environ.get(variable, "")
-    if not found or not found.isprintable():
+    secret = os.environ.get(variable, "")
+    if not secret or not secret.isprintable():
         raise InvalidInput(f"mqtt.{key}", f"the environment variable {variable} is not set, or is not printable text")
-    return found
+    return secret
 
 
 def _tls(config: MqttConfig, folder: Path) -> ssl.SSLContext:

@@ -68,8 +68,8 @@ class GatewayResponder:
             answer = await self._follow(request)
         else:
             answer = await self._ask(request)
-        found: A = answer
-        return found
+        typed_answer: A = answer
+        return typed_answer
 
     async def _follow(self, request: FollowOpen | FollowNext | FollowEnd) -> Any:
         """Answer a request of a completion stream. The guard passes only handles that are open."""

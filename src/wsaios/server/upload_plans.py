@@ -68,7 +68,7 @@ class UploadPlan:
         # A row that fails without a call can only be stored with its columns.
         stores = bool(plan.table.findings.failed_rows) or plan.request.store_columns
         if stores is None and not self.definition:
-            lacking = (each.columns.keys() != each.arguments.keys() for each in self._entries())
+            lacking = (entry.columns.keys() != entry.arguments.keys() for entry in self._entries())
             stores = form.expect is not None or any(lacking)
         self.definition |= {"store_columns": True} if stores or plan.table.findings.failed_rows else {}
 
@@ -89,8 +89,8 @@ class UploadPlan:
     def ids(self) -> list[str | int]:
         """Return each row's value in the id column."""
         ids = list(self._plan.row_ids())
-        for number, each in zip(self._plan.numbers, ids, strict=True):
-            if len(str(each)) > MAX_ID_LENGTH:
+        for number, input_id in zip(self._plan.numbers, ids, strict=True):
+            if len(str(input_id)) > MAX_ID_LENGTH:
                 reason = f"an id may have at most {MAX_ID_LENGTH} characters"
                 raise InputError(self._plan.file.name, f"row {number}", reason)
         return ids
@@ -141,14 +141,14 @@ def _request(form: UploadForm, registry: Registry) -> BatchRequest:
     name = form.handler.removeprefix(MODEL)
     spec = registry.specs[form.handler]
     is_model = form.handler.startswith(MODEL) and (name in registry.models.served or spec.model is not None)
-    options = {each: form.options.get(each) for each in OPTIONS}
-    if not is_model and (unused := [each for each in PROMPT_OPTIONS if options[each] is not None]):
+    options = {name: form.options.get(name) for name in OPTIONS}
+    if not is_model and (unused := [name for name in PROMPT_OPTIONS if options[name] is not None]):
         raise no_effect(min(unused), "applies only to a model")
     if form.expect is not None and options["store_columns"] is False:
         reason = "the rows are graded from their stored columns; leave out " + option("store_columns")
         raise InvalidInput(option("expect"), reason, code="conflict")
     options |= {"model": name} if is_model else {"handler": form.handler}
-    options |= {each: getattr(form, each) for each in ("reading", "then", "attach", "limit", "sample", "expect")}
+    options |= {name: getattr(form, name) for name in ("reading", "then", "attach", "limit", "sample", "expect")}
     options |= {"source": "", "out": "", "mapping": dict(form.mapping.pairs)}
     return BatchRequest(**check_options(options, BatchRequest))
 
@@ -175,7 +175,7 @@ def _registry(view: SchedulerView, form: UploadForm) -> Registry:
 
 
 def _spelled(notes: list[str]) -> list[str]:
-    return [spell(each, field_spelling) for each in notes]
+    return [spell(note, field_spelling) for note in notes]
 
 
 def _ignore(_size_bytes: int) -> None:

@@ -31,10 +31,10 @@ class UploadedFile(Source):
 
     def __init__(self, files: Sequence[tuple[IO[bytes], str]]) -> None:
         """Read the named files once. Raises `InputError` if they are empty, or together expand to too much."""
-        self._parts = sorted((Content(file, storable(name)) for file, name in files), key=lambda each: each.name)
-        name = label_of_parts([each.name for each in self._parts])
+        self._parts = sorted((Content(file, storable(name)) for file, name in files), key=lambda part: part.name)
+        name = label_of_parts([part.name for part in self._parts])
         super().__init__(name, Path(name), self._parts[0])
-        self.size_bytes = sum(each.size_bytes for each in self._parts)
+        self.size_bytes = sum(part.size_bytes for part in self._parts)
         if not self.size_bytes:
             raise InputError(name, "", "the file has no data rows")
         if any(size > MAX_EXPANDED_BYTES for size in accumulate(map(_expanded_size, self._parts))):
@@ -42,7 +42,7 @@ class UploadedFile(Source):
         self.max_bytes = MAX_EXPANDED_BYTES
         self.is_checked = False
         self._digest = (
-            super().digest() if len(files) == 1 else digest_of((each.name, each.digest()) for each in self._parts)
+            super().digest() if len(files) == 1 else digest_of((part.name, part.digest()) for part in self._parts)
         )
 
     def digest(self) -> str:
@@ -95,6 +95,6 @@ def _expanded_size(content: Content) -> int:
     with content.open() as stream:
         try:
             with zipfile.ZipFile(stream) as archive:
-                return max(size_bytes, sum(each.file_size for each in archive.infolist()))
+                return max(size_bytes, sum(member.file_size for member in archive.infolist()))
         except (zipfile.BadZipFile, ValueError, NotImplementedError):
             return size_bytes

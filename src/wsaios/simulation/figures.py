@@ -71,15 +71,15 @@ def waits(trace: Trace, run: ReplayResult) -> JobTimes:
     A job is ready when it has arrived and its last dependency has finished. Its completion time counts from then, and
     its wait is the part of that time in which it could have run but had no slot.
     """
-    found = JobTimes([], [], [])
+    job_times = JobTimes([], [], [])
     for job, end_us, over_us in zip(trace.jobs, run.end_us, run.over_us, strict=True):
         ready = job.arrival_us
         for parent in job.parents:
             ready = max(ready, run.end_us[parent])
-        found.ready.append(ready)
-        found.completion.append(end_us - ready)
-        found.wait.append(end_us - ready - job.least_us - over_us)
-    return found
+        job_times.ready.append(ready)
+        job_times.completion.append(end_us - ready)
+        job_times.wait.append(end_us - ready - job.least_us - over_us)
+    return job_times
 
 
 def result(
@@ -153,5 +153,5 @@ def _fairness(trace: Trace, seen: JobTimes) -> float:
     tenants: dict[str, list[float]] = {}
     for job, completion in zip(trace.jobs, seen.completion, strict=True):
         tenants.setdefault(job.tenant, []).append(_slowdown(completion, job.least_us))
-    means = [sum(each) / len(each) for each in tenants.values()]
+    means = [sum(samples) / len(samples) for samples in tenants.values()]
     return sum(means) ** 2 / (len(means) * sum(mean * mean for mean in means))

@@ -86,8 +86,8 @@ class LeanLedger:
         if not commit.questions:
             return Committed()
         done = Committed([self._query_handlers[type(question)](question) for question in commit.questions])
-        named = {row.shard for each in done.answers for row in each.tasks}
-        named |= {row.shard for each in done.answers for row in each.outcomes}
+        named = {row.shard for answer in done.answers for row in answer.tasks}
+        named |= {row.shard for answer in done.answers for row in answer.outcomes}
         done.shards = [self._shards[number] for number in sorted(named)]
         return done
 
@@ -112,13 +112,13 @@ class LeanLedger:
 
     def _ready_after(self, query: ReadyAfter) -> Answer:
         sort_key = (query.key, query.id)
-        found = []
+        ready = []
         for row in self._sweep(query.shard):
             if row[:2] > sort_key:
-                found.append(row[2])
-                if len(found) == query.limit:
+                ready.append(row[2])
+                if len(ready) == query.limit:
                     break
-        return Answer(tasks=found)
+        return Answer(tasks=ready)
 
     def _due_after(self, query: DueAfter) -> Answer:
         self._waiting = {number: task for number, task in self._waiting.items() if task.due_us is not None}
@@ -205,7 +205,7 @@ class LeanEngine:
                 if waits():
                     return
                 # A call that finishes may make other tasks ready.
-                ends_us = min(each.since_us + each.left_us for each in self._calls.values())
+                ends_us = min(call.since_us + call.left_us for call in self._calls.values())
                 until_us = min(until_us, ends_us)
             last_us = at_us + (until_us - 1 - at_us) // quantum_us * quantum_us
             if last_us <= at_us:

@@ -66,15 +66,15 @@ def _table(results: Sequence[Result]) -> str:
         "completion|p95 completion|p99 slowdown deadlines|met fairness utilisation preemptions makespan bound"
     )
     lines = ["<table><tr>", *(f"<th>{name.replace('|', ' ')}</th>" for name in header.split()), "</tr>"]
-    for each in results:
-        for index, row in enumerate(each.classes):
+    for figures in results:
+        for index, row in enumerate(figures.classes):
             wait = row.wait_s
             done = row.completion_s
             numbers = (wait.mean, wait.p50, wait.p95, wait.p99, wait.longest, done.mean, done.p50, done.p95, done.p99)
-            cells = [each.policy, row.grade, f"{row.count:,}", *(f"{number:,.3f}" for number in numbers)]
+            cells = [figures.policy, row.grade, f"{row.count:,}", *(f"{number:,.3f}" for number in numbers)]
             cells += [f"{row.slowdown.mean:,.2f}", f"{row.deadlines_met:,} of {row.deadlines:,}"]
-            totals = [f"{each.fairness:.3f}", f"{each.utilisation:.1%}", f"{each.preemptions:,}"]
-            cells += [*totals, f"{each.makespan_s:,.1f}", f"{each.bound_s:,.1f}"] if not index else [""] * 5
+            totals = [f"{figures.fairness:.3f}", f"{figures.utilisation:.1%}", f"{figures.preemptions:,}"]
+            cells += [*totals, f"{figures.makespan_s:,.1f}", f"{figures.bound_s:,.1f}"] if not index else [""] * 5
             lines += ["<tr>", *(f"<td>{escape(cell)}</td>" for cell in cells), "</tr>"]
     return "".join([*lines, "</table>"])
 

@@ -25,4 +25,6 @@ def with_longer_quanta(ordering: Ordering, trace: Trace) -> Ordering:
     while turns > factor * most:
         factor *= 10
     boost_s = policy.boost_s * factor if policy.boost_s == Mlfq().boost_s else policy.boost_s
-    return msgspec.structs.replace(ordering, policy=Mlfq(tuple(each * factor for each in policy.quanta_ms), boost_s))
+    return msgspec.structs.replace(
+        ordering, policy=Mlfq(tuple(quantum_ms * factor for quantum_ms in policy.quanta_ms), boost_s)
+    )

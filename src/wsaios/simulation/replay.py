@@ -91,7 +91,7 @@ class Replay:
         handlers = sorted({job.handler for job in trace.jobs})
         self._lanes = {LANE: setting.slots, **setting.lanes}
         lanes = [LaneSpec(name, slots, reserved=setting.reserved.get(name, {})) for name, slots in self._lanes.items()]
-        specs = [_spec(each, setting) for each in handlers]
+        specs = [_spec(handler, setting) for handler in handlers]
         self._core = assemble(
             self._ledger.open(
                 trace.jobs[0].accepted_us, [(LIMITS, limit.on, msgspec.to_builtins(limit)) for limit in setting.limits]

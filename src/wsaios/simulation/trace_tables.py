@@ -92,7 +92,7 @@ class _Cells:
 
     def _all_times(self) -> Iterator[str]:
         for row in self._table.rows():
-            yield from (self.number(row, each) for each in self._time_columns if not self.is_missing(row, each))
+            yield from (self.number(row, column) for column in self._time_columns if not self.is_missing(row, column))
 
 
 def _place(row: Row, column: str) -> str:
@@ -124,16 +124,16 @@ def _job(row: Row, cells: _Cells) -> TraceJob:
 def _requests(
     rows: Iterable[Row], cells: _Cells, columns: tuple[str, ...], unit_s: float, reading: TraceOptions
 ) -> Trace:
-    found = []
+    measured = []
     for row in rows:
         moment = cells.moment_us(row, columns[0], unit_s)
         context, written = (cells.integer(row, column, 0, _MAX_TOKENS) for column in columns[1:])
         service = round(reading.base_us + reading.context_us * context + reading.generated_us * written)
-        found.append((moment, service, context if reading.by == "context" else service))
-    measures = sorted(measure for _, _, measure in found)
+        measured.append((moment, service, context if reading.by == "context" else service))
+    measures = sorted(measure for _, _, measure in measured)
     middle = measures[len(measures) // 2]
     jobs = []
-    for moment, service, measure in found:
+    for moment, service, measure in measured:
         grade = "short" if measure <= middle else "long"
         jobs.append(TraceJob(moment, service, grade, handler=grade))
     return Trace(cells.source, "requests", jobs)

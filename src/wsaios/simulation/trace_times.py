@@ -40,8 +40,8 @@ class TraceTimes:
             ValueError: the message says what the text must be.
         """
         if is_dated(text):
-            found = self._datetime(text)
-            return ((found if found.tzinfo else found.replace(tzinfo=UTC)) - _EPOCH) // timedelta(microseconds=1)
+            moment = self._datetime(text)
+            return ((moment if moment.tzinfo else moment.replace(tzinfo=UTC)) - _EPOCH) // timedelta(microseconds=1)
         number = float(text)
         if not abs(number * unit_s) <= _LATEST_S:
             raise ValueError(f"must be seconds from -{_LATEST_S:g} to {_LATEST_S:g}, not {text!r:.80}")
@@ -51,17 +51,21 @@ class TraceTimes:
         return START_US + round(number * unit_s * 1_000_000)
 
     def _datetime(self, text: str) -> datetime:
-        found = parse_datetime(text, lambda *_: self._is_day_first)
-        if found is None:
+        moment = parse_datetime(text, lambda *_: self._is_day_first)
+        if moment is None:
             raise ValueError(f"must be seconds or a date and time such as 2026-03-02 09:00:00, not {text!r:.80}")
-        return found
+        return moment
 
     @cached_property
     def _is_day_first(self) -> bool:
         if self._style in {"day-first", "month-first"}:
             return self._style == "day-first"
         dates = (date_parts(text) for text in self._cells())
-        days = {(int(each["first"]), int(each["second"]), each["year"]) for each in dates if "first" in each}
+        days = {
+            (int(date_parts["first"]), int(date_parts["second"]), date_parts["year"])
+            for date_parts in dates
+            if "first" in date_parts
+        }
         day_first, month_first = (any(day[:2][index] > _MONTHS for day in days) for index in (0, 1))
         # Within a single day, both readings give the same intervals.
         if day_first == month_first and len(days) > 1:

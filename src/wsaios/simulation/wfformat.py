@@ -53,18 +53,18 @@ def read_workflow(source: str, text: str, reading: TraceOptions) -> Trace:
         InputError: it is not a valid instance. The error names the task and the field.
     """
     try:
-        found = msgspec.json.decode(text, type=_Instance)
+        instance = msgspec.json.decode(text, type=_Instance)
     except RecursionError:
         raise InputError(source, "", "invalid JSON: nested too deeply") from None
     except msgspec.DecodeError as error:
         hint = "a workflow instance is WfFormat 1.5, with workflow.specification.tasks and workflow.execution.tasks"
         raise InputError(source, "", f"{error}; {hint}") from error
-    steps = {step.id: step for step in found.workflow.specification.tasks}
-    if len(steps) < len(found.workflow.specification.tasks):
+    steps = {step.id: step for step in instance.workflow.specification.tasks}
+    if len(steps) < len(instance.workflow.specification.tasks):
         raise InputError(source, "workflow.specification.tasks", "an id occurs twice; give each task its own")
     ran = {
-        each.id: span_us(each.seconds, source, f"task {each.id!r:.80}, field runtimeInSeconds")
-        for each in found.workflow.execution.tasks
+        task.id: span_us(task.seconds, source, f"task {task.id!r:.80}, field runtimeInSeconds")
+        for task in instance.workflow.execution.tasks
     }
     for step in steps.values():
         if step.id not in ran:
@@ -74,7 +74,7 @@ def read_workflow(source: str, text: str, reading: TraceOptions) -> Trace:
             if parent not in steps:
                 where = f"task {step.id!r:.80}, field parents"
                 raise InputError(source, where, f"unknown task {parent!r:.80}; name a task in this file")
-    kinds = _kinds(steps, found.workflow.execution.tasks)
+    kinds = _kinds(steps, instance.workflow.execution.tasks)
     return _chained(source, steps, ran, kinds, ran if reading.by == "service" else _mean_by_kind(ran, kinds))
 
 
@@ -90,7 +90,7 @@ def _kinds(steps: dict[str, _Step], runs: list[_Ran]) -> dict[str, str]:
         if isinstance(program, str) and kinds.get(run.id, "").startswith(f"{program}_"):
             by_program.setdefault(program, []).append(run.id)
     for program, tasks in by_program.items():
-        if len({kinds[each] for each in tasks}) > 1:
+        if len({kinds[task] for task in tasks}) > 1:
             kinds |= dict.fromkeys(tasks, program)
     return kinds
 
@@ -113,8 +113,8 @@ def _chained(
         path = " → ".join(error.args[1])
         raise InputError(source, "workflow.specification.tasks", f"tasks depend on each other: {path}") from error
     level: dict[str, int] = {}
-    for each in order:
-        level[each] = 1 + max((level[parent] for parent in steps[each].parents), default=-1)
+    for step_id in order:
+        level[step_id] = 1 + max((level[parent] for parent in steps[step_id].parents), default=-1)
     longest = _path_lengths(order, steps, ran)
     ahead = _path_lengths(order, steps, expected)
     names = sorted(steps, key=level.__getitem__)
@@ -131,7 +131,7 @@ def _chained(
 def _path_lengths(order: list[str], steps: dict[str, _Step], times: dict[str, int]) -> dict[str, int]:
     """Return the length of the longest path from each task to the end, including the task itself."""
     ways = dict(times)
-    for each in reversed(order):
-        for parent in steps[each].parents:
-            ways[parent] = max(ways[parent], times[parent] + ways[each])
+    for step_id in reversed(order):
+        for parent in steps[step_id].parents:
+            ways[parent] = max(ways[parent], times[parent] + ways[step_id])
     return ways

@@ -61,10 +61,10 @@ class Answer:
             count -= 1
         entries = []
         before = list[int]()
-        for each in scores[:count]:
-            if (entry := entry_of(each, partial(self._text_after, before)))["token"] or self._adds_text(each.token):
+        for score in scores[:count]:
+            if (entry := entry_of(score, partial(self._text_after, before)))["token"] or self._adds_text(score.token):
                 entries.append(entry)
-                before = [each.token]
+                before = [score.token]
         return entries
 
     def _text_after(self, before: list[int], token: int) -> str:

@@ -130,10 +130,10 @@ class TransformersBackend(Backend):
                 raise MissingExtra(f"{library}, which the model {self._name} needs,", TRANSFORMERS)
         if not self._folder.is_dir() and self.model.startswith((".", "/", "~")):
             raise ModelUnavailable(self._name, f"there is no folder {self._folder}")
-        found = self._file(_MODULES) or self._file("config.json")
-        if found is None:
+        path = self._file(_MODULES) or self._file("config.json")
+        if path is None:
             raise ModelUnavailable(self._name, f"{self.model} has no config.json, so transformers cannot load it")
-        return found
+        return path
 
     def _file(self, file: str) -> Path | None:
         if not self._folder.is_dir():

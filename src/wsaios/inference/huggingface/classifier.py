@@ -88,5 +88,9 @@ class Classifier:
         best = int(logprobs.argmax())
         details = None
         if row.top_logprobs is not None:
-            details = {"content": [entry_of(scored(logprobs, best, row.top_logprobs), lambda each: str(labels[each]))]}
+            details = {
+                "content": [
+                    entry_of(scored(logprobs, best, row.top_logprobs), lambda label_index: str(labels[label_index]))
+                ]
+            }
         return ModelOutput(str(labels[best]), "stop", len(row.tokens), 1, logprobs=details)

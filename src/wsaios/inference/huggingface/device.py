@@ -36,4 +36,4 @@ def max_padding(device: str) -> int:
 
 def size_mib(model: Any) -> int:
     """Return the size of a model's weights, rounded up."""
-    return int(-(-sum(each.numel() * each.element_size() for each in model.parameters()) // _MIB))
+    return int(-(-sum(tensor.numel() * tensor.element_size() for tensor in model.parameters()) // _MIB))

@@ -49,8 +49,8 @@ class Embedder:
     def _lengths(self, inputs: list[ModelInput]) -> list[int]:
         tokenizer = getattr(self._model, "tokenizer", None)
         if not hasattr(tokenizer, "model_max_length") or tokenizer is None:  # static and word embeddings
-            return [estimate_tokens(each) for each in inputs]
-        encoded = tokenizer([each.text for each in inputs], truncation=True, max_length=self._model.max_seq_length)
+            return [estimate_tokens(given) for given in inputs]
+        encoded = tokenizer([given.text for given in inputs], truncation=True, max_length=self._model.max_seq_length)
         return [len(tokens) for tokens in encoded["input_ids"]]
 
 

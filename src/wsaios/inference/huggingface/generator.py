@@ -71,15 +71,15 @@ class Generator:
 
     def run(self, call: Call) -> list[ModelOutput | Exception]:
         """Generate the texts in batches of similar length."""
-        prepared = [self._prepare(at, each) for at, each in enumerate(call.inputs)]
-        rows = [each for each in prepared if isinstance(each, _Row)]
+        prepared = [self._prepare(at, given) for at, given in enumerate(call.inputs)]
+        rows = [row for row in prepared if isinstance(row, _Row)]
         lengths = [len(row.prompt) for row in rows]
         added = [row.answer.max_tokens for row in rows]
         max_width = None if self._has_encoder else self._context
         for batch in padded_batches(lengths, self._batch_tokens, self._max_padding, added, max_width):
             if not call.cancelled():
                 self._generate([rows[index] for index in batch], call)
-        return [each.answer.output(len(each.prompt)) if isinstance(each, _Row) else each for each in prepared]
+        return [row.answer.output(len(row.prompt)) if isinstance(row, _Row) else row for row in prepared]
 
     def _prepare(self, at: int, given: ModelInput) -> _Row | InvalidRequest:
         try:

@@ -17,13 +17,13 @@ class UnsupportedModel(Exception):
 
 def kind_of(config: Mapping[str, Any]) -> Kind:
     """Return the kind of a transformers model. Raises `UnsupportedModel` for any other."""
-    names = [str(each) for each in config.get("architectures") or ()]
+    names = [str(architecture) for architecture in config.get("architectures") or ()]
     name = names[0] if names else str(config.get("model_type"))
-    if any(each.endswith("CausalLM") for each in names):
+    if any(architecture.endswith("CausalLM") for architecture in names):
         return "generator"
     if _NOT_TEXT & config.keys() or name in {"VisionEncoderDecoderModel", "SpeechEncoderDecoderModel"}:
         raise UnsupportedModel(f"is a {name}, a model of images or sound")
-    if not names or name == "EncoderDecoderModel" or any(each.endswith(_GENERATORS) for each in names):
+    if not names or name == "EncoderDecoderModel" or any(architecture.endswith(_GENERATORS) for architecture in names):
         return "generator"
     if name.endswith("ForSequenceClassification"):
         _check_classifier(name, config)

@@ -15,8 +15,12 @@ def text_messages(given: ModelInput, wanted: ResponseFormat | None = None) -> li
         InvalidRequest: a message has content that is not text.
     """
     messages = [
-        {**each, "role": "system" if each["role"] == "developer" else each["role"], "content": _text_of(each)}
-        for each in given.messages
+        {
+            **message,
+            "role": "system" if message["role"] == "developer" else message["role"],
+            "content": _text_of(message),
+        }
+        for message in given.messages
     ]
     messages[-1]["content"] += _instruction(wanted)
     return messages

@@ -61,11 +61,11 @@ class AnswerCache:
         answers: dict[int, Answer] = {}
         if fresh := [given for given in inputs if attempts[given.row].fresh]:
             answers |= zip((given.row for given in fresh), await call(fresh), strict=True)
-            outputs = {keys[row]: each for row, each in answers.items() if isinstance(each, ModelOutput)}
+            outputs = {keys[row]: answer for row, answer in answers.items() if isinstance(answer, ModelOutput)}
             await self.keep(outputs, batches)
         if others := [given for given in inputs if given.row not in answers]:
-            found = await self._answer(call, others, [keys[given.row] for given in others], batches)
-            answers |= zip((given.row for given in others), found, strict=True)
+            other_answers = await self._answer(call, others, [keys[given.row] for given in others], batches)
+            answers |= zip((given.row for given in others), other_answers, strict=True)
         return [answers[given.row] for given in inputs]
 
     async def _answer(
@@ -88,7 +88,7 @@ class AnswerCache:
         unanswered = {key: distinct[key] for key in awaited if key not in answers}
         answers |= await self._find_or_ask(call, unanswered, batches, asked)
         self.hits += sum(isinstance(answers[key], ModelOutput) for key in keys) - len(asked)
-        return [shared(each) if isinstance(each := answers[key], ModelOutput) else each for key in keys]
+        return [shared(output) if isinstance(output := answers[key], ModelOutput) else output for key in keys]
 
     async def look_up(
         self, inputs: Sequence[ModelInput], tenant: str, *, fresh: bool
@@ -97,9 +97,9 @@ class AnswerCache:
         if self._model is None:
             self._model = await asyncio.to_thread(self._find_model)
         keys = [_key(self._model, tenant, given) for given in inputs]
-        found = {} if fresh else await self._find(dict(zip(keys, inputs, strict=True)))
-        self.hits += sum(key in found for key in keys)
-        return keys, {key: shared(each) for key, each in found.items()}
+        stored = {} if fresh else await self._find(dict(zip(keys, inputs, strict=True)))
+        self.hits += sum(key in stored for key in keys)
+        return keys, {key: shared(output) for key, output in stored.items()}
 
     async def keep(self, outputs: Mapping[str, ModelOutput], batches: Mapping[str, int]) -> None:
         """Store answers under their keys. `batches` has the batch, or 0, whose deletion deletes each of them."""
@@ -116,11 +116,11 @@ class AnswerCache:
             with suppress(WsaiosError):
                 stored = await records.get_many(inputs.keys())
                 # Earlier releases also stored answers that were broken off.
-                whole = {key: each for key, value in stored.items() if is_reusable(each := _decode(value))}
+                whole = {key: output for key, value in stored.items() if is_reusable(output := _decode(value))}
                 return {
-                    key: each
-                    for key, each in whole.items()
-                    if each.tool_calls or await still_fits(each.value, inputs[key].schema)
+                    key: output
+                    for key, output in whole.items()
+                    if output.tool_calls or await still_fits(output.value, inputs[key].schema)
                 }
         return {}
 
@@ -140,9 +140,13 @@ class AnswerCache:
         if not is_reusable(output):
             return
         more = {name: value for name in _ALSO_STORED if (value := getattr(output, name))}
-        # Earlier releases ignore a fourth item, but not an unknown name in the third.
-        rest = [more, msgspec.to_builtins(output.origin)] if output.origin else [more] if more else []
-        data = self._writer.write([output.value, output.finish_reason, *rest])
+        fields = [output.value, output.finish_reason]
+        if more or output.origin:
+            fields.append(more)
+        if output.origin:
+            # Earlier releases ignore a fourth item, but not an unknown name in the third.
+            fields.append(msgspec.to_builtins(output.origin))
+        data = self._writer.write(fields)
         if isinstance(data, bytes):  # otherwise the task fails too
             await _put(records, [Record(key, data, expires_us)])
 

@@ -89,7 +89,7 @@ class CostEstimator:
         self._cheap = cheap
         self._now_us = now_us
         self._costs: dict[tuple[str, bool], _Cost] = {}
-        self._sent = [(each, SentRequests(each.chat_model)) for each in (model, cheap) if each is not None]
+        self._sent = [(priced, SentRequests(priced.chat_model)) for priced in (model, cheap) if priced is not None]
         self.input_tokens = self._cached_tokens = 0
         self.max_output_tokens: int | None = 0
 
@@ -122,11 +122,11 @@ class CostEstimator:
 
     def ways(self) -> list[WayEstimate]:
         """Return the estimates, starting with that for online calls."""
-        found = [self._alone("online", batched=False), self._alone("provider_batch", batched=True)]
+        without_cheap = [self._alone("online", batched=False), self._alone("provider_batch", batched=True)]
         if self._cheap is None:
-            return [*found, WayEstimate("cheap_model", None, None, "no cheap model is named")]
+            return [*without_cheap, WayEstimate("cheap_model", None, None, "no cheap model is named")]
         both = self._with_cheap("cheap_model_and_provider_batch", self._cheap, batched=True)
-        return [*found, self._with_cheap("cheap_model", self._cheap, batched=False), both]
+        return [*without_cheap, self._with_cheap("cheap_model", self._cheap, batched=False), both]
 
     def _alone(self, way: Way, *, batched: bool) -> WayEstimate:
         if reason := self._why_not(batched=batched):

@@ -34,8 +34,8 @@ def _texts(value: object, field: str, depth: int) -> Iterator[str]:
     if isinstance(value, str) and field in _GENERATED:
         yield value
     elif isinstance(value, dict) and depth:
-        for name, each in value.items():
-            yield from _texts(each, name, depth - 1)
+        for name, child in value.items():
+            yield from _texts(child, name, depth - 1)
     elif isinstance(value, list) and depth:
-        for each in value:
-            yield from _texts(each, field, depth - 1)
+        for child in value:
+            yield from _texts(child, field, depth - 1)

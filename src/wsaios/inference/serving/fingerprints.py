@@ -27,8 +27,13 @@ def serving_of(model: ServedModel) -> Serving:
     """Return the endpoints and the cache of a model, or of the fallback that answers in its place."""
     answering = model.fallback or model
     endpoints = [
-        Endpoint(endpoint_id(each), fingerprint(each.model), each.weight > 0, _alone(model, each.model, each.base_url))
-        for each in answering.backend.endpoints
+        Endpoint(
+            endpoint_id(endpoint),
+            fingerprint(endpoint.model),
+            endpoint.weight > 0,
+            _alone(model, endpoint.model, endpoint.base_url),
+        )
+        for endpoint in answering.backend.endpoints
     ]
     return Serving(tuple(endpoints), answering.cache is not None)
 
@@ -47,14 +52,14 @@ def _of_requests(model: ServedModel, folder: Path) -> tuple[str, ...]:
         return (fingerprint([_settings(config), _of_requests(model.fallback, folder)]),)
     defaults = {name: value for name in _ROW_SETTINGS if (value := getattr(config, name))}
     if (local := model.backend.local_identity(folder)) is not None:
-        found = [fingerprint([_settings(config), *local])]
+        fingerprints = [fingerprint([_settings(config), *local])]
         plain = fingerprint([_settings(replace(config, system=None, params={}, schema=None)), *local])
     else:
         identity = model_identity(model)
         revision = model_revision(model)
-        found = [fingerprint([identity, revision]), f"{fingerprint({model.name: identity})}/{revision}"]
+        fingerprints = [fingerprint([identity, revision]), f"{fingerprint({model.name: identity})}/{revision}"]
         plain = fingerprint([{name: value for name, value in identity.items() if name not in defaults}, revision])
-    return (*found, fingerprint_with(plain, defaults)) if defaults else tuple(found)
+    return (*fingerprints, fingerprint_with(plain, defaults)) if defaults else tuple(fingerprints)
 
 
 def _settings(config: ModelConfig) -> list[object]:

@@ -18,8 +18,9 @@ from wsaios.inference.errors import InvalidField
 from wsaios.inference.formats.requests import is_request, is_responses, request_input
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
-from wsaios.inference.serving.calls import Call
+from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.conversations import Conversations
+from wsaios.inference.serving.layers import HandlerCall, layers_of, stack
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.online import OnlineRows
 from wsaios.inference.serving.online_share import online_calls
@@ -27,8 +28,6 @@ from wsaios.inference.serving.rate_limits import RateLimits
 from wsaios.inference.serving.results import UnknownReasons, checked_answer, result_of, with_thinking
 from wsaios.inference.serving.spans import ModelSpans
 from wsaios.inference.serving.stored_responses import StoredResponses
-from wsaios.inference.serving.structured import ResponseFormats, Structured
-from wsaios.inference.serving.whole_requests import answer_requests
 from wsaios.kernel.errors import InvalidInput, MissingExtra, OperatorError
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.ports.span import Emit
@@ -49,19 +48,26 @@ class ServedModel:
         limits: Adds the requests and tokens per minute to the handler's spec.
         price: The user's own, or else the one that its provider has published. `Models` keeps it up to date.
         cache: Answers identical requests; None if the model has no cache.
-        stored: Limits Responses requests to what their own tenant has stored on the server.
         conversations: Keeps what clients need to continue a translated conversation.
         fallback: The model that answers in its place, while the scheduler is degraded.
     """
 
     def __init__(
-        self, name: str, config: ModelConfig, backend: Backend, pool: Pool, running: int, batch_size: int
+        self,
+        name: str,
+        config: ModelConfig,
+        backend: Backend,
+        pool: Pool,
+        *,
+        cache: AnswerCache | None,
+        stored: StoredResponses,
+        conversations: Conversations,
     ) -> None:
         self.name = name
         self.config = config
         self.backend = backend
-        self.running = running
-        self.batch_size = batch_size
+        self.running = config.running or backend.running or config.pool_size
+        self.batch_size = config.batch_size or backend.batch_size
         self.pool = pool
         self.calls = 0
         self.limits = RateLimits(config, remote=backend.remote)
@@ -69,14 +75,13 @@ class ServedModel:
         if len(backend.endpoints) == 1:
             backend.on_allowance = self.limits.announce
         self.price: PriceList | None = None
-        self.cache: AnswerCache | None = None
-        self.stored = StoredResponses(lambda: None)
-        self.conversations = Conversations(None, 0)
+        self.cache = cache
+        self.conversations = conversations
         self.fallback: ServedModel | None = None
         self._unknown_reasons = UnknownReasons(name, pool.warn)
         self._warned: set[str] = set()
-        self._formats = ResponseFormats()
         self._spans: ModelSpans | None = None
+        self._ask = stack(layers_of(name, config, backend, cache, stored), self._send)
 
     def trace(self, emit: Emit) -> None:
         """Record the calls of sampled attempts as spans."""
@@ -145,57 +150,44 @@ class ServedModel:
             except OperatorError as error:
                 return [error] * len(rows)
         online = OnlineRows(rows, context, self.name)
-        checked = [self._checked(row, at, asked, context) for at, row in enumerate(online.rows)]
-        inputs = [each for each in checked if isinstance(each, ModelInput)]
+        # An invalid row keeps its error as its result. The input of every other row is replaced by its answer.
+        results: list[Any] = [self._checked(row, at, asked, context) for at, row in enumerate(online.rows)]
+        inputs = [given for given in results if isinstance(given, ModelInput)]
         if not inputs:
-            return checked
+            return results
         meter = Meter(context, MODEL + self.name, remote=self.backend.remote)
-        results: list[Any] = [*checked]
-        ask: Call = partial(self._call, meter, online, context)
-        with_responses = False
-        if any(given.schema is not None or given.request is not None for given in inputs):
-            ask = self._with_formats(ask)
-            with_responses = any(map(is_responses, inputs))
-        if with_responses or self.backend.needs_caller:
-            ask = partial(asked.conversations.answer, ask, context.tenants)
-        if with_responses and self.backend.remote:
-            ask = partial(self.stored.answer, ask, context.tenants, has_api=self.backend.stores_responses())
-        cache = None if online.streamed else self.cache
-        outputs = await (ask(inputs) if cache is None else cache.answer(ask, inputs, context._attempts))  # noqa: SLF001
-        for given, answer in zip(inputs, outputs, strict=True):
-            self._unknown_reasons.check(answer)
-            row = online.rows[given.row]
-            output = asked.conversations.marked(row, answer, online=given.at_most_once) if with_responses else answer
-            result = with_thinking(online.result(given.row, result_of(output)), output)
-            if with_responses and isinstance(output, ModelOutput):
-                asked.conversations.keep(row, context.tenants[given.row], online.response(given.row, output.value))
-            results[given.row] = meter.metered(given.row, output, result)
+        call = HandlerCall(context, online, meter, asked.conversations, any(map(is_responses, inputs)))
+        for given, answer in zip(inputs, await self._ask(call, inputs), strict=True):
+            results[given.row] = self._deliver(call, given, answer)
         return results
 
-    def _with_formats(self, call: Call) -> Call:
-        """Return a call that adds what whole requests and schemas need."""
-        if self.backend.remote:
-            has_formats = self.backend.api != "completions" and not self.backend.max_labels
-            call = partial(self._formats.ask, call) if has_formats else call
-        else:
-            call = partial(answer_requests, call=call, model=self.name, embeds=self.embeds)
-        return Structured(call, self.config.schema_retries)
+    def _deliver(self, call: HandlerCall, given: ModelInput, answer: Answer) -> object:
+        """Send an answer to the row's online caller, if it has one, and return the task's result."""
+        self._unknown_reasons.check(answer)
+        row = call.online.rows[given.row]
+        if call.has_responses:
+            answer = call.conversations.marked(row, answer, online=given.at_most_once)
+        result = with_thinking(call.online.result(given.row, result_of(answer)), answer)
+        if call.has_responses and isinstance(answer, ModelOutput):
+            response = call.online.response(given.row, answer.value)
+            call.conversations.keep(row, call.context.tenants[given.row], response)
+        return call.meter.metered(given.row, answer, result)
 
-    async def _call(
-        self, meter: Meter, online: OnlineRows, context: Context, inputs: Sequence[ModelInput]
-    ) -> Sequence[ModelOutput | Exception]:
+    async def _send(self, call: HandlerCall, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
         """Send inputs to the model, and count what its answers used."""
-        call: Call = self.pool.answer
+        send: Call = self.pool.answer
         if self.embeds:
-            call = partial(self.pool.answer, embeds=True)
-        elif online:
-            call = partial(online.generate, self.pool, meter)
+            send = partial(self.pool.answer, embeds=True)
+        elif call.online:
+            send = partial(call.online.generate, self.pool, call.meter)
         if self._spans is not None:
-            call = partial(self._spans.call, call, context._attempts)  # noqa: SLF001  # not part of its public API
-        outputs = await meter.call(call, inputs)
+            send = partial(self._spans.call, send, call.attempts)
+        outputs = await call.meter.call(send, inputs)
         self.limits.observe(inputs, outputs)
-        check = partial(checked_answer, from_provider=self.backend.remote)
-        return [check(given, each, online=given.row in online) for given, each in zip(inputs, outputs, strict=True)]
+        return [
+            checked_answer(given, output, from_provider=self.backend.remote, online=given.row in call.online)
+            for given, output in zip(inputs, outputs, strict=True)
+        ]
 
     def _checked(self, row: object, at: int, asked: "ServedModel", context: Context) -> ModelInput | Exception:
         once = context.at_most_once

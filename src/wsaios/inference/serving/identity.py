@@ -34,7 +34,9 @@ def model_identity(model: ServedModel) -> dict[str, Any]:
         "schema": config.schema,
     }
     # Empty settings are left out, so that adding a new one does not change existing keys.
-    return {"backend": config.backend, "api": backend.api} | {name: each for name, each in settings.items() if each}
+    return {"backend": config.backend, "api": backend.api} | {
+        name: setting for name, setting in settings.items() if setting
+    }
 
 
 def field_order(config: ModelConfig) -> str | None:
@@ -43,7 +45,7 @@ def field_order(config: ModelConfig) -> str | None:
     A model writes the fields in that order. A parameter such as ``response_format`` may hold a schema too.
     """
     values = (config.schema, *(config.params[name] for name in sorted(config.params)))
-    tables = [each for each in values if isinstance(each, dict) and '"properties"' in json.dumps(each, default=str)]
+    tables = [table for table in values if isinstance(table, dict) and '"properties"' in json.dumps(table, default=str)]
     return fingerprint(json.dumps(tables, default=str)) if tables else None
 
 
@@ -66,9 +68,9 @@ def model_revision(model: ServedModel) -> str | None:
 
 def serving_revisions(handler: str, serving: Serving) -> dict[str, str]:
     """Return the revision of which endpoints get a model's calls, by its name; none unless there are several."""
-    weighted = [each for each in serving.endpoints if each.weighted]
-    names = sorted({each.name for each in weighted})
-    ids = sorted({each.id for each in weighted})
+    weighted = [endpoint for endpoint in serving.endpoints if endpoint.weighted]
+    names = sorted({endpoint.name for endpoint in weighted})
+    ids = sorted({endpoint.id for endpoint in weighted})
     revision = f"{_CHOICE}{fingerprint(names)}/{fingerprint(ids)}"
     return {f"endpoints of {handler}": revision} if len(serving.endpoints) > 1 else {}
 
@@ -81,7 +83,9 @@ def chooses_other_models(before: str, now: str) -> bool:
 def cache_scope(model: ServedModel) -> str:
     """Return a fingerprint that only models with the same answers share."""
     if model.backend.remote:
-        shares = [(each.base_url.rstrip("/"), each.model, each.weight) for each in model.backend.endpoints]
+        shares = [
+            (endpoint.base_url.rstrip("/"), endpoint.model, endpoint.weight) for endpoint in model.backend.endpoints
+        ]
         return fingerprint([model.backend.api, shares])
     # Two instances of a class may differ in ways that only their names show.
     return fingerprint([model.name, model_identity(model), model_revision(model)])
@@ -95,7 +99,7 @@ def source_revision(name: str, function: object) -> str | None:
 
 def changes(before: Mapping[str, str], now: Mapping[str, str]) -> list[str]:
     """Describe each handler whose revision differs, as in "the source of job:ask". Unknown revisions are skipped."""
-    changed = [name for name, each in now.items() if before.get(name, each) != each]
+    changed = [name for name, setting in now.items() if before.get(name, setting) != setting]
     return [
         f"the {'scheduler' if has_moved(before[name], now[name]) else now[name].partition(':')[0]} of {name}"
         for name in changed

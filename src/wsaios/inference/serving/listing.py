@@ -32,17 +32,17 @@ class ListedModel(msgspec.Struct, frozen=True):
 
 def list_models(config: Config) -> list[ListedModel]:
     """Return the models of a configuration, followed by the built-in one."""
-    found = [_listed(name, model, config) for name, model in config.models.items()]
+    listed = [_listed(name, model, config) for name, model in config.models.items()]
     if MINILM not in config.models:
         place = "this machine" if downloaded() else f"this machine, after `wsaios model pull {MINILM}`"
-        found.append(ListedModel(MINILM, "built in", place))
-    return found
+        listed.append(ListedModel(MINILM, "built in", place))
+    return listed
 
 
 def _listed(name: str, model: ModelConfig, config: Config) -> ListedModel:
     endpoints = endpoints_of(name_on_server(name, model.backend), model) if model.backend in ON_SERVER else []
-    lanes = [f"lane {lane}" for lane, each in config.lanes.items() if f"{MODEL}{name}" in each.handlers]
-    runs_on = ", ".join(public_url(each.base_url) for each in endpoints) or ", ".join(lanes) or "this machine"
+    lanes = [f"lane {lane}" for lane, settings in config.lanes.items() if f"{MODEL}{name}" in settings.handlers]
+    runs_on = ", ".join(public_url(endpoint.base_url) for endpoint in endpoints) or ", ".join(lanes) or "this machine"
     if (own := own_price(name, model, config)) is not None:
         price: PriceList | None = own.price_list()
     else:

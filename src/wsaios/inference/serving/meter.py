@@ -80,7 +80,7 @@ class Meter:
 
     def _count(self, inputs: Sequence[ModelInput], outputs: Sequence[ModelOutput | BaseException]) -> None:
         # One row's share of an embeddings request may be 0, but a server that reports 0 for all has not counted.
-        reported = any(tokens_of(each) for each in map(_answer_in, outputs) if each is not None)
+        reported = any(tokens_of(answer) for answer in map(_answer_in, outputs) if answer is not None)
         for given, output in zip(inputs, outputs, strict=False):
             answer = _answer_in(output)
             pieces = self._pieces.pop(given.row, [])
@@ -134,7 +134,7 @@ def _answer_in(output: ModelOutput | BaseException) -> ModelOutput | None:
 
 def _counts_in(pieces: Sequence[object]) -> ModelOutput:
     """Return the last token counts in the chunks of an unfinished stream. Anthropic counts the input in the first."""
-    last = next((each for each in reversed(pieces) if isinstance(each, dict) and each.get("usage")), {})
+    last = next((piece for piece in reversed(pieces) if isinstance(piece, dict) and piece.get("usage")), {})
     counts = counted(None, None, last.get("usage"), last.get("service_tier"))
     return replace(counts, output_tokens=counts.output_tokens or None)
 

@@ -1,4 +1,4 @@
-"""Answer the rows of a model's call whose callers are waiting for them, past the ledger."""
+"""Send the answers of online calls straight to their callers, without storing them in the ledger."""
 
 # ruff: noqa: SLF001  # emitting is not part of the public API of `Context`
 
@@ -61,13 +61,13 @@ class OnlineRows:
         self._context = context
         self._replies: dict[int, _Reply] = {}
         for at, row in enumerate(rows):
-            if (found := online_call(row)) is not None:
-                request, address, streamed = found
+            if (call := online_call(row)) is not None:
+                request, address, streamed = call
                 self.rows[at] = request
                 self._replies[at] = _Reply(_Sender(context, at, address), request if streamed else None, model)
 
     def __bool__(self) -> bool:
-        """Return whether there is any."""
+        """Return whether any row is an online call."""
         return bool(self._replies)
 
     def __contains__(self, row: int) -> bool:
@@ -76,7 +76,7 @@ class OnlineRows:
 
     @property
     def streamed(self) -> bool:
-        """Whether any is streamed. A provider's stream leaves no whole response for a cache."""
+        """Whether any row is streamed. A provider's stream leaves no whole response for a cache."""
         return any(reply.chunks for reply in self._replies.values())
 
     def result(self, row: int, value: Any) -> Any:

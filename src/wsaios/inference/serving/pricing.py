@@ -23,22 +23,24 @@ def own_price(name: str, model: ModelConfig, config: Config) -> Price | None:
     """
     known_as = model.model or name_on_server(name, model.backend)
     price = model.price or config.prices.get(name) or config.prices.get(known_as)
-    names = [model.family] if model.family else [each.model or known_as for each in model.endpoints] or [known_as]
-    if price is None or price.cache_write is not None or not any(rules_of(each).breakpoints for each in names):
+    names = (
+        [model.family] if model.family else [endpoint.model or known_as for endpoint in model.endpoints] or [known_as]
+    )
+    if price is None or price.cache_write is not None or not any(rules_of(known).breakpoints for known in names):
         return price
     return replace(price, cache_write=price.input * _CACHE_WRITE_FACTOR)
 
 
 def provider_price(endpoints: Sequence[EndpointConfig]) -> PriceList | None:
     """Return the published price if all endpoints have the same, since any of them may answer."""
-    found = [published_price(each.base_url, each.model or "") for each in endpoints]
-    rates = {None if each is None else each.periods for each in found}
-    return found[0] if len(rates) == 1 else None
+    prices = [published_price(endpoint.base_url, endpoint.model or "") for endpoint in endpoints]
+    rates = {None if price is None else price.periods for price in prices}
+    return prices[0] if len(rates) == 1 else None
 
 
 def why_unpriced(endpoints: Sequence[EndpointConfig]) -> str:
     """Return what keeps a model without a price from getting a published one; empty if there can be none."""
-    if not installed() and any(is_public(each.base_url) for each in endpoints):
+    if not installed() and any(is_public(endpoint.base_url) for endpoint in endpoints):
         return f"providers' published prices need the extra [prices]; run: {install_command('prices')}"
     if provider_price(endpoints) is not None:
         return 'its published price is in US dollars, and is used only if all your prices have currency = "USD"'

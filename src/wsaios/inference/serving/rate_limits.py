@@ -72,9 +72,9 @@ class RateLimits:
 
     def announce(self, per_minute: Mapping[str, float]) -> None:
         """Take note of the limits that the server sent with a response, by unit."""
-        found = {**self._per_minute, **per_minute, **self._given}
-        if found != self._per_minute:
-            self._per_minute = found
+        merged = {**self._per_minute, **per_minute, **self._given}
+        if merged != self._per_minute:
+            self._per_minute = merged
             self._changed()
 
     def observe(self, inputs: Sequence[ModelInput], outputs: Sequence[ModelOutput | Exception]) -> None:

@@ -6,7 +6,6 @@ import os
 import time
 from collections.abc import Callable, Collection, Container, Mapping
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar, cast
 
@@ -122,7 +121,7 @@ def _take_key_function(backend: object, options: dict[str, Any]) -> object:
 
 def completed(name: str, model: ModelConfig, config: Config) -> ModelConfig:
     """Return a model's settings with its schema read, whole paths, and the price from ``[prices]`` if it has none."""
-    endpoints = tuple(_with_key_path(each, config.folder) for each in model.endpoints)
+    endpoints = tuple(_with_key_path(endpoint, config.folder) for endpoint in model.endpoints)
     model = msgspec.structs.replace(_with_key_path(model, config.folder), endpoints=endpoints)
     if isinstance(model.schema, str):
         model = msgspec.structs.replace(model, schema=read_schema(model.schema, config.folder))
@@ -209,7 +208,9 @@ class Models:
     def describe_prices(self) -> dict[str, str]:
         """Return the current price and its source, for each model that has one."""
         now_us = time.time_ns() // 1000
-        return {name: format_price(each.price, now_us) for name, each in self.served.items() if each.price is not None}
+        return {
+            name: format_price(model.price, now_us) for name, model in self.served.items() if model.price is not None
+        }
 
     def why_unpriced(self, name: str) -> str:
         """Return what keeps a model without a price from getting a published one; empty if there can be none."""
@@ -219,12 +220,12 @@ class Models:
         """Create a model from `completed` settings, without adding it."""
         backend = self._backend(name, config, source)
         pool = Pool(name, config, backend.create, self._budget, self._log.warning)
-        running = config.running or backend.running or config.pool_size
-        model = ServedModel(name, config, backend, pool, running, config.batch_size or backend.batch_size)
-        model.stored = StoredResponses(self._answers)
-        model.conversations = Conversations(self._memory, config.conversation_memory_s)
-        if config.cache:
-            model.cache = AnswerCache(self._answers, partial(cache_scope, model), config.cache_ttl_s)
+        cache = AnswerCache(self._answers, lambda: cache_scope(model), config.cache_ttl_s) if config.cache else None
+        stored = StoredResponses(self._answers)
+        conversations = Conversations(self._memory, config.conversation_memory_s)
+        model: ServedModel = ServedModel(
+            name, config, backend, pool, cache=cache, stored=stored, conversations=conversations
+        )
         return model
 
     def retire(self, name: str) -> None:
@@ -233,7 +234,8 @@ class Models:
         if model is None:
             return
         model.limits.detach()
-        self._retired[model], preloading = None, self._preloading.pop(name, None)
+        self._retired[model] = None
+        preloading = self._preloading.pop(name, None)
 
         def begin() -> None:
             if model in self._retired:

@@ -28,8 +28,8 @@ class ModelSpans:
 
     async def call(self, call: Call, attempts: Sequence[Attempt], inputs: Sequence[ModelInput]) -> Sequence[Answer]:
         """Await `call` within the span of the first sampled row, which a model's server then gets."""
-        found = {given.row: parse_traceparent(attempts[given.row].traceparent) for given in inputs}
-        parents = {row: parent for row, parent in found.items() if parent is not None and parent.sampled}
+        traces = {given.row: parse_traceparent(attempts[given.row].traceparent) for given in inputs}
+        parents = {row: parent for row, parent in traces.items() if parent is not None and parent.sampled}
         if not parents:
             return await call(inputs)
         spans = {row: parent.child(secrets.token_hex(8)) for row, parent in parents.items()}
@@ -45,8 +45,8 @@ class ModelSpans:
             end_us = time.time_ns() // 1000
             for row, span in spans.items():
                 own = [answer for given, answer in zip(inputs, answers, strict=False) if given.row == row]
-                failed = next((type(each).__name__ for each in own if isinstance(each, BaseException)), None)
-                attributes = self._attributes | _usage([each for each in own if isinstance(each, ModelOutput)])
+                failed = next((type(answer).__name__ for answer in own if isinstance(answer, BaseException)), None)
+                attributes = self._attributes | _usage([answer for answer in own if isinstance(answer, ModelOutput)])
                 self._emit(Span(self._name, span, parents[row], start_us, end_us, attributes, failed, "CLIENT"))
         return outputs
 
@@ -57,11 +57,11 @@ async def _within(span: TraceContext, call: Call, inputs: Sequence[ModelInput]) 
 
 
 def _usage(outputs: list[ModelOutput]) -> Attributes:
-    found = Attributes()
-    if any(each.input_tokens is not None for each in outputs):
-        found["gen_ai.usage.input_tokens"] = sum(safe_count(each.input_tokens) for each in outputs)
-    if any(each.output_tokens is not None for each in outputs):
-        found["gen_ai.usage.output_tokens"] = sum(safe_count(each.output_tokens) for each in outputs)
-    if reasons := [safe_name(each.finish_reason) for each in outputs if each.finish_reason]:
-        found["gen_ai.response.finish_reasons"] = reasons
-    return found
+    attributes = Attributes()
+    if any(output.input_tokens is not None for output in outputs):
+        attributes["gen_ai.usage.input_tokens"] = sum(safe_count(output.input_tokens) for output in outputs)
+    if any(output.output_tokens is not None for output in outputs):
+        attributes["gen_ai.usage.output_tokens"] = sum(safe_count(output.output_tokens) for output in outputs)
+    if reasons := [safe_name(output.finish_reason) for output in outputs if output.finish_reason]:
+        attributes["gen_ai.response.finish_reasons"] = reasons
+    return attributes

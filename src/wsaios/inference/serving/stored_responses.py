@@ -43,15 +43,15 @@ class StoredResponses:
         ledger = self._records()
         records = ledger and ledger.sibling(RESPONSE_IDS)
         checked = [await _confined(given, tenants[given.row], records, has_api=has_api) for given in inputs]
-        allowed = [each for each in checked if isinstance(each, ModelInput)]
+        allowed = [given for given in checked if isinstance(given, ModelInput)]
         outputs = iter(await call(allowed) if allowed else ())
-        answers = [next(outputs) if isinstance(each, ModelInput) else each for each in checked]
+        answers = [next(outputs) if isinstance(given, ModelInput) else given for given in checked]
         keys = [
-            _key(tenants[given.row], each)
+            _key(tenants[given.row], stored_id)
             for given, answer in zip(inputs, answers, strict=True)
             if is_responses(given) and isinstance(answer, ModelOutput)
             if not str(answer.value.get("id")).startswith(TRANSLATED_PREFIX)
-            for each in created_ids(answer.value)
+            for stored_id in created_ids(answer.value)
         ]
         if keys and records is not None:
             expires_us = round((time.time() + _KEPT_S) * 1e6)
@@ -66,10 +66,10 @@ async def _confined(
 ) -> ModelInput | Exception:
     if given.request is None or not is_responses(given):
         return given
-    ids = {_key(tenant, each): each for each in mentioned_ids(given.request.body)}
-    found = await records.get_many(ids) if ids and records is not None else {}
+    ids = {_key(tenant, stored_id): stored_id for stored_id in mentioned_ids(given.request.body)}
+    owned = await records.get_many(ids) if ids and records is not None else {}
     try:
-        body = confined(given.request.body, {ids[key] for key in found})
+        body = confined(given.request.body, {ids[key] for key in owned})
     except InvalidInput as error:
         if error.field == "previous_response_id" and not has_api:
             return response_not_found(given.request.body[error.field])

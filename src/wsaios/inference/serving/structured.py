@@ -44,13 +44,13 @@ class Structured:
         while pending:
             again = {}
             for at in pending:
-                found = await judged(inputs[at], answers[at], asked, self._retries)
-                if isinstance(found, ModelInput):
-                    again[at] = found
+                verdict = await judged(inputs[at], answers[at], asked, self._retries)
+                if isinstance(verdict, ModelInput):
+                    again[at] = verdict
                 else:
-                    answers[at] = found
+                    answers[at] = verdict
             pending = list(again)
-            asked = asked + 1
+            asked += 1
             for at, answer in zip(pending, await self._ask_again(list(again.values())), strict=True):
                 answers[at] = answer
         return answers

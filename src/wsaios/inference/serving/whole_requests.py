@@ -23,11 +23,11 @@ async def answer_requests(inputs: Sequence[ModelInput], *, call: Call, model: st
     if all(given.request is None for given in inputs):
         return await call(inputs)
     split = [_split(given, embeds=embeds) for given in inputs]
-    parts = [part for each in split if isinstance(each, list) for part in each]
+    parts = [part for row_parts in split if isinstance(row_parts, list) for part in row_parts]
     outputs = iter(await call(parts) if parts else ())
     return [
-        _join(given, list(islice(outputs, len(each))), model) if isinstance(each, list) else each
-        for given, each in zip(inputs, split, strict=True)
+        _join(given, list(islice(outputs, len(row_parts))), model) if isinstance(row_parts, list) else row_parts
+        for given, row_parts in zip(inputs, split, strict=True)
     ]
 
 
@@ -46,9 +46,9 @@ def _split(given: ModelInput, *, embeds: bool) -> list[ModelInput] | Exception:
 
 
 def _join(given: ModelInput, answers: list[Answer], model: str) -> Answer:
-    outputs = [each for each in answers if isinstance(each, ModelOutput)]
+    outputs = [answer for answer in answers if isinstance(answer, ModelOutput)]
     if given.request is None or len(outputs) < len(answers):
-        return next((each for each in answers if isinstance(each, Exception)), answers[0])
+        return next((answer for answer in answers if isinstance(answer, Exception)), answers[0])
     unique = secrets.token_hex(12)
     now_s = int(time.time())
     try:

@@ -66,7 +66,7 @@ class WorkerModel(Instance):
         self._group = processes.Group(self._process.pid)
         self._reading = asyncio.create_task(self._read(reader))
         try:
-            (reply,) = [each async for each in self._ask(self._load)]
+            (reply,) = [message async for message in self._ask(self._load)]
         except BaseException as error:
             await self.unload()
             if isinstance(error, ModelError | ModelCrashed):
@@ -109,8 +109,10 @@ class WorkerModel(Instance):
                     if not on_piece(reply.index, reply.piece):
                         self._writer.write(framed(Cancel(number, reply.index)))
         return [
-            msgspec.structs.replace(each, value=text + each.value) if text and isinstance(each, ModelOutput) else each
-            for text, each in zip(texts, _outputs_of(reply), strict=True)
+            msgspec.structs.replace(output, value=text + output.value)
+            if text and isinstance(output, ModelOutput)
+            else output
+            for text, output in zip(texts, _outputs_of(reply), strict=True)
         ]
 
     async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
@@ -118,7 +120,7 @@ class WorkerModel(Instance):
         return await self._outputs("embed", inputs)
 
     async def _outputs(self, method: Method, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
-        (reply,) = [each async for each in self._ask(Run(next(self._numbers), method, list(inputs)))]
+        (reply,) = [message async for message in self._ask(Run(next(self._numbers), method, list(inputs)))]
         return _outputs_of(reply)
 
     async def _ask(self, request: Load | Run) -> AsyncGenerator[Reply, None]:
@@ -173,7 +175,7 @@ class WorkerModel(Instance):
 
 
 def _start(descriptor: int) -> "subprocess.Popen[bytes]":
-    boot = json.dumps([[str(each) for each in sys.path], descriptor, os.getpid()])
+    boot = json.dumps([[str(folder) for folder in sys.path], descriptor, os.getpid()])
     # Its output must not mix with a command's results.
     return subprocess.Popen(  # noqa: S603  # runs this interpreter with fixed arguments
         [sys.executable, "-u", "-c", _BOOT, boot],
@@ -184,4 +186,4 @@ def _start(descriptor: int) -> "subprocess.Popen[bytes]":
 
 
 def _outputs_of(reply: Reply) -> list[ModelOutput | Exception]:
-    return [each.exception() if isinstance(each, Failure) else each.output for each in reply.results]
+    return [outcome.exception() if isinstance(outcome, Failure) else outcome.output for outcome in reply.results]

@@ -63,7 +63,9 @@ class AuditLog:
         )
         value = msgspec.json.encode(entry)
         # Two copies, so that one tenant's entries and all entries are each a range of keys.
-        return [RecordChange(self._records.collection, f"{each}/{entry.id}", value) for each in (identity.tenant, _ALL)]
+        return [
+            RecordChange(self._records.collection, f"{tenant}/{entry.id}", value) for tenant in (identity.tenant, _ALL)
+        ]
 
     async def entries(self, tenant: str = "", before: str = "", limit: int = 100) -> list[AuditEntry]:
         """Return up to `limit` entries of a tenant (empty: of all), newest first and older than the id `before`."""

@@ -61,7 +61,7 @@ def _violations(errors: Iterable[jsonschema_rs.ValidationError], at: Location) -
         location = (*at, *error.instance_path)
         missing = getattr(error.kind, "property", None)
         unexpected = getattr(error.kind, "unexpected", None)
-        branches = [each for each in getattr(error.kind, "context", ()) if not _wants_null(each)]
+        branches = [branch for branch in getattr(error.kind, "context", ()) if not _wants_null(branch)]
         if missing is not None:
             yield Violation((*location, missing), "is missing", missing=True)
         elif unexpected and isinstance(error.instance, dict):
@@ -87,7 +87,7 @@ class Catalog:
 
     def handlers(self) -> list[HandlerView]:
         """Return all handlers, ordered by name."""
-        return [found for name in sorted(self._names()) if (found := self._find(name)) is not None]
+        return [handler for name in sorted(self._names()) if (handler := self._find(name)) is not None]
 
     def schema(self, handler: str) -> Schema | None:
         """Return the schema of a handler's arguments, or None if there is no such handler.
@@ -113,16 +113,16 @@ class Catalog:
         """Check the rows of a batch as `check` does. Rows are counted from 0, as in the JSON array."""
         schema = self.schema(handler)
         if schema is not None:
-            refuse(each for index, row in enumerate(rows) for each in schema.violations(row, ("rows", index)))
+            refuse(violation for index, row in enumerate(rows) for violation in schema.violations(row, ("rows", index)))
 
 
 def refuse(violations: Iterable[Violation]) -> None:
     """Raise InvalidValues with the first `MAX_VIOLATIONS` violations, if there is any."""
-    found = list(islice(violations, MAX_VIOLATIONS))
-    if found:
-        location, message, missing = found[0]
-        more = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
-        wrong = [(_pointer(each.location), each.message) for each in found]
+    reported = list(islice(violations, MAX_VIOLATIONS))
+    if reported:
+        location, message, missing = reported[0]
+        more = f" (and {len(reported) - 1} more)" if len(reported) > 1 else ""
+        wrong = [(_pointer(violation.location), violation.message) for violation in reported]
         code = "missing_required_parameter" if missing else None
         raise InvalidValues(".".join(map(str, location)) or "body", message + more, wrong, code=code)
 

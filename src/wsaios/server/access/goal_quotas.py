@@ -18,7 +18,7 @@ async def enforcing(responder: requests.Responder, quotas: Quotas) -> AsyncItera
 
     Also keep the measurements current for the work that the scheduler creates by itself.
     """
-    tasks = [asyncio.ensure_future(each) for each in (_enforce(responder, quotas), quotas.keep_fresh())]
+    tasks = [asyncio.ensure_future(coroutine) for coroutine in (_enforce(responder, quotas), quotas.keep_fresh())]
     try:
         yield
     finally:

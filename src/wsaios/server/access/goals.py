@@ -38,7 +38,9 @@ async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
             raise Forbidden("all tenants share the optimizer's templates; give the goal its own `strategies`")
         if given.state_key or _STATE.search(given.metric or ""):
             raise Forbidden("all tenants share the state; give a metric over `result` or `results` instead")
-    strategies = [await _strategy(caller, each, number) for number, each in enumerate(given.strategies, start=1)]
+    strategies = [
+        await _strategy(caller, strategy, number) for number, strategy in enumerate(given.strategies, start=1)
+    ]
     options = request.options | {"strategies": strategies} if strategies else request.options
     priority = priority if request.priority is None else request.priority
     await caller.quotas.check_usage(own["tenant"])
@@ -62,8 +64,8 @@ async def cycles(caller: Caller, request: requests.GoalCycles) -> list[Cycle]:
 async def _check(caller: Caller, goal: str) -> GoalView:
     if not goal:
         raise InvalidInput("goal", "must be the id of a goal")
-    (found,) = await caller.forward(requests.ListGoals(goal, caller.tenant_filter("")))
-    return found
+    (view,) = await caller.forward(requests.ListGoals(goal, caller.tenant_filter("")))
+    return view
 
 
 async def _strategy(caller: Caller, given: dict[str, Any], number: int) -> dict[str, Any]:

@@ -29,11 +29,11 @@ class Guard(Caller):
             return await answer
 
         async def audited() -> A:
-            found = await answer
+            reply = await answer
             change = rule.audit and rule.audit(request)
             if change and (self.identity.role >= Role.OPERATOR or decides_approval(request)):
                 await self.audit(*change)
-            return found
+            return reply
 
         # A caller must not avoid the log by disconnecting once the change is made.
         task = asyncio.ensure_future(audited())

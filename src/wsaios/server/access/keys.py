@@ -79,10 +79,10 @@ class Keys:
 
     async def list(self) -> list[ApiKey]:
         """Return all keys, oldest first."""
-        found: list[ApiKey] = []
-        while page := await self._records.scan(after=found[-1].id if found else "", limit=_PAGE):
-            found += [_DECODER.decode(record.value).key for record in page]
-        return sorted(found, key=lambda key: key.created_at)
+        keys: list[ApiKey] = []
+        while page := await self._records.scan(after=keys[-1].id if keys else "", limit=_PAGE):
+            keys += [_DECODER.decode(record.value).key for record in page]
+        return sorted(keys, key=lambda key: key.created_at)
 
     async def revoke(self, key: str, *, by: Identity) -> ApiKey:
         """Revoke a key, given itself or by its id. Once this returns, no server accepts it.
@@ -123,8 +123,8 @@ class Keys:
 
 def id_of(text: str) -> str:
     """Return the id of a key, or an empty string if `text` is no key."""
-    found = KEY.fullmatch(text)
-    return f"key_{found[1]}" if found else ""
+    match = KEY.fullmatch(text)
+    return f"key_{match[1]}" if match else ""
 
 
 def _hash(text: str) -> str:

@@ -96,13 +96,13 @@ class Meter:
         began_s = time.monotonic()
         added = self.added
         pending = self.pending
-        found, self._retry_after_s = await self._measure()
+        total, self._retry_after_s = await self._measure()
         self.added -= added
         self.wanted = self.wanted and self.added > 0
         # The query may have seen any part of what was being submitted while it ran, and that must not count twice.
         # Within that range, the earlier estimate stands.
         overlap = max(pending, self.pending + self.added)
-        self._measured = min(found, max(found - overlap, self._measured + added))
+        self._measured = min(total, max(total - overlap, self._measured + added))
         self._next_s = began_s + (time.monotonic() - began_s) / _MAX_QUERY_SHARE
         self._stale_s = max(self._next_s, began_s + _MAX_AGE_S)
 

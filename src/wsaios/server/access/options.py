@@ -18,9 +18,9 @@ def call_options(caller: Caller, handler: str, options: Mapping[str, Any]) -> di
     """
     then = options.get("then")
     handlers = [handler] if then is None else [handler, *(stage.handler for stage in stages_of(handler, then))]
-    found = run_options(caller, options)
-    check_call(caller, [*handlers, *cheap_handlers(options)], found)
-    return found
+    allowed = run_options(caller, options)
+    check_call(caller, [*handlers, *cheap_handlers(options)], allowed)
+    return allowed
 
 
 def run_options(caller: Caller, options: Mapping[str, Any]) -> dict[str, Any]:
@@ -29,18 +29,18 @@ def run_options(caller: Caller, options: Mapping[str, Any]) -> dict[str, Any]:
     Raises:
         Forbidden: they name another tenant, or the priority is too high.
     """
-    found = dict(options)
+    scoped = dict(options)
     asked = options.get("tenant")
     tenant = caller.identity.tenant if asked is None else caller.tenant_filter(check_name("tenant", asked))
-    found["tenant"] = tenant
+    scoped["tenant"] = tenant
     highest = caller.max_priority_of(tenant)
     priority = options.get("priority")
     if highest is not None:
         if isinstance(priority, int) and priority > highest:
             raise Forbidden(f"priority {priority} is above {highest}, the highest for the tenant {tenant!r}")
         if priority is None and highest < 0:
-            found["priority"] = highest
-    return found
+            scoped["priority"] = highest
+    return scoped
 
 
 def check_call(caller: Caller, handlers: Sequence[str], options: dict[str, Any]) -> None:

@@ -50,7 +50,7 @@ class Quotas:
     @property
     def bounds_usage(self) -> bool:
         """Whether `check_usage` can fail for any tenant."""
-        return any((each.tokens, each.cost, each.stored_bytes) != (None,) * 3 for each in self._quotas.values())
+        return any((quota.tokens, quota.cost, quota.stored_bytes) != (None,) * 3 for quota in self._quotas.values())
 
     def check_batch(self, tenant: str, rows: int) -> None:
         """Raise `Forbidden` if a batch has more rows than may wait at once, so that no retry could succeed."""

@@ -28,7 +28,7 @@ class LocalWindows:
     def hit(self, subject: str, rate: Rate, now_s: float) -> float:
         """Count a request and return 0 or, if the window is full, return the seconds until it has room."""
         if now_s >= self._sweep_s:
-            self._expiries = {name: each for name, each in self._expiries.items() if each[-1] > now_s}
+            self._expiries = {name: expiries_s for name, expiries_s in self._expiries.items() if expiries_s[-1] > now_s}
             self._sweep_s = now_s + _SWEEP_S
         window = self._expiries.get(subject)
         if window is None:
@@ -60,7 +60,7 @@ class RedisWindows:
         except ImportError as error:
             raise MissingExtra("limits, which shares request limits through Redis,", "redis") from error
         # Celery's manual spells this option differently from redis-py's.
-        url = re.sub(r"(?<=[?&]ssl_cert_reqs=)CERT_(\w+)", lambda found: found[1].lower(), url)
+        url = re.sub(r"(?<=[?&]ssl_cert_reqs=)CERT_(\w+)", lambda match: match[1].lower(), url)
         try:
             pool: Any = BlockingConnectionPool.from_url(url, max_connections=32)
             pool.make_connection()

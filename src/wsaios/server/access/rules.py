@@ -68,7 +68,7 @@ async def _usage(caller: Caller, request: requests.GetUsage) -> Any:
 
 
 async def _batches(caller: Caller, request: requests.ListBatches) -> Any:
-    return [_shown(caller, each) for each in await of_tenant(caller, request)]
+    return [_shown(caller, batch) for batch in await of_tenant(caller, request)]
 
 
 async def _batch_status(caller: Caller, request: requests.BatchStatusOf) -> BatchView:
@@ -135,8 +135,8 @@ async def _written_files(caller: Caller, request: requests.WrittenFilesOf) -> An
         raise InvalidInput("values", f"must have at most {_MAX_WRITTEN_BYTES} bytes")
     keys = {caller.token(key): key for key in request.keys}
     scoped = requests.WrittenFilesOf(list(keys), {caller.token(key): value for key, value in request.values.items()})
-    found = await caller.quotas.charge(caller.identity.tenant, 0, size_bytes, caller.forward, scoped)
-    return [replace(each, key=keys[each.key]) for each in found]
+    written = await caller.quotas.charge(caller.identity.tenant, 0, size_bytes, caller.forward, scoped)
+    return [replace(file, key=keys[file.key]) for file in written]
 
 
 async def _refuse(_: Caller, request: Any) -> None:
@@ -228,7 +228,9 @@ RULES: Final[dict[type, Rule]] = {
     requests.HandlerOf: Rule(Role.SUBMITTER, tasks.describe_handler),
     requests.BatchStatusOf: Rule(Role.VIEWER, _batch_status),
     requests.BatchDefine: Rule(Role.OPERATOR, owned("batch"), _defined),
-    requests.BatchDelete: Rule(Role.OPERATOR, _delete_batch, lambda each: ("delete", encode(each.batch, "batch"))),
+    requests.BatchDelete: Rule(
+        Role.OPERATOR, _delete_batch, lambda request: ("delete", encode(request.batch, "batch"))
+    ),
     requests.BatchEnd: Rule(Role.VIEWER, _batch_end),
     requests.BatchResults: Rule(Role.VIEWER, owned("batch")),
     requests.BatchRowsOf: Rule(Role.VIEWER, _batch_rows),
@@ -245,21 +247,27 @@ RULES: Final[dict[type, Rule]] = {
     requests.RunDefinition: Rule(Role.VIEWER, workflows.definition_of),
     requests.ListRuns: Rule(Role.VIEWER, workflows.runs),
     requests.SignalOn: Rule(Role.SUBMITTER, _signal_runs, audits_itself=True),
-    requests.PublishOn: Rule(Role.OPERATOR, workflows.publish, lambda each: ("publish", workflows.name_in(each))),
-    requests.RouteOn: Rule(Role.OPERATOR, workflows.route, lambda each: ("route", f"{each.name} {each.shares}")),
-    requests.StartRollout: Rule(Role.ADMIN, workflows.roll_out, lambda each: ("roll out", workflows.name_in(each))),
+    requests.PublishOn: Rule(Role.OPERATOR, workflows.publish, lambda request: ("publish", workflows.name_in(request))),
+    requests.RouteOn: Rule(
+        Role.OPERATOR, workflows.route, lambda request: ("route", f"{request.name} {request.shares}")
+    ),
+    requests.StartRollout: Rule(
+        Role.ADMIN, workflows.roll_out, lambda request: ("roll out", workflows.name_in(request))
+    ),
     requests.RolloutOf: Rule(Role.ADMIN, only_global),
     # A configuration names classes and environment variables, so applying one runs code and reads secrets.
     requests.ApplyConfig: NEVER,
     requests.ListConfigVersions: Rule(Role.ADMIN, only_global),
     requests.PublishedOf: Rule(Role.VIEWER, workflows.published),
     requests.ListPublished: Rule(Role.VIEWER, workflows.all_published),
-    requests.DeclareTrigger: Rule(Role.OPERATOR, triggers.declare, lambda each: ("declare trigger", each.spec.name)),
-    requests.TriggerAct: Rule(Role.OPERATOR, triggers.act, lambda each: (f"{each.verb} trigger", each.name)),
+    requests.DeclareTrigger: Rule(
+        Role.OPERATOR, triggers.declare, lambda request: ("declare trigger", request.spec.name)
+    ),
+    requests.TriggerAct: Rule(Role.OPERATOR, triggers.act, lambda request: (f"{request.verb} trigger", request.name)),
     requests.ListTriggers: Rule(Role.VIEWER, triggers.views),
     requests.EmitEvent: Rule(Role.SUBMITTER, triggers.emit),
-    requests.AddGoal: Rule(Role.OPERATOR, goals.add, lambda each: ("add goal", each.desc[:200])),
-    requests.GoalAct: Rule(Role.OPERATOR, goals.act, lambda each: (f"{each.verb} goal", each.goal)),
+    requests.AddGoal: Rule(Role.OPERATOR, goals.add, lambda request: ("add goal", request.desc[:200])),
+    requests.GoalAct: Rule(Role.OPERATOR, goals.act, lambda request: (f"{request.verb} goal", request.goal)),
     requests.ListGoals: Rule(Role.VIEWER, of_tenant),
     requests.GoalCycles: Rule(Role.VIEWER, goals.cycles),
     requests.OrderBy: Rule(Role.VIEWER, settings.order_by, _ordered),
@@ -279,6 +287,6 @@ RULES: Final[dict[type, Rule]] = {
     requests.GetUsage: Rule(Role.VIEWER, _usage),
     requests.ListAlerts: Rule(Role.ADMIN, only_global),
     requests.ListWorkers: Rule(Role.ADMIN, only_global),
-    requests.DrainWorker: Rule(Role.ADMIN, only_global, lambda each: ("drain worker", each.worker)),
+    requests.DrainWorker: Rule(Role.ADMIN, only_global, lambda request: ("drain worker", request.worker)),
     requests.Flush: Rule(Role.VIEWER, lambda caller, request: caller.forward(request)),
 }

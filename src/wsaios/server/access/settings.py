@@ -17,20 +17,20 @@ async def order_by(caller: Caller, request: requests.OrderBy) -> Ordering:
     """Change the ordering as a global admin, or read it without the weights of other tenants."""
     if changes_order(request):
         caller.require_global()
-    found = await caller.forward(request)
+    ordering = await caller.forward(request)
     tenant = caller.identity.tenant
-    if caller.is_global or found.fair is None:
-        return found
-    weights = {name: weight for name, weight in found.fair.weights.items() if name == tenant}
-    return replace(found, fair=replace(found.fair, weights=weights))
+    if caller.is_global or ordering.fair is None:
+        return ordering
+    weights = {name: weight for name, weight in ordering.fair.weights.items() if name == tenant}
+    return replace(ordering, fair=replace(ordering.fair, weights=weights))
 
 
 async def limit(caller: Caller, request: requests.LimitBy) -> list[LimitView]:
     """Change limits as a global admin, or read the limit of the caller's tenant."""
     if request.limits:
         caller.require_global()
-    found = await caller.forward(request)
+    views = await caller.forward(request)
     if caller.is_global:
-        return found
-    own = [view for view in found if view.limit.on == f"tenant:{caller.identity.tenant}"]
-    return own or [LimitView(view.limit) for view in found if view.limit.on == f"tenant:{EACH}"]
+        return views
+    own = [view for view in views if view.limit.on == f"tenant:{caller.identity.tenant}"]
+    return own or [LimitView(view.limit) for view in views if view.limit.on == f"tenant:{EACH}"]

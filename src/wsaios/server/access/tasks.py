@@ -153,10 +153,10 @@ async def find_batch(caller: Caller, request: requests.BatchFind) -> Batch | Non
 
 async def look_up_batch(caller: Caller, request: requests.BatchLookUp) -> FoundBatch | None:
     """Look up a batch among those that the caller's tenant opened."""
-    found = await caller.forward(requests.BatchLookUp(caller.token(request.key)))
-    if found is None or not (caller.is_global or found.batch.tenant == caller.identity.tenant):
+    match = await caller.forward(requests.BatchLookUp(caller.token(request.key)))
+    if match is None or not (caller.is_global or match.batch.tenant == caller.identity.tenant):
         return None
-    return replace(found, batch=replace(found.batch, key=request.key))
+    return replace(match, batch=replace(match.batch, key=request.key))
 
 
 async def resume_batch(caller: Caller, request: requests.BatchResume) -> Batch:
@@ -166,14 +166,14 @@ async def resume_batch(caller: Caller, request: requests.BatchResume) -> Batch:
     """
     if request.pauses_others:
         caller.require(Role.OPERATOR)
-    found = await find_batch(caller, requests.BatchFind(request.key))
-    if found is None:
+    existing = await find_batch(caller, requests.BatchFind(request.key))
+    if existing is None:
         raise UnknownBatch(request.key)
-    before = definition_of(found.meta)
-    was_stopped = STOP in found.meta
+    before = definition_of(existing.meta)
+    was_stopped = STOP in existing.meta
     scoped = replace(request, key=caller.token(request.key), restricted=caller.identity.role < Role.OPERATOR)
-    if found.ended.get(State.CANCELLED):  # such rows may run again, which counts like a replay
-        batch = await caller.quotas.charge(found.tenant, 1, 0, caller.forward, scoped)
+    if existing.ended.get(State.CANCELLED):  # such rows may run again, which counts like a replay
+        batch = await caller.quotas.charge(existing.tenant, 1, 0, caller.forward, scoped)
     else:
         batch = await caller.forward(scoped)
     after = definition_of(batch.meta)
@@ -244,17 +244,17 @@ async def close_stream(caller: Caller, request: requests.FollowEnd) -> None:
 async def why(caller: Caller, request: requests.WhyOf) -> Why:
     """Explain a task's wait without naming or counting the tasks of other tenants."""
     await caller.check_task(request.task)
-    found = await caller.forward(request)
+    explanation = await caller.forward(request)
     if caller.is_global:
-        return found
+        return explanation
     is_own = (
-        found.cause in {"no_scheduler", "cap"}
-        or (found.cause == "limit" and found.limit == f"tenant:{caller.identity.tenant}")
-        or (found.cause == "concurrency_key" and found.limit.startswith(caller.prefix))
+        explanation.cause in {"no_scheduler", "cap"}
+        or (explanation.cause == "limit" and explanation.limit == f"tenant:{caller.identity.tenant}")
+        or (explanation.cause == "concurrency_key" and explanation.limit.startswith(caller.prefix))
     )
-    if is_own or found.waits_for not in _SHARED_CAUSES:
-        return replace(found, ahead=None)
-    return replace(found, detail=_SHARED_CAUSES[found.waits_for], ahead=None, cause="", limit="")
+    if is_own or explanation.waits_for not in _SHARED_CAUSES:
+        return replace(explanation, ahead=None)
+    return replace(explanation, detail=_SHARED_CAUSES[explanation.waits_for], ahead=None, cause="", limit="")
 
 
 async def act(caller: Caller, request: requests.ActOn) -> Any:

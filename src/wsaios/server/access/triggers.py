@@ -67,10 +67,10 @@ async def views(caller: Caller, request: requests.ListTriggers) -> list[TriggerV
         for view in await caller.forward(requests.ListTriggers())
         if view.spec.owner == caller.identity.tenant and view.name.startswith(caller.prefix)
     ]
-    found = [view for view in own if request.name in {"", view.name}]
-    if request.name and not found:
+    matching = [view for view in own if request.name in {"", view.name}]
+    if request.name and not matching:
         raise UnknownTrigger(request.name, [view.name for view in own])
-    return found
+    return matching
 
 
 def _shown(caller: Caller, view: TriggerView) -> TriggerView:

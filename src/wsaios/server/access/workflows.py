@@ -120,15 +120,19 @@ async def stored_name(caller: Caller, name: str) -> str:
 
 async def published(caller: Caller, request: requests.PublishedOf) -> Published:
     """Return the versions of the tenant's workflow, or of the shared one."""
-    found = await caller.forward(requests.PublishedOf(await stored_name(caller, request.name)))
-    return replace(found, name=request.name)
+    workflow = await caller.forward(requests.PublishedOf(await stored_name(caller, request.name)))
+    return replace(workflow, name=request.name)
 
 
 async def all_published(caller: Caller, request: requests.ListPublished) -> list[Published]:
     """List the tenant's workflows, and the shared ones that have other names."""
-    found = await caller.forward(request)
-    visible = {each.name: each for each in found if ":" not in each.name}
-    visible |= {each.name.removeprefix(caller.prefix): each for each in found if each.name.startswith(caller.prefix)}
+    workflows = await caller.forward(request)
+    visible = {workflow.name: workflow for workflow in workflows if ":" not in workflow.name}
+    visible |= {
+        workflow.name.removeprefix(caller.prefix): workflow
+        for workflow in workflows
+        if workflow.name.startswith(caller.prefix)
+    }
     return [replace(visible[name], name=name) for name in sorted(visible)]
 
 
@@ -167,12 +171,12 @@ async def runs(caller: Caller, request: requests.ListRuns) -> list[RunView]:
     """List the tenant's runs."""
     tenant = caller.tenant_filter(request.tenant)
     name = request.workflow
-    found: list[RunView] = []
+    views: list[RunView] = []
     # The tenant's own workflow and a shared one can have the same name.
     for workflow in {name, name and caller.prefix + name}:
         page = await caller.forward(replace(request, tenant=tenant, workflow=workflow))
-        found += page
-    return [_shown(caller, view) for view in sorted(found, key=lambda view: view.id, reverse=True)[: request.limit]]
+        views += page
+    return [_shown(caller, view) for view in sorted(views, key=lambda view: view.id, reverse=True)[: request.limit]]
 
 
 def _shown(caller: Caller, view: RunView) -> RunView:

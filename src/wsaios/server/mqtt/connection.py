@@ -160,7 +160,7 @@ class Connection:
         else:
             self.max_packet_bytes = getattr(granted, "MaximumPacketSize", _MAX_PACKET_BYTES)
             options = SubscribeOptions(1, noLocal=True, retainHandling=SubscribeOptions.RETAIN_DO_NOT_SEND)
-            client.subscribe([(each, options) for each in self._filters])
+            client.subscribe([(topic_filter, options) for topic_filter in self._filters])
 
     def _on_subscribe(self, _client: Client, _data: Any, _number: int, codes: list[ReasonCode], _given: Any) -> None:
         for topic, code in zip(self._filters, codes, strict=False):

@@ -67,7 +67,7 @@ class Activity:
         if tenant not in self._series and len(self._series) > MAX_TENANTS:
             del self._series[min(self._series, key=lambda name: self._series[name].wanted_s)]
         after_s = max(after_s, self._now_s() - KEPT_S)
-        return [each for each in self._want(tenant).samples if each.at_s > after_s]
+        return [sample for sample in self._want(tenant).samples if sample.at_s > after_s]
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -82,7 +82,7 @@ class Activity:
     async def sample(self) -> None:
         """Take one sample of each series, and forget what is older than an hour."""
         oldest_s = self._now_s() - KEPT_S
-        self._series = {tenant: each for tenant, each in self._series.items() if each.wanted_s > oldest_s}
+        self._series = {tenant: series for tenant, series in self._series.items() if series.wanted_s > oldest_s}
         for tenant, series in list(self._series.items()):
             try:
                 series.samples.append(await self._measure(tenant, series))
@@ -114,7 +114,7 @@ class Activity:
         at_s = self._now_s()
         running = overview.live.get("running", 0)
         waiting = sum(overview.live.values()) - running
-        counted = overview.ended.get("succeeded", 0), sum(overview.ended.get(each, 0) for each in _UNSUCCESSFUL)
+        counted = overview.ended.get("succeeded", 0), sum(overview.ended.get(state, 0) for state in _UNSUCCESSFUL)
         before = series.counted
         series.counted = counted
         if before is None or not series.samples or at_s <= (since_s := series.samples[-1].at_s):
@@ -124,14 +124,14 @@ class Activity:
             None if new < old else (new - old) / (at_s - since_s) for new, old in zip(counted, before, strict=True)
         )
         tasks = await self._newest(tenant, min(counted[0] - before[0], _LATENCY_TASKS)) if succeeded else []
-        times_s = sorted((each.ended_at - each.accepted_at).total_seconds() for each in tasks if each.ended_at)
+        times_s = sorted((task.ended_at - task.accepted_at).total_seconds() for task in tasks if task.ended_at)
         p50_s, p95_s = (times_s[math.ceil(share * len(times_s)) - 1] if times_s else None for share in (0.5, 0.95))
         return ActivitySample(at_s, running, waiting, succeeded, failed, p50_s, p95_s)
 
     async def _newest(self, tenant: str, limit: int) -> list[Status]:
         """Return the newest tasks that have succeeded, and begin to sample their tenants."""
         tasks = await self._ask(ListTasks([int(State.SUCCEEDED)], 0, limit, tenant=tenant, newest_first=True))
-        for name in () if tenant else {each.tenant for each in tasks}:
+        for name in () if tenant else {task.tenant for task in tasks}:
             if name in self._series or len(self._series) <= MAX_TENANTS:
                 self._want(name)
         return tasks

@@ -21,9 +21,9 @@ class InputIds:
 
     async def delete_pruned(self) -> None:
         """Look at the next few batches, and delete the ids of those that no longer exist."""
-        found = await self._rows.scan(after=self._checked, limit=_CHECKED_BATCHES)
-        self._checked = found[-1].key if len(found) == _CHECKED_BATCHES else ""
-        for record in found:
+        records = await self._rows.scan(after=self._checked, limit=_CHECKED_BATCHES)
+        self._checked = records[-1].key if len(records) == _CHECKED_BATCHES else ""
+        for record in records:
             try:
                 await self._ask(BatchStatusOf(int(record.key)))
             except UnknownBatch:

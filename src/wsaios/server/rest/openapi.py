@@ -78,7 +78,7 @@ def describe(document: dict[str, Any], groups: Iterable[Routes]) -> dict[str, An
 def _operation(operation: Operation, schemas: _Schemas) -> dict[str, Any]:
     summary, _, more = (inspect.getdoc(operation.function) or "").partition("\n")
     role = operation.role.name.lower()
-    found: dict[str, Any] = {
+    described: dict[str, Any] = {
         "operationId": operation.function.__name__,
         "summary": summary,
         "description": f"{more.strip()}\n\nNeeds the role `{role}`.".strip(),
@@ -101,18 +101,18 @@ def _operation(operation: Operation, schemas: _Schemas) -> dict[str, Any]:
     if consumes:
         kind = None if operation.body is None else operation.body.kind
         is_struct = isinstance(kind, type) and issubclass(kind, msgspec.Struct)
-        required = kind is None or not is_struct or any(each.required for each in msgspec.structs.fields(kind))
+        required = kind is None or not is_struct or any(field.required for field in msgspec.structs.fields(kind))
         content = {media: {"schema": schema} for media, schema in consumes.items()}
-        found["requestBody"] = {"required": required, "content": content}
+        described["requestBody"] = {"required": required, "content": content}
     answer: dict[str, Any] = {"description": HTTPStatus(operation.status).phrase}
     if operation.answer is not type(None):
         produces = operation.produces or {"application/json": operation.answer}
         answer["content"] = {media: {"schema": schemas.of(kind)} for media, kind in produces.items()}
     unlikely = set() if consumes else {400, 413}
-    found["responses"] = {str(int(operation.status)): answer} | {
+    described["responses"] = {str(int(operation.status)): answer} | {
         str(status): {"$ref": f"#/components/responses/{status}"} for status in _ERRORS if status not in unlikely
     }
-    return found
+    return described
 
 
 def _with_default(schema: dict[str, Any], default: object) -> dict[str, Any]:

@@ -103,7 +103,7 @@ def problem_of(error: Exception) -> Problem:
         detail = "the request may or may not have taken effect; send it again with the same Idempotency-Key"
     elif is_private(error):
         detail = "the scheduler is not available; try again, or see the server's log"
-    options = [] if is_private(error) else [field_spelling(Option(each)) for each in error.options]
+    options = [] if is_private(error) else [field_spelling(Option(name)) for name in error.options]
     return Problem(f"urn:wsaios:error:{name}", title, status, detail, _wrong_values(error), error.code, options)
 
 

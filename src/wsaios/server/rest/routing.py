@@ -88,7 +88,11 @@ class Operation:
         _, self.template, self.in_path = compile_path(self.path)
         self.answer = types["return"]
         self.body = bodies.BodyType(types["body"]) if "body" in types else None
-        self.parameters = {each.name: (types[each.name], each.default) for each in parameters if each.name != "body"}
+        self.parameters = {
+            parameter.name: (types[parameter.name], parameter.default)
+            for parameter in parameters
+            if parameter.name != "body"
+        }
 
     def arguments(self, request: Request) -> dict[str, Any]:
         """Convert the path and query parameters.
@@ -100,20 +104,20 @@ class Operation:
         wrong: list[Violation] = []
         for name in request.query_params if request.scope["query_string"] else ():
             if name not in self.parameters or name in self.in_path:
-                known = ", ".join(each for each in self.parameters if each not in self.in_path) or "none"
+                known = ", ".join(parameter for parameter in self.parameters if parameter not in self.in_path) or "none"
                 wrong.append(Violation(("query", name), f"unknown parameter; this route takes {known}"))
                 continue
             values = request.query_params.getlist(name)
             given[name] = values if get_origin(self.parameters[name][0]) is tuple else values[-1]
-        found = {}
+        arguments = {}
         for name in given.keys() & self.parameters.keys():
             try:
-                found[name] = msgspec.convert(given[name], self.parameters[name][0], strict=False)
+                arguments[name] = msgspec.convert(given[name], self.parameters[name][0], strict=False)
             except msgspec.ValidationError as error:
                 wrong.append(Violation(("path" if name in self.in_path else "query", name), str(error)))
         if wrong:
             refuse(sorted(wrong))
-        return found
+        return arguments
 
 
 class Routes:
@@ -151,12 +155,12 @@ class Routes:
         """Return the routes for an app."""
         return [
             Route(
-                each.path,
-                Endpoint(each, gateway, self._render_error, request_ids=self._request_ids),
-                methods=[each.method],
-                name=each.function.__name__,
+                operation.path,
+                Endpoint(operation, gateway, self._render_error, request_ids=self._request_ids),
+                methods=[operation.method],
+                name=operation.function.__name__,
             )
-            for each in self.operations
+            for operation in self.operations
         ]
 
 
@@ -244,7 +248,8 @@ def drop_tracebacks(error: BaseException | None) -> None:
     collector counts objects, not bytes, so it would leave hundreds of large bodies in memory.
     """
     while error is not None:
-        error.__traceback__, error = None, error.__context__
+        error.__traceback__ = None
+        error = error.__context__
 
 
 def shutdown_error() -> HTTPException:

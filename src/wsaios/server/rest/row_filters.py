@@ -28,9 +28,9 @@ async def rows_page(
     rows = []
     size_bytes = 0
     for row in wanted:
-        for found in await guard.ask(requests.BatchRowsOf(number, row - 1, 1, inputs)):
-            rows.append(found)
-            size_bytes += len(found.result) + len(found.arguments) + len(found.thinking)
+        for row_result in await guard.ask(requests.BatchRowsOf(number, row - 1, 1, inputs)):
+            rows.append(row_result)
+            size_bytes += len(row_result.result) + len(row_result.arguments) + len(row_result.thinking)
         if size_bytes > _PAGE_BYTES:
             return rows, row
     return rows, examined
@@ -42,7 +42,7 @@ async def _failed(guard: Guard, batch: BatchView, after: int, limit: int) -> tup
         return [], batch.rows
     previous = await guard.ask(requests.BatchResults(number, after - 1, 1)) if after else []
     cursor = decode(previous[0].id) if previous else 0
-    tasks = await guard.ask(requests.ListTasks([int(each) for each in _FAILED], cursor, limit, batch=number))
+    tasks = await guard.ask(requests.ListTasks([int(state) for state in _FAILED], cursor, limit, batch=number))
     rows = [task.row for task in tasks if task.row]
     return rows, rows[-1] if len(rows) == limit else batch.rows
 
@@ -54,6 +54,6 @@ async def _truncated(guard: Guard, batch: BatchView, after: int, limit: int) -> 
     while len(rows) < limit and examined < after + SCANNED_ROWS:
         if not (page := await guard.ask(requests.BatchResults(number, examined, _SCAN_PAGE))):
             return rows, batch.rows
-        rows += (each.row for each in page if each.truncated)
+        rows += (row_result.row for row_result in page if row_result.truncated)
         examined = page[-1].row
     return rows[:limit], rows[limit - 1] if len(rows) > limit else examined

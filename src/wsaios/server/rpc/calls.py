@@ -55,13 +55,17 @@ class Call(NamedTuple):
 
     async def current(self, work: Work) -> Update:
         """Return the state of some work now."""
-        async with aclosing(updates(self.guard, lambda: None, *work)) as found:
-            return cast(Update, await anext(found))
+        async with aclosing(updates(self.guard, lambda: None, *work)) as stream:
+            return cast(Update, await anext(stream))
 
 
 def work_of(task_id: str) -> Work:
     """Parse the id of a task, a batch or a run. Raise InvalidInput if it is malformed."""
-    kind: Kind = "batch" if task_id.startswith("batch_") else "run" if task_id.startswith("run_") else "task"
+    kind: Kind = "task"
+    if task_id.startswith("batch_"):
+        kind = "batch"
+    elif task_id.startswith("run_"):
+        kind = "run"
     try:
         return Work(kind, decode(task_id, kind))
     except ValueError as error:

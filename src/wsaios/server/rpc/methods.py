@@ -33,17 +33,17 @@ async def start(call: Call, request: pb.StartWorkflowRequest) -> pb.StartWorkflo
 async def _input(call: Call, name: str, context: Mapping[str, str]) -> bytes:
     """Convert the context to the types that the workflow declares, as JSON. The scheduler then checks the values."""
     published = await call.guard.ask(requests.PublishedOf(name))
-    found = set()
-    for each in published.versions:
-        if published.route.get(each.number):
-            definition = await call.guard.ask(requests.RunDefinition(each.version))
+    encoded_inputs = set()
+    for version in published.versions:
+        if published.route.get(version.number):
+            definition = await call.guard.ask(requests.RunDefinition(version.version))
             declared = msgspec.json.decode(definition).get("input", {})
             values = {key: _typed(context[key], declared.get(key, {}).get("type")) for key in sorted(context)}
-            found.add(msgspec.json.encode(values))
-    if len(found) > 1:
+            encoded_inputs.add(msgspec.json.encode(values))
+    if len(encoded_inputs) > 1:
         # The scheduler chooses the version only when the run starts.
         raise InvalidInput("context", f"the versions of {name!r} that share new runs declare different types for it")
-    return found.pop()
+    return encoded_inputs.pop()
 
 
 def _typed(text: str, declared: str | list[str] | None) -> Any:

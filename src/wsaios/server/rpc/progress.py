@@ -80,8 +80,8 @@ class _Stream:
             await self._send(await self._call.current(work))
 
     async def _watch(self, work: Work) -> None:
-        async with aclosing(updates(self._call.guard, self._call.backend.feed, *work, _RECHECK_S)) as found:
-            async for update in found:
+        async with aclosing(updates(self._call.guard, self._call.backend.feed, *work, _RECHECK_S)) as stream:
+            async for update in stream:
                 await self._call.authenticate_again()
                 if update is not None:
                     if update.ended:

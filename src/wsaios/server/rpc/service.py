@@ -54,7 +54,7 @@ class RpcServer:
     def __init__(self, backend: Backend) -> None:
         interceptors = [Authentication(backend.access, backend.log), RateLimit(backend.access, backend.log)]
         self.grpc = grpc.aio.server(interceptors=interceptors, options=list(_OPTIONS.items()))
-        handlers = {each.name: _handler(backend, each) for each in SERVICE.methods}
+        handlers = {method.name: _handler(backend, method) for method in SERVICE.methods}
         self.grpc.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE.full_name, handlers)])
         self._health = health.aio.HealthServicer()
         health_pb2_grpc.add_HealthServicer_to_server(self._health, self.grpc)

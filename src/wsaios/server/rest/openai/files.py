@@ -92,13 +92,13 @@ async def openai_list_files(
 ) -> ListPage[FileObject]:
     """List files in order of creation."""
     store = call.gateway.openai.files
-    found = list[FileObject]()
+    listed = list[FileObject]()
     async for file in store.listed(call.identity.tenant, check_after(after, FILE), descending=order == "desc"):
         if purpose in {"", file.purpose}:
-            if len(found) == limit:
-                return list_page(found, has_more=True)
-            found.append(file)
-    return list_page(found, has_more=False)
+            if len(listed) == limit:
+                return list_page(listed, has_more=True)
+            listed.append(file)
+    return list_page(listed, has_more=False)
 
 
 @routes.add("GET", "/files/{file_id}", Role.VIEWER)

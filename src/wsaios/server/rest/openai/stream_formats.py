@@ -23,7 +23,7 @@ class ChatFormat:
 
     def events(self, chunks: list[bytes]) -> bytes:
         """Return an event for each JSON chunk."""
-        return b"".join(b"data: %s\n\n" % each for each in chunks)
+        return b"".join(b"data: %s\n\n" % chunk for chunk in chunks)
 
     def failure(self, document: dict[str, Any]) -> bytes:
         """Return the last event of a stream that failed with this error response."""
@@ -43,17 +43,19 @@ class ResponsesFormat:
     def events(self, chunks: list[bytes]) -> bytes:
         """Return an event for each JSON chunk."""
         self._sent += len(chunks)
-        events = [_EVENT.decode(each) for each in chunks]
-        for each in events:
-            if isinstance(each.response, dict):
-                self._response = each.response
-            elif each.type == "response.output_item.done":
-                self._items.append(each.item)
+        events = [_EVENT.decode(chunk) for chunk in chunks]
+        for event in events:
+            if isinstance(event.response, dict):
+                self._response = event.response
+            elif event.type == "response.output_item.done":
+                self._items.append(event.item)
         # The type may be a provider's, and a line break in it would start another event.
-        names = (b"".join(each.type.encode().split()) for each in events)
-        return b"".join(b"event: %s\ndata: %s\n\n" % each for each in zip(names, chunks, strict=True))
+        names = (b"".join(event.type.encode().split()) for event in events)
+        return b"".join(
+            b"event: %s\ndata: %s\n\n" % name_and_chunk for name_and_chunk in zip(names, chunks, strict=True)
+        )
 
     def failure(self, document: dict[str, Any]) -> bytes:
         """Return the last events of a stream that failed with this error response."""
         events = failure_events(document["error"], self._response | {"output": self._items}, self._sent)
-        return self.events([msgspec.json.encode(each) for each in events])
+        return self.events([msgspec.json.encode(event) for event in events])

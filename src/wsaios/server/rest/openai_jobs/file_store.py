@@ -56,8 +56,8 @@ class FileStore:
 
     async def get(self, tenant: str, file_id: str) -> FileObject | None:
         """Return a tenant's file, or None if it has no such file."""
-        found = await self._files.get(tenant_key(tenant, file_id)) if is_id(file_id, FILE) else None
-        return None if found is None else msgspec.json.decode(found, type=FileObject)
+        stored = await self._files.get(tenant_key(tenant, file_id)) if is_id(file_id, FILE) else None
+        return None if stored is None else msgspec.json.decode(stored, type=FileObject)
 
     async def listed(self, tenant: str, after: str, *, descending: bool) -> AsyncIterator[FileObject]:
         """Yield a tenant's files that follow the id `after` (empty: all), in order of creation or reversed."""

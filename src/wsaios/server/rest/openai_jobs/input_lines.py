@@ -136,6 +136,6 @@ def _check_unique(custom_id: str, first: int, number: int) -> None:
 def _system_prompt(url: str, body: dict[str, Any]) -> bytes:
     """Return a digest of a request's instructions, and of its system and developer messages."""
     items = body.get(INPUT_FIELDS[url])
-    messages = [each for each in items if isinstance(each, dict)] if isinstance(items, list) else []
-    given = [each.get("content") for each in messages if each.get("role") in ("system", "developer")]
+    messages = [message for message in items if isinstance(message, dict)] if isinstance(items, list) else []
+    given = [message.get("content") for message in messages if message.get("role") in ("system", "developer")]
     return blake2b(msgspec.json.encode([body.get("instructions"), given]), digest_size=16).digest()

@@ -154,8 +154,8 @@ class Jobs:
 
     async def created_with(self, token: str) -> tuple[str, str] | None:
         """Return the batch id and the digest that were stored with a token."""
-        found = await self._keys.get(token)
-        return None if found is None else msgspec.json.decode(found, type=tuple[str, str])
+        stored = await self._keys.get(token)
+        return None if stored is None else msgspec.json.decode(stored, type=tuple[str, str])
 
     async def save(self, job: Job, also: Iterable[RecordChange] = (), until: float = 0) -> None:
         """Store a job in one commit with other changes. It is kept `until` that time, or for good."""
@@ -174,13 +174,13 @@ class Jobs:
 
     async def by_key(self, key: str) -> Job | None:
         """Return the job with this key, if there is one."""
-        found = await self._jobs.get(key)
-        return None if found is None else msgspec.json.decode(found, type=Job)
+        stored = await self._jobs.get(key)
+        return None if stored is None else msgspec.json.decode(stored, type=Job)
 
     async def page(self, tenant: str, after: str, limit: int) -> list[Job]:
         """Return a tenant's jobs that are older than the id `after` (empty: all), newest first."""
-        found = await self._jobs.scan(tenant_key(tenant), after and tenant_key(tenant, after), limit, descending=True)
-        return [msgspec.json.decode(record.value, type=Job) for record in found]
+        records = await self._jobs.scan(tenant_key(tenant), after and tenant_key(tenant, after), limit, descending=True)
+        return [msgspec.json.decode(record.value, type=Job) for record in records]
 
     async def open_keys(self) -> list[str]:
         """Return the keys of the jobs that have not been closed."""
@@ -197,8 +197,8 @@ class Jobs:
 
     async def cancelling_at(self, job: Job) -> int | None:
         """Return when a job was asked to cancel, if it was."""
-        found = await self._cancels.get(job.key)
-        return None if found is None else int(found)
+        stored = await self._cancels.get(job.key)
+        return None if stored is None else int(stored)
 
     async def save_custom_ids(self, job: Job, custom_ids: Sequence[str]) -> None:
         """Store the custom_id of each row, since the input file may be deleted while the batch runs."""
@@ -209,5 +209,5 @@ class Jobs:
 
     async def custom_ids(self, job: Job, first: int) -> list[str]:
         """Return the page of custom ids that begins after `first` rows, a multiple of `IDS_PER_PAGE`."""
-        found = await self._custom_ids.get(f"{job.batch.id}/{first}")
-        return msgspec.json.decode(found or b"[]", type=list[str])
+        stored = await self._custom_ids.get(f"{job.batch.id}/{first}")
+        return msgspec.json.decode(stored or b"[]", type=list[str])

@@ -37,7 +37,7 @@ async def claimed(responder: Responder, name: str, lease_s: float) -> AsyncItera
     await write()
     renewing = asyncio.ensure_future(renew())
     try:
-        while any(each.key != key for each in await claims.scan(f"{name}/", limit=2)):  # noqa: ASYNC110  # no signal
+        while any(claim.key != key for claim in await claims.scan(f"{name}/", limit=2)):  # noqa: ASYNC110  # no signal
             await asyncio.sleep(_RETRY_S)
         yield
     finally:

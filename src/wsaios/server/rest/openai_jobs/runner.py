@@ -140,14 +140,15 @@ class BatchRunner:
     async def _validate(self, job: Job, lock: LockHolder) -> None:
         guard = self._access.guard(job.creator)
         batch = job.batch
-        found = await guard.ask(requests.BatchFind(batch_key(job)))
-        if found is not None and found.state == BatchState.STAGING:
+        existing = await guard.ask(requests.BatchFind(batch_key(job)))
+        if existing is not None and existing.state == BatchState.STAGING:
             raise NotPossible("submit", batch.id, "still being submitted by another server")
-        outcome: Batch | list[LineError] = found or []
-        if found is None and await self.jobs.cancelling_at(job) is None:
+        outcome: Batch | list[LineError] = existing or []
+        if existing is None and await self.jobs.cancelling_at(job) is None:
             outcome = await submit(job, guard, self.files, self.jobs, lock, self._line_bytes)
         if isinstance(outcome, Batch):
-            job.number, batch.model = outcome.id, outcome.handler.removeprefix(MODEL)
+            job.number = outcome.id
+            batch.model = outcome.handler.removeprefix(MODEL)
             batch.enter("in_progress", time.time())
         else:
             batch.errors = LineErrors(outcome) if outcome else None

@@ -71,13 +71,13 @@ async def create_key(call: Call, body: NewKey) -> CreatedKey:
 async def list_keys(call: Call, tenant: Filter = "") -> Page[Key]:
     """List API keys, oldest first."""
     wanted = call.guard.tenant_filter(tenant)
-    return Page([_key(each) for each in await call.gateway.access.keys.list() if wanted in {"", each.tenant}])
+    return Page([_key(key) for key in await call.gateway.access.keys.list() if wanted in {"", key.tenant}])
 
 
 @routes.add("DELETE", "/keys/{key_id}", Role.ADMIN)
 async def revoke_key(call: Call, key_id: str) -> Key:
     """Revoke an API key. No server accepts it once this answers."""
-    if all(each.id != key_id for each in (await list_keys(call)).items):
+    if all(key.id != key_id for key in (await list_keys(call)).items):
         raise HTTPException(404, "there is no key with this id")
     return _key(await call.gateway.access.keys.revoke(key_id, by=call.identity))
 

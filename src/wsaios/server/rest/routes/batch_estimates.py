@@ -104,10 +104,10 @@ async def _estimate(
             request = AnsweredRequests(
                 handler, part, bool(options.get("provider_batch")), "", options.get("tenant") or ""
             )
-            reused.update(at * PART_ROWS + each for each in await call.guard.ask(request))
-    found = await in_thread(call, call.gateway.estimate, handler, calls(), reused, cheap)
+            reused.update(at * PART_ROWS + row_in_part for row_in_part in await call.guard.ask(request))
+    estimate = await in_thread(call, call.gateway.estimate, handler, calls(), reused, cheap)
     price = call.guard.specs[handler].price
-    first = [each["messages"] for each in found.first]
-    tokens = (found.estimated_input_tokens, found.max_output_tokens)
+    first = [request_body["messages"] for request_body in estimate.first]
+    tokens = (estimate.estimated_input_tokens, estimate.max_output_tokens)
     currency = None if price is None else price.currency
-    return BatchEstimate(found.rows, *tokens, currency, found.ways, first, reused=found.reused)
+    return BatchEstimate(estimate.rows, *tokens, currency, estimate.ways, first, reused=estimate.reused)

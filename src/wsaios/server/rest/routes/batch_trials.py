@@ -82,8 +82,8 @@ async def list_trials(
     `digest` restricts them to one file. A file's preview has it, and so has the `meta` of its samples.
     """
     recent = await call.guard.ask(requests.ListBatches(_SEARCHED_BATCHES, 0, tenant, "", ["sealed"]))
-    samples = [each for each in recent if "input_rows" in each.meta and digest in ("", each.meta.get("digest"))]
-    return Page([await _trial(call, each) for each in samples[:_MAX_TRIALS]], None)
+    samples = [batch for batch in recent if "input_rows" in batch.meta and digest in ("", batch.meta.get("digest"))]
+    return Page([await _trial(call, sample) for sample in samples[:_MAX_TRIALS]], None)
 
 
 async def _trial(call: Call, batch: BatchView) -> Trial:
@@ -121,7 +121,7 @@ def _full_run(batch: BatchView, asked: BatchDefinition, meta: _UploadMeta) -> di
     options["tenant"] = batch.tenant
     if batch.handler.startswith(MODEL):
         options["reuse"] = True
-    if stages := [each.handler for each in batch.then]:
+    if stages := [stage.handler for stage in batch.then]:
         options["then"] = stages
     if asked.then_prompts:
         options["then_prompt"] = [asked.then_prompts.get(name) for name in stages if name.startswith(MODEL)]

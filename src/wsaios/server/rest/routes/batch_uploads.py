@@ -174,7 +174,9 @@ async def upload_form(call: Call, schema: Mapping[str, Any]) -> AsyncIterator[tu
     try:
         handler = _text(form, "handler")
         needs_handler = "handler" in schema["required"]
-        files = [(each.file, each.filename or "") for each in form.getlist("file") if isinstance(each, UploadFile)]
+        files = [
+            (upload.file, upload.filename or "") for upload in form.getlist("file") if isinstance(upload, UploadFile)
+        ]
         if (
             form.keys() - schema["properties"].keys()
             or (needs_handler and not handler)
@@ -197,7 +199,7 @@ async def upload_form(call: Call, schema: Mapping[str, Any]) -> AsyncIterator[tu
             _with_form(given.given("name", "keep"), form),
             ColumnMapping.parse(_texts(form, "map")),
             _reading_options(form),
-            then=tuple(each if isinstance(each, str) else each.handler for each in given.then or ()),
+            then=tuple(stage if isinstance(stage, str) else stage.handler for stage in given.then or ()),
             limit=_count(form, "limit"),
             sample=_count(form, "sample"),
             expect=_text(form, "expect") or None,
@@ -264,7 +266,7 @@ def _text(form: FormData, name: str) -> str:
 
 
 def _texts(form: FormData, name: str) -> list[str]:
-    return [each for each in form.getlist(name) if isinstance(each, str)]
+    return [text for text in form.getlist(name) if isinstance(text, str)]
 
 
 async def _submit(
@@ -344,9 +346,9 @@ def _chunks(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[bytes]]:
 
 
 def _digest(handler: str, rows: Iterable[Mapping[str, Any]], ids: Sequence[str | int], asked: str) -> str:
-    found = sha256(msgspec.json.encode(handler) + asked.encode())
+    digest = sha256(msgspec.json.encode(handler) + asked.encode())
     for row in paced(rows):
-        found.update(msgspec.json.encode(row, order="sorted"))
+        digest.update(msgspec.json.encode(row, order="sorted"))
     if ids:
-        found.update(msgspec.json.encode(ids))
-    return found.hexdigest()
+        digest.update(msgspec.json.encode(ids))
+    return digest.hexdigest()

@@ -114,7 +114,7 @@ async def list_batches(
 ) -> Page[Batch]:
     """List batches, newest first. A model is the `handler` ``model/NAME``. Only a submitter gets `prompt_start`."""
     request = requests.ListBatches(limit, number_in("cursor", cursor, "batch"), tenant, handler, list(state))
-    return page([_batch(each) for each in await call.guard.ask(request)], limit, lambda batch: batch.id)
+    return page([_batch(batch) for batch in await call.guard.ask(request)], limit, lambda batch: batch.id)
 
 
 @routes.add("GET", "/batches/{batch_id}", Role.VIEWER)
@@ -188,8 +188,8 @@ async def list_batch_results(
     number = number_in_path(batch_id, "batch")
     after = row_cursor(cursor)
     batch = await call.guard.ask(requests.BatchStatusOf(number))
-    found, examined = await rows_page(call.guard, batch, only, after, limit, inputs=keep_columns)
-    rows = [_row(each, has_ids=ID_COLUMN in batch.meta) for each in found]
+    results, examined = await rows_page(call.guard, batch, only, after, limit, inputs=keep_columns)
+    rows = [_row(row, has_ids=ID_COLUMN in batch.meta) for row in results]
     return Page(rows, str(examined) if examined < batch.rows else None)
 
 
@@ -258,13 +258,15 @@ def _batch(view: BatchView) -> Batch:
     return Batch(**msgspec.structs.asdict(view), done=view.done, finished=view.finished)
 
 
-def _row(found: RowResult, *, has_ids: bool) -> Row:
-    result = msgspec.Raw(found.result) if found.result else NULL
-    input_id = found.input_id if has_ids else msgspec.UNSET
-    truncated = found.truncated or msgspec.UNSET
-    thinking = found.thinking or msgspec.UNSET
-    failure = error_of(found.failure)
-    model = found.model or msgspec.UNSET
-    given = msgspec.Raw(found.arguments) if found.arguments else msgspec.UNSET
-    warning = found.prompt_warning or msgspec.UNSET
-    return Row(found.row, found.id, found.state, result, failure, input_id, truncated, thinking, model, given, warning)
+def _row(stored: RowResult, *, has_ids: bool) -> Row:
+    result = msgspec.Raw(stored.result) if stored.result else NULL
+    input_id = stored.input_id if has_ids else msgspec.UNSET
+    truncated = stored.truncated or msgspec.UNSET
+    thinking = stored.thinking or msgspec.UNSET
+    failure = error_of(stored.failure)
+    model = stored.model or msgspec.UNSET
+    given = msgspec.Raw(stored.arguments) if stored.arguments else msgspec.UNSET
+    warning = stored.prompt_warning or msgspec.UNSET
+    return Row(
+        stored.row, stored.id, stored.state, result, failure, input_id, truncated, thinking, model, given, warning
+    )

@@ -18,5 +18,5 @@ async def list_config_versions(
     call: Call, cursor: Annotated[int, msgspec.Meta(ge=0, le=1 << 31)] = 0, limit: PageSize = PAGE_SIZE
 ) -> Page[ConfigVersion]:
     """List the versions of the configuration without their secrets, newest first."""
-    found = await call.guard.ask(requests.ListConfigVersions(cursor, limit))
-    return page(found, limit, lambda version: str(version.number))
+    versions = await call.guard.ask(requests.ListConfigVersions(cursor, limit))
+    return page(versions, limit, lambda version: str(version.number))

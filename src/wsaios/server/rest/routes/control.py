@@ -81,7 +81,8 @@ def _declare(verb: Verb) -> None:
     if verb != "replay":
         targets.append(("/runs/{run_id}", run, "a run", role))
     for path, function, what, least in targets:
-        function.__name__, function.__doc__ = f"{verb}_{function.__name__}", f"{verb.capitalize()} {what}."
+        function.__name__ = f"{verb}_{function.__name__}"
+        function.__doc__ = f"{verb.capitalize()} {what}."
         routes.add("POST", f"{path}/{verb}", least)(function)
 
 

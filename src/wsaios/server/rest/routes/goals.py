@@ -42,15 +42,15 @@ async def list_goals(call: Call, tenant: Filter = "") -> Page[GoalView]:
 @routes.add("GET", "/goals/{goal_id}", Role.VIEWER)
 async def get_goal(call: Call, goal_id: Name) -> GoalView:
     """Get a goal with its state, the value of its metric and its best setting."""
-    (found,) = await call.guard.ask(requests.ListGoals(goal_id))
-    return found
+    (goal,) = await call.guard.ask(requests.ListGoals(goal_id))
+    return goal
 
 
 @routes.add("GET", "/goals/{goal_id}/cycles", Role.VIEWER)
 async def list_goal_cycles(call: Call, goal_id: Name, cursor: Before = "", limit: PageSize = PAGE_SIZE) -> Page[Cycle]:
     """List a goal's cycles, newest first. Each has the rules and measurements behind its decision, and its reward."""
-    found = await call.guard.ask(requests.GoalCycles(goal_id, int(cursor or 0), limit))
-    return page(found, limit, lambda cycle: str(cycle.number))
+    cycles = await call.guard.ask(requests.GoalCycles(goal_id, int(cursor or 0), limit))
+    return page(cycles, limit, lambda cycle: str(cycle.number))
 
 
 @routes.add("POST", "/goals/{goal_id}/pause", Role.OPERATOR)

@@ -61,10 +61,10 @@ async def query_relations(call: Call, entity: str = "", link_type: LinkType = ""
 @routes.add("GET", "/relations/entities/{entity:path}", Role.ADMIN)
 async def get_entity(call: Call, entity: str) -> Entity:
     """Get an entity."""
-    found = await RelationsClient(call.guard.ask).entity(entity)
-    if found is None:
+    fields = await RelationsClient(call.guard.ask).entity(entity)
+    if fields is None:
         raise _unknown(entity)
-    return Entity(**found)
+    return Entity(**fields)
 
 
 @routes.add("PUT", "/relations/entities/{entity:path}", Role.ADMIN, status=204)

@@ -43,18 +43,18 @@ class Service(msgspec.Struct):
 @routes.add("GET", "/services", Role.VIEWER)
 async def list_services(call: Call, *, cursor: Filter = "", limit: PageSize = PAGE_SIZE) -> Page[Service]:
     """List handlers, models and published workflows, with the JSON Schemas of their input and their protocols."""
-    found = []
-    for each in call.gateway.catalog.handlers():
-        kind: Kind = "model" if each.name.startswith(MODEL) else "handler"
-        name = each.name.removeprefix(MODEL)
-        if call.guard.offers(each.name) and f"{kind}/{name}" > cursor:
-            found.append(Service(kind, name, each.schema, _handler_addresses(call, each.name)))
-    found.sort(key=_position)
+    services = []
+    for handler in call.gateway.catalog.handlers():
+        kind: Kind = "model" if handler.name.startswith(MODEL) else "handler"
+        name = handler.name.removeprefix(MODEL)
+        if call.guard.offers(handler.name) and f"{kind}/{name}" > cursor:
+            services.append(Service(kind, name, handler.schema, _handler_addresses(call, handler.name)))
+    services.sort(key=_position)
     for workflow in await call.guard.ask(requests.ListPublished()):
-        if len(found) < limit and f"workflow/{workflow.name}" > cursor:
+        if len(services) < limit and f"workflow/{workflow.name}" > cursor:
             schema = await _input_schema(call, workflow)
-            found.append(Service("workflow", workflow.name, schema, _workflow_addresses(call, workflow.name)))
-    return page(found[:limit], limit, _position)
+            services.append(Service("workflow", workflow.name, schema, _workflow_addresses(call, workflow.name)))
+    return page(services[:limit], limit, _position)
 
 
 def _position(service: Service) -> str:
@@ -64,9 +64,9 @@ def _position(service: Service) -> str:
 async def _input_schema(call: Call, workflow: Published) -> dict[str, Any]:
     """Return the schema of the input that every version which gets new runs accepts."""
     schemas = []
-    for each in workflow.versions:
-        if workflow.route.get(each.number):
-            definition = await call.guard.ask(requests.RunDefinition(each.version))
+    for version in workflow.versions:
+        if workflow.route.get(version.number):
+            definition = await call.guard.ask(requests.RunDefinition(version.version))
             declared = msgspec.json.decode(definition).get("input", {})
             required = [name for name, declaration in declared.items() if "default" not in declaration]
             schema = {"type": "object", "properties": declared, "required": required, "additionalProperties": False}
@@ -76,22 +76,22 @@ async def _input_schema(call: Call, workflow: Published) -> dict[str, Any]:
 
 
 def _handler_addresses(call: Call, handler: str) -> dict[str, Address]:
-    found = {"http": Address(_url(call, f"{API}/tasks"), "POST", fields={"handler": handler}, input="arguments")}
+    addresses = {"http": Address(_url(call, f"{API}/tasks"), "POST", fields={"handler": handler}, input="arguments")}
     if handler.startswith(MODEL):
         model = handler.removeprefix(MODEL)
         path = _OPENAI_PATHS.get(call.gateway.model_api(model), CHAT)
-        found["openai"] = Address(_url(call, path), "POST", fields={"model": model})
+        addresses["openai"] = Address(_url(call, path), "POST", fields={"model": model})
     grpc = _grpc(call, "Submit", {"handler": handler}, "arguments_json")
-    return found | grpc | _mqtt(call, f"tasks/{handler}", "arguments")
+    return addresses | grpc | _mqtt(call, f"tasks/{handler}", "arguments")
 
 
 def _workflow_addresses(call: Call, name: str) -> dict[str, Address]:
-    found = {"http": Address(_url(call, f"{API}/runs"), "POST", fields={"workflow": name}, input="input")}
-    found |= _grpc(call, "Start", {"workflow_id": name}, "context")
+    addresses = {"http": Address(_url(call, f"{API}/runs"), "POST", fields={"workflow": name}, input="input")}
+    addresses |= _grpc(call, "Start", {"workflow_id": name}, "context")
     # A global admin sees every tenant's workflows, as TENANT:NAME.
     mqtt = call.gateway.protocols.mqtt
     own = name if mqtt is None else name.removeprefix(f"{mqtt.tenant}:")
-    return found if ":" in own else found | _mqtt(call, f"runs/{own}", "input")
+    return addresses if ":" in own else addresses | _mqtt(call, f"runs/{own}", "input")
 
 
 def _url(call: Call, path: str) -> str:

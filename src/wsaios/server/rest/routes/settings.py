@@ -76,13 +76,15 @@ async def list_activity(call: Call, after_s: float = 0.0) -> Page[ActivitySample
 @routes.add("GET", "/handlers", Role.VIEWER)
 async def list_handlers(call: Call) -> Page[HandlerView]:
     """List the handlers that tasks can name, with the JSON Schemas of their arguments."""
-    return Page([each for each in call.gateway.catalog.handlers() if call.guard.offers(each.name)])
+    return Page([handler for handler in call.gateway.catalog.handlers() if call.guard.offers(handler.name)])
 
 
 @routes.add("GET", "/models", Role.VIEWER)
 async def list_models(call: Call) -> Page[Model]:
     """List the models."""
-    return Page([_model(call, each) for each in (await list_handlers(call)).items if each.name.startswith(MODEL)])
+    return Page(
+        [_model(call, handler) for handler in (await list_handlers(call)).items if handler.name.startswith(MODEL)]
+    )
 
 
 def _model(call: Call, handler: HandlerView) -> Model:

@@ -58,11 +58,11 @@ async def update_state(call: Call, body: StateUpdate) -> StateVersions:
 @routes.add("GET", "/state/{key:path}", Role.ADMIN)
 async def get_state(call: Call, key: str) -> StateValue:
     """Get a key's value and version. The version is also the ETag."""
-    found = await StateClient(call.guard.ask).read(key)
-    if not found.version:
+    state = await StateClient(call.guard.ask).read(key)
+    if not state.version:
         raise _no_value(key)
-    call.headers["ETag"] = _etag(found.version)
-    return found
+    call.headers["ETag"] = _etag(state.version)
+    return state
 
 
 @routes.add("PUT", "/state/{key:path}", Role.ADMIN)

@@ -100,7 +100,7 @@ async def list_tasks(
 ) -> Page[Task]:
     """List tasks."""
     request = requests.ListTasks(
-        [int(state_by_name(each)) for each in state],
+        [int(state_by_name(state_name)) for state_name in state],
         number_in("cursor", cursor, "task"),
         limit,
         tenant=tenant,
@@ -108,7 +108,7 @@ async def list_tasks(
         handler=handler,
         newest_first=order == "newest",
     )
-    return page([task_of(each) for each in await call.guard.ask(request)], limit, lambda task: task.id)
+    return page([task_of(view) for view in await call.guard.ask(request)], limit, lambda task: task.id)
 
 
 @routes.add("GET", "/tasks/{task_id}/arguments", Role.SUBMITTER)
@@ -131,7 +131,7 @@ async def get_task_logs(call: Call, task_id: str) -> Page[LogLine]:
 async def get_task_history(call: Call, task_id: str) -> Page[Transition]:
     """List every change of a task's state, oldest first."""
     history = await call.guard.ask(requests.HistoryOf(number_in_path(task_id, "task")))
-    return Page([Transition(*each) for each in history])
+    return Page([Transition(*fields) for fields in history])
 
 
 @routes.add("GET", "/tasks/{task_id}/why", Role.VIEWER)

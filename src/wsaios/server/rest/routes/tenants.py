@@ -43,7 +43,7 @@ async def list_tenants(
     """List the tenants that have a key, a quota or model usage, by name. Measuring their bytes takes a scan."""
     wanted = call.guard.tenant_filter(tenant)
     names = sorted(name for name in ({wanted} if wanted else await _names(call)) if name > cursor)
-    return page([await _tenant(call, name) for name in names[:limit]], limit, lambda each: each.name)
+    return page([await _tenant(call, name) for name in names[:limit]], limit, lambda tenant: tenant.name)
 
 
 async def _names(call: Call) -> set[str]:

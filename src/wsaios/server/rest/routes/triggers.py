@@ -82,8 +82,8 @@ async def list_triggers(call: Call) -> Page[TriggerView]:
 @routes.add("GET", _TRIGGER, Role.VIEWER)
 async def get_trigger(call: Call, name: Name) -> TriggerView:
     """Get a trigger."""
-    (found,) = await call.guard.ask(requests.ListTriggers(name))
-    return found
+    (trigger,) = await call.guard.ask(requests.ListTriggers(name))
+    return trigger
 
 
 @routes.add("PUT", _TRIGGER, Role.OPERATOR)

@@ -45,7 +45,7 @@ async def list_waiting_steps(
     """
     request = requests.ListRuns(["running", "paused"], number_in("cursor", cursor, "run"), _MAX_RUNS, tenant, "")
     runs = await call.guard.ask(request)
-    found: list[WaitingStep] = []
+    waiting: list[WaitingStep] = []
     by_version: dict[str, Waits] = {}
     for run in runs:
         if run.version not in by_version:
@@ -54,20 +54,20 @@ async def list_waiting_steps(
             by_version[run.version] = {step["id"]: step["wait_for"] for step in steps if step.get("wait_for")}
         if waits := by_version[run.version]:
             with suppress(UnknownRun):  # it has finished and been pruned since it was listed
-                found += await _waiting(call, run, waits)
-        if len(found) >= limit:
-            return Page(found, run.id)
-    return Page(found, runs[-1].id if len(runs) == _MAX_RUNS else None)
+                waiting += await _waiting(call, run, waits)
+        if len(waiting) >= limit:
+            return Page(waiting, run.id)
+    return Page(waiting, runs[-1].id if len(runs) == _MAX_RUNS else None)
 
 
 async def _waiting(call: Call, run: RunView, waits: Waits) -> list[WaitingStep]:
-    found = []
+    waiting = []
     for step in await call.guard.ask(requests.RunSteps(decode(run.id, "run"))):
         if step.state == "waiting" and step.id in waits:
             # A retry starts the timeout again, at a time that the step's view does not have.
             since = step.began_at
             timeout_s = None if run.tries else waits[step.id].get("timeout_s")
-            found.append(
+            waiting.append(
                 WaitingStep(
                     run=run.id,
                     workflow=run.workflow,
@@ -81,4 +81,4 @@ async def _waiting(call: Call, run: RunView, waits: Waits) -> list[WaitingStep]:
                     kept=step.kept,
                 )
             )
-    return found
+    return waiting

@@ -94,8 +94,8 @@ async def publish_workflow(call: Call, note: Filter = "") -> NewVersion:
 @routes.add("GET", "/workflows", Role.VIEWER)
 async def list_workflows(call: Call, *, cursor: Filter = "", limit: PageSize = PAGE_SIZE) -> Page[Published]:
     """List the published workflows, ordered by name."""
-    found = [each for each in await call.guard.ask(requests.ListPublished()) if each.name > cursor]
-    return page(found[:limit], limit, lambda each: each.name)
+    workflows = [workflow for workflow in await call.guard.ask(requests.ListPublished()) if workflow.name > cursor]
+    return page(workflows[:limit], limit, lambda workflow: workflow.name)
 
 
 @routes.add("GET", "/workflows/{name}", Role.VIEWER)
@@ -107,10 +107,10 @@ async def get_workflow(call: Call, name: Name) -> Published:
 @routes.add("GET", "/workflows/{name}/versions/{number}", Role.VIEWER)
 async def get_workflow_version(call: Call, name: Name, number: Version) -> msgspec.Raw:
     """Get the definition of a published version."""
-    found = (await call.guard.ask(requests.PublishedOf(name))).numbered(number)
-    if found is None:
+    numbered = (await call.guard.ask(requests.PublishedOf(name))).numbered(number)
+    if numbered is None:
         raise UnknownWorkflow(name, f"it has no version {number}")
-    return await _definition(call, found.version)
+    return await _definition(call, numbered.version)
 
 
 @routes.add("PUT", "/workflows/{name}/route", Role.OPERATOR)
@@ -145,7 +145,7 @@ async def list_runs(
 ) -> Page[Run]:
     """List runs, newest first."""
     request = requests.ListRuns(list(state), number_in("cursor", cursor, "run"), limit, tenant, workflow)
-    return page([run_of(each) for each in await call.guard.ask(request)], limit, lambda run: run.id)
+    return page([run_of(view) for view in await call.guard.ask(request)], limit, lambda run: run.id)
 
 
 @routes.add("GET", "/runs/{run_id}", Role.VIEWER)
@@ -173,7 +173,7 @@ async def update_run(call: Call, run_id: str, body: RunChanges) -> Run:
 @routes.add("GET", "/runs/{run_id}/steps", Role.VIEWER)
 async def list_run_steps(call: Call, run_id: str) -> Page[Step]:
     """List the steps of a run, each after its dependencies."""
-    return Page([step_of(each) for each in await call.guard.ask(requests.RunSteps(number_in_path(run_id, "run")))])
+    return Page([step_of(view) for view in await call.guard.ask(requests.RunSteps(number_in_path(run_id, "run")))])
 
 
 @routes.add("GET", "/runs/{run_id}/definition", Role.VIEWER)

@@ -1,0 +1,114 @@
+"""The layers between a model's handler and its backend. They are put together once, when the model is created."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
+import msgspec
+
+from wsaios.config.models import ModelConfig
+from wsaios.engines.invoke.context import Context
+from wsaios.inference.backend import Backend
+from wsaios.inference.serving.cache import AnswerCache
+from wsaios.inference.serving.calls import Answer
+from wsaios.inference.serving.conversations import Conversations
+from wsaios.inference.serving.meter import Meter
+from wsaios.inference.serving.online import OnlineRows
+from wsaios.inference.serving.stored_responses import StoredResponses
+from wsaios.inference.serving.structured import ResponseFormats, Structured
+from wsaios.inference.serving.whole_requests import answer_requests
+from wsaios.kernel.ports.engine import Attempt
+from wsaios.kernel.ports.model import ModelInput
+
+
+class HandlerCall(msgspec.Struct, frozen=True):
+    """What the layers know about one call of a model's handler.
+
+    Attributes:
+        conversations: Those of the model that was asked, also if its fallback answers.
+        has_responses: Whether any row is a request to the Responses API.
+    """
+
+    context: Context
+    online: OnlineRows
+    meter: Meter
+    conversations: Conversations
+    has_responses: bool
+
+    @property
+    def attempts(self) -> Sequence[Attempt]:
+        """The attempt of each row."""
+        return self.context._attempts  # noqa: SLF001  # not part of its public API
+
+
+Inputs = Sequence[ModelInput]
+Answers = Awaitable[Sequence[Answer]]
+Step = Callable[[HandlerCall, Inputs], Answers]
+Layer = Callable[[Step, HandlerCall, Inputs], Answers]
+"""Answers inputs with the help of the step below it. It passes on unchanged the inputs that do not concern it."""
+
+
+def layers_of(
+    name: str, config: ModelConfig, backend: Backend, cache: AnswerCache | None, stored: StoredResponses
+) -> list[Layer]:
+    """Return a model's layers, the outermost first."""
+    layers: list[Layer] = []
+    if cache is not None:
+        layers.append(partial(_use_cache, cache))
+    if backend.remote:
+        layers.append(partial(_confine_to_tenant, stored, backend))
+    layers.append(partial(_set_caller, backend))
+    layers.append(partial(_check_schemas, config.schema_retries))
+    if not backend.remote:
+        layers.append(partial(_split_requests, name, backend))
+    elif backend.api != "completions" and not backend.max_labels:
+        layers.append(partial(_add_response_format, ResponseFormats()))
+    return layers
+
+
+def stack(layers: Sequence[Layer], innermost: Step) -> Step:
+    """Return the step that passes inputs through `layers` to `innermost`."""
+    step = innermost
+    for layer in reversed(layers):
+        step = partial(layer, step)
+    return step
+
+
+def _use_cache(cache: AnswerCache, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
+    if call.online.streamed:
+        return below(call, inputs)
+    return cache.answer(partial(below, call), inputs, call.attempts)
+
+
+def _confine_to_tenant(
+    stored: StoredResponses, backend: Backend, below: Step, call: HandlerCall, inputs: Inputs
+) -> Answers:
+    if not call.has_responses:
+        return below(call, inputs)
+    return stored.answer(partial(below, call), call.context.tenants, inputs, has_api=backend.stores_responses())
+
+
+def _set_caller(backend: Backend, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
+    if not (call.has_responses or backend.needs_caller):
+        return below(call, inputs)
+    return call.conversations.answer(partial(below, call), call.context.tenants, inputs)
+
+
+def _check_schemas(retries: int, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
+    if not _has_schemas(inputs):
+        return below(call, inputs)
+    return Structured(partial(below, call), retries)(inputs)
+
+
+def _add_response_format(formats: ResponseFormats, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
+    if not _has_schemas(inputs):
+        return below(call, inputs)
+    return formats.ask(partial(below, call), inputs)
+
+
+def _split_requests(name: str, backend: Backend, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
+    # A local backend may learn which API it has only when its files are found, so that is read for each call.
+    return answer_requests(inputs, call=partial(below, call), model=name, embeds=backend.api == "embeddings")
+
+
+def _has_schemas(inputs: Inputs) -> bool:
+    return any(given.schema is not None for given in inputs)
