@@ -67,7 +67,7 @@ def renewing_context(files: Iterable[str | None], load: Callable[[], ssl.SSLCont
 def _version(file: str) -> tuple[int, ...]:
     """Return a value that changes with the file. It follows links, which is how Kubernetes replaces a secret."""
     try:
-        found = os.stat(file)  # noqa: PTH116  # called for each request of a client
+        status = os.stat(file)  # noqa: PTH116  # called for each request of a client
     except OSError:
         return ()
-    return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns

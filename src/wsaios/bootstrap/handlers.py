@@ -71,8 +71,10 @@ def check_lane(handler: Handler, lanes: Mapping[str, LaneSpec], remote: Collecti
     if lane is None:
         raise InvalidInput("lane", f"no lane {handler.lane!r}; known lanes: {', '.join(sorted([*lanes, *remote]))}")
     if (lane.kind == "async") != handler.coroutine and lane.kind != "process":
-        runs, found = ("coroutines", "a plain function") if lane.kind == "async" else ("plain functions", "a coroutine")
-        raise InvalidInput("lane", f"lane {lane.name!r} runs {runs}, but handler {handler.name!r} is {found}")
+        runs, actual = (
+            ("coroutines", "a plain function") if lane.kind == "async" else ("plain functions", "a coroutine")
+        )
+        raise InvalidInput("lane", f"lane {lane.name!r} runs {runs}, but handler {handler.name!r} is {actual}")
     if lane.kind == "process":
         features.require(features.PROCESS_LANE, "lane")
         function_ref_of(handler.name, handler.function)

@@ -20,7 +20,8 @@ class InterpreterTuning:
     def enter(self) -> None:
         """Register a running scheduler; the first one applies the settings."""
         if not self._running:
-            self._interval, self._thresholds = sys.getswitchinterval(), gc.get_threshold()
+            self._interval = sys.getswitchinterval()
+            self._thresholds = gc.get_threshold()
             # Objects are long-lived and acyclic, so collect less often. The default threshold costs 5 to 7 % of the
             # loop's time, and 3,000 about the same; a threshold larger than this one pauses the loop for more than 10
             # ms.

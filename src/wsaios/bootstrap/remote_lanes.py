@@ -189,10 +189,10 @@ class RemoteLanes:
 
 
 def _offers_in(facts: Iterable[tuple[str, str, object]]) -> dict[str, Offer]:
-    found = {}
+    offers = {}
     for component, name, value in facts:
         if component == _OFFERS:
             # One that cannot be read is replaced when its worker joins.
             with suppress(msgspec.ValidationError):
-                found[name] = msgspec.json.decode(msgspec.json.encode(value), type=Offer)
-    return found
+                offers[name] = msgspec.json.decode(msgspec.json.encode(value), type=Offer)
+    return offers

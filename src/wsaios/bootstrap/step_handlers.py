@@ -115,12 +115,12 @@ class StepHandlers:
             known = await self._workflows.versions.published(name)
         if version is None:
             return await self._workflows.versions.chosen(known.name, {})
-        found = known.numbered(version)
-        if found is None:
+        run_version = known.numbered(version)
+        if run_version is None:
             raise UnknownWorkflow(name, f"it has no version {version}; the latest is {len(known.versions)}")
         if owner and not known.name.startswith(owner + colon) and version not in known.route:
             raise UnknownWorkflow(name, f"version {version} of this shared workflow gets no new runs")
-        return await self._workflows.plan(found.version)
+        return await self._workflows.plan(run_version.version)
 
     async def _is_reserved(self, name: str) -> bool:
         try:

@@ -157,15 +157,14 @@ class Wiring:
             signs_callbacks=settings.only_client or bool(callback_keys(settings)),
             importers=importers,
         )
-        self.loop.start_look_ups, self.loop.start_fits = self.service.reuse.start, self.service.fits.start
+        self.loop.start_look_ups = self.service.reuse.start
+        self.loop.start_fits = self.service.fits.start
         self.loop.references = References(self.service.blobs.get, settings.limits.bytes_for(MODEL))
         self.service.component_calls.components = self.components
         self.calls = CallDispatcher(self.service, self.loop, self.clock)
         self.engine.connect = partial(LocalOwner, self.calls, lambda call: call.answer(self.components))
         if self.remote is not None:
-            self.remote.loop, self.service.workers.source = self.loop, self.remote
-            self.remote.store = self.changes
-            self.remote.answer_with(self.calls)
+            self._connect_remote(self.remote)
         self.service.rollouts.log = self.log
         self.service.goals.queue = self.components.goals
         self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
@@ -177,6 +176,12 @@ class Wiring:
         self._tuned = False
         self._loaded = False
         self._declared: Sequence[TriggerSpec] = ()
+
+    def _connect_remote(self, remote: "RemoteLanes") -> None:
+        remote.loop = self.loop
+        remote.store = self.changes
+        remote.answer_with(self.calls)
+        self.service.workers.source = remote
 
     async def start(self, who: str, declared: Sequence[TriggerSpec] = ()) -> RecoveryState:
         """Take ownership of the ledger and start scheduling, with the triggers `declared` in code.

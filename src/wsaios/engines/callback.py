@@ -39,7 +39,7 @@ def keys_of(secrets: str) -> tuple[bytes, ...]:
     Raises:
         InvalidInput: a secret is malformed. The message does not include the secret.
     """
-    found = []
+    keys = []
     for index, secret in enumerate(secrets.split(), start=1):
         try:
             key = b64decode(secret.removeprefix(_PREFIX), validate=True)
@@ -48,8 +48,8 @@ def keys_of(secrets: str) -> tuple[bytes, ...]:
         if not secret.startswith(_PREFIX) or not _KEY_BYTES[0] <= len(key) <= _KEY_BYTES[1]:
             reason = f"secret {index} is not {_PREFIX} followed by {_KEY_BYTES[0]} to {_KEY_BYTES[1]} bytes in base64"
             raise InvalidInput("callback_secret", f"{reason}; {HOW_TO_SIGN}")
-        found.append(key)
-    return tuple(found)
+        keys.append(key)
+    return tuple(keys)
 
 
 def signed(keys: Sequence[bytes], message: str, at_s: int, body: bytes) -> dict[str, str]:

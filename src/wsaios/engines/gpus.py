@@ -19,8 +19,8 @@ class Gpus:
     def find(self, amount: int) -> tuple[int, ...]:
         """Return the fullest GPU with room for a fraction, or enough idle ones for more; none if there is no room."""
         count = -(-amount // MILLION)
-        each = min(amount, MILLION)
-        fitting = [gpu for gpu in range(self.count) if self._used[gpu] + each <= MILLION]
+        per_gpu = min(amount, MILLION)
+        fitting = [gpu for gpu in range(self.count) if self._used[gpu] + per_gpu <= MILLION]
         fitting.sort(key=lambda gpu: -self._used[gpu])
         return tuple(fitting[:count]) if len(fitting) >= count else ()
 

@@ -95,16 +95,16 @@ class Statement(msgspec.Struct):
 
 def statement_of(records: Iterable[Record]) -> Statement:
     """Decode the records of one account."""
-    found = Statement()
+    statement = Statement()
     for record in records:
         part = record.key.partition("/")[2]
         if part == _TERMS:
-            found.terms = msgspec.json.decode(record.value, type=Terms)
+            statement.terms = msgspec.json.decode(record.value, type=Terms)
         elif part == _OWN:
-            found.own = msgspec.json.decode(record.value, type=Spend)
+            statement.own = msgspec.json.decode(record.value, type=Spend)
         else:
-            found.below += msgspec.json.decode(record.value, type=Spend)
-    return found
+            statement.below += msgspec.json.decode(record.value, type=Spend)
+    return statement
 
 
 def prefix_of(name: str) -> str:

@@ -62,18 +62,18 @@ def size_of(name: str) -> int:
 
 def names_in(payload: bytes, *, attachments: bool = True) -> list[str]:
     """Return the name of each blob that encoded arguments refer to, once; without `attachments`, those of JSON."""
-    found = _REFERENCE.findall(payload) if MARK in payload else ()
-    return list(dict.fromkeys(name.decode() for name, kind in found if attachments or kind.decode() == JSON))
+    references = _REFERENCE.findall(payload) if MARK in payload else ()
+    return list(dict.fromkeys(name.decode() for name, kind in references if attachments or kind.decode() == JSON))
 
 
 def resolved_size(payload: bytes) -> int:
     """Return the size in bytes that encoded arguments have once their references are resolved."""
     size_bytes = len(payload)
-    for found in _REFERENCE.finditer(payload) if MARK in payload else ():
-        content = size_of(found[1].decode())
-        kind = found[2].decode()
+    for match in _REFERENCE.finditer(payload) if MARK in payload else ():
+        content = size_of(match[1].decode())
+        kind = match[2].decode()
         size_bytes += (content if kind == JSON else len(f'"data:{kind};base64,"') + -(-content // 3) * 4) - len(
-            found[0]
+            match[0]
         )
     return size_bytes
 
@@ -81,11 +81,11 @@ def resolved_size(payload: bytes) -> int:
 def resolved(payload: bytes, contents: Mapping[str, bytes]) -> bytes:
     """Replace the references in encoded arguments with the blobs' contents, which are given by name. Others stay."""
 
-    def value(found: re.Match[bytes]) -> bytes:
-        content = contents.get(found[1].decode())
+    def value(match: re.Match[bytes]) -> bytes:
+        content = contents.get(match[1].decode())
         if content is None:
-            return found[0]
-        return content if found[2].decode() == JSON else b'"data:%s;base64,%s"' % (found[2], b64encode(content))
+            return match[0]
+        return content if match[2].decode() == JSON else b'"data:%s;base64,%s"' % (match[2], b64encode(content))
 
     return _REFERENCE.sub(value, payload)
 

@@ -128,9 +128,9 @@ class Cascade(msgspec.Struct):
     def rare_labels(self, promised: Container[str]) -> list[RareLabel]:
         """Return the labels that the allowed errors could take most rows from, rarest first, unless `promised`."""
         missing = min(self.most_wrong, self.kept)
-        counts = sorted((self.labels or {}).items(), key=lambda each: each[1])
+        counts = sorted((self.labels or {}).items(), key=lambda label_count: label_count[1])
         rare = (RareLabel(label, rows, missing) for label, rows in counts if missing > rows / 2)
-        return [each for each in rare if each.label not in promised]
+        return [rare_label for rare_label in rare if rare_label.label not in promised]
 
     def tokens_of(self, row: CascadeRow) -> int:
         """Return a row's weight in the estimate of the savings. Not every embedding model counts tokens."""
@@ -188,10 +188,10 @@ class CascadeView(msgspec.Struct, frozen=True):
 
 def cascade_of(meta: dict[str, Any]) -> Cascade | None:
     """Return the progress of a batch's cascade, to be changed in place; None if none has begun."""
-    found = meta.get(CASCADE)
-    if found is not None and type(found) is not Cascade:
-        found = meta[CASCADE] = msgspec.convert(found, Cascade)
-    return found
+    cascade = meta.get(CASCADE)
+    if cascade is not None and type(cascade) is not Cascade:
+        cascade = meta[CASCADE] = msgspec.convert(cascade, Cascade)
+    return cascade
 
 
 def is_held(row: CascadeRow | None) -> bool:
@@ -269,12 +269,12 @@ def describe_cascade(view: CascadeView, rows: int) -> Iterator[str]:
 def rare_label_warnings(view: CascadeView | None) -> Iterator[str]:
     """Yield a warning if the promised agreement allows most rows of a label to be lost."""
     if view is not None and (named := view.rare_labels[:_NAMED_LABELS]):
-        counts = ", ".join(f"{each.label} ({each.rows:,} found)" for each in named)
+        counts = ", ".join(f"{rare_label.label} ({rare_label.rows:,} found)" for rare_label in named)
         if more := len(view.rare_labels) - len(named):
             counts += f" and {more:,} more"
         which = "rare labels" if named[1:] else "rare label"
         loss = f"an agreement of {view.agreement * 100:g}% allows up to {named[0].missing:,} rows to be missing"
-        fix = joined(" or ", (option("recall", _SUGGESTED_RECALL, key=each.label) for each in named))
+        fix = joined(" or ", (option("recall", _SUGGESTED_RECALL, key=rare_label.label) for rare_label in named))
         yield f"{loss} from the {which} {counts}; to prevent that, add " + fix + " (answers are reused)"
 
 

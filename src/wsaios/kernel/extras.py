@@ -20,7 +20,9 @@ def install_command(extra: str) -> str:
     command = f'uv pip install --python "{sys.executable}" ' if installer.strip() == "uv" else "pip install "
     marker = f"extra == '{extra}'"
     needed = [
-        each.removesuffix(marker).removesuffix(" and ").rstrip("; ") for each in declared if each.endswith(marker)
+        requirement.removesuffix(marker).removesuffix(" and ").rstrip("; ")
+        for requirement in declared
+        if requirement.endswith(marker)
     ]
     # Without metadata, the source is being run from its clone.
-    return command + " ".join(f'"{each}"' for each in needed or [f".[{extra}]"])
+    return command + " ".join(f'"{requirement}"' for requirement in needed or [f".[{extra}]"])

@@ -34,6 +34,6 @@ class Flaw(NamedTuple):
 
     def __str__(self) -> str:
         """Format the flaw like a compiler message: ``file:line:column: message; did you mean …?``."""
-        location = ":".join([self.source, *(str(each) for each in (self.line, self.column) if each)])
+        location = ":".join([self.source, *(str(number) for number in (self.line, self.column) if number)])
         hint = f"; did you mean {self.suggestion!r}?" if self.suggestion else ""
         return f"{location}: {self.message}{hint}"

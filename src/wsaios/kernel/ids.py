@@ -34,13 +34,13 @@ class IdRange(NamedTuple):
 
     def span(self, start: int, count: int) -> list[int]:
         """Return `count` consecutive ids, beginning at the 0-based index `start`."""
-        found: list[int] = []
-        while len(found) < count:
-            number = self.at(start + len(found))
+        numbers: list[int] = []
+        while len(numbers) < count:
+            number = self.at(start + len(numbers))
             # Ids are consecutive integers only within one millisecond.
-            same = min(count - len(found), _SEQUENCES - (number & (_SEQUENCES - 1)))
-            found.extend(range(number, number + same))
-        return found
+            same = min(count - len(numbers), _SEQUENCES - (number & (_SEQUENCES - 1)))
+            numbers.extend(range(number, number + same))
+        return numbers
 
     def place_of(self, number: int) -> int | None:
         """Return the 0-based index of an id in this range, or None if the range does not contain it."""

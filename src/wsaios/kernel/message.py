@@ -45,7 +45,7 @@ class Message(str):
 
     def __new__(cls, *parts: str | Option) -> Self:
         """Join texts, messages and options."""
-        flat = tuple(each for part in parts for each in (part.parts if isinstance(part, Message) else (part,)))
+        flat = tuple(piece for part in parts for piece in (part.parts if isinstance(part, Message) else (part,)))
         message = super().__new__(cls, spell_parts(flat, python_spelling))
         message.parts = flat
         return message

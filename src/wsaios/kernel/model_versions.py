@@ -41,14 +41,14 @@ def note_version(meta: Meta, origin: Origin, now_us: int) -> bool:
 
 def versions_in(meta: Meta) -> tuple[ModelVersion, ...]:
     """Return the versions that a batch has recorded."""
-    found = sorted(meta.get(MODEL_VERSIONS, {}).items())
-    return tuple(ModelVersion(name, *(_EPOCH + timedelta(day) for day in days)) for name, days in found)
+    versions = sorted(meta.get(MODEL_VERSIONS, {}).items())
+    return tuple(ModelVersion(name, *(_EPOCH + timedelta(day) for day in days)) for name, days in versions)
 
 
 def merged(*batches: Iterable[ModelVersion]) -> tuple[ModelVersion, ...]:
     """Return the versions of several batches, each once."""
     days: dict[str, list[date]] = {}
     for versions in batches:
-        for each in versions:
-            days.setdefault(each.version, []).extend((each.first_day, each.last_day))
-    return tuple(ModelVersion(name, min(found), max(found)) for name, found in days.items())
+        for seen in versions:
+            days.setdefault(seen.version, []).extend((seen.first_day, seen.last_day))
+    return tuple(ModelVersion(name, min(seen_days), max(seen_days)) for name, seen_days in days.items())

@@ -80,18 +80,18 @@ class PriceList(msgspec.Struct, frozen=True):
     def free(self) -> bool:
         """Whether everything costs nothing, which is the same in every currency."""
         return not any(
-            any((each.input, each.output, each.cached_input, each.cache_write, each.reasoning, each.requests))
+            any((rate.input, rate.output, rate.cached_input, rate.cache_write, rate.reasoning, rate.requests))
             for period in self.periods
-            for each in period.rates
+            for rate in period.rates
         )
 
     def rates(self, now_us: int, input_tokens: int = 0, service_tier: str = "") -> Rates:
         """Return the rates of a request. A service tier without prices of its own has the standard ones."""
         day, time_us = divmod(now_us, DAY_US)
-        begun = [each for each in self.periods if each.first_day <= day and each.from_us <= time_us]
-        matching = [each for each in begun if each.service_tier == service_tier]
-        rates = (matching or [each for each in begun if not each.service_tier])[-1].rates
-        return next((each for each in reversed(rates) if input_tokens > each.above_tokens), rates[0])
+        begun = [period for period in self.periods if period.first_day <= day and period.from_us <= time_us]
+        matching = [period for period in begun if period.service_tier == service_tier]
+        rates = (matching or [period for period in begun if not period.service_tier])[-1].rates
+        return next((rate for rate in reversed(rates) if input_tokens > rate.above_tokens), rates[0])
 
     def nanocost(self, charge: Charge, now_us: int) -> int:
         """Return the cost of a request in billionths."""
@@ -107,7 +107,7 @@ class PriceList(msgspec.Struct, frozen=True):
 
     def is_halved(self, service_tier: str) -> bool:
         """Return whether a service tier costs half of what `rates` returns for it."""
-        return service_tier == BATCH_TIER and all(each.service_tier != BATCH_TIER for each in self.periods)
+        return service_tier == BATCH_TIER and all(period.service_tier != BATCH_TIER for period in self.periods)
 
 
 def priced(spend: Spend, charges: Sequence[Charge], price_of: Callable[[str], PriceList | None], now_us: int) -> Spend:

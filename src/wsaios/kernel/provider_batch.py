@@ -103,5 +103,5 @@ def provider_batch_views(meta: dict[str, Any], *, finished: bool) -> tuple[Provi
     """Return the latest jobs of a batch. Their stored states are no longer updated once the batch has `finished`."""
     views = msgspec.convert(meta.get(SHOWN, ()), tuple[ProviderBatchView, ...])
     return tuple(
-        msgspec.structs.replace(each, state=ABANDONED) if finished and each.state in _OPEN else each for each in views
+        msgspec.structs.replace(view, state=ABANDONED) if finished and view.state in _OPEN else view for view in views
     )

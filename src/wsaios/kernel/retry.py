@@ -54,8 +54,10 @@ def refusal_counts(fence: int) -> bool:
 
 def wait_us(seconds: float) -> int:
     """Convert a delay to µs, clamped to the range that every ledger can store."""
-    # Every comparison with NaN is false, so NaN falls through to the last branch.
-    return int(seconds * 1e6) if 0 <= seconds <= LONGEST_WAIT_S else 0 if seconds < 0 else int(LONGEST_WAIT_S * 1e6)
+    if seconds < 0:
+        return 0
+    # Every comparison with NaN is false, so NaN gives the longest wait.
+    return int((min(seconds, LONGEST_WAIT_S)) * 1e6)
 
 
 def exhausted(options: Effective, attempts: int) -> bool:

@@ -64,7 +64,7 @@ def split_serving(fingerprints: Sequence[str]) -> tuple[Sequence[str], Serving]:
 
 def model_in(fingerprints: Sequence[str]) -> tuple[str, str]:
     """Return the fingerprint of a model without the settings that a row could also give, and the digests of those."""
-    own = next((each for each in fingerprints if DEFAULTS_SEPARATOR in each), fingerprints[0])
+    own = next((fingerprint for fingerprint in fingerprints if DEFAULTS_SEPARATOR in fingerprint), fingerprints[0])
     model, _, defaults = own.partition(DEFAULTS_SEPARATOR)
     return model, defaults
 

@@ -190,8 +190,8 @@ class Published(msgspec.Struct):
     @property
     def latest(self) -> PublishedVersion:
         """The newest version that gets new runs."""
-        return next(each for each in reversed(self.versions) if each.number in self.route)
+        return next(version for version in reversed(self.versions) if version.number in self.route)
 
     def numbered(self, number: int) -> PublishedVersion | None:
         """Return the version with this number, or None."""
-        return next((each for each in self.versions if each.number == number), None)
+        return next((version for version in self.versions if version.number == number), None)

@@ -68,12 +68,12 @@ def put_stages(meta: Meta, stages: tuple[Stage, ...]) -> None:
 
 def queues(meta: Meta) -> list[Queue]:
     """Return a batch's stage queues in order; the list is empty if the batch has a single handler."""
-    found: Any = meta.get(THEN)
-    if not found:
+    stored: Any = meta.get(THEN)
+    if not stored:
         return []
-    if type(found[0]) is not Queue:
-        found = meta[THEN] = msgspec.convert(found, list[Queue])
-    queued: list[Queue] = found
+    if type(stored[0]) is not Queue:
+        stored = meta[THEN] = msgspec.convert(stored, list[Queue])
+    queued: list[Queue] = stored
     return queued
 
 
@@ -84,6 +84,6 @@ def queue_of(meta: Meta, handler: str) -> Queue | None:
 
 def queue_after(meta: Meta, handler: str) -> Queue | None:
     """Return the queue that receives the results of `handler`, or None if it is the last handler."""
-    found = queues(meta)
-    index = next((index for index, queue in enumerate(found, 1) if queue.handler == handler), 0)
-    return found[index] if index < len(found) else None
+    chain = queues(meta)
+    index = next((index for index, queue in enumerate(chain, 1) if queue.handler == handler), 0)
+    return chain[index] if index < len(chain) else None

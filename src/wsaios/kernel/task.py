@@ -449,16 +449,16 @@ def effective(own: Options | None, handler: Options | None) -> Effective:
     """
     own = own or NO_OPTIONS
     handler = handler or NO_OPTIONS
-    found: dict[str, Any] = {}
+    options: dict[str, Any] = {}
     for name, default in _DEFAULTS:
         value = getattr(own, name)
         if value is None:
             value = getattr(handler, name)
-        found[name] = default if value is None else value
-    at_most_once = found.pop("delivery") == "at_most_once"
+        options[name] = default if value is None else value
+    at_most_once = options.pop("delivery") == "at_most_once"
     if at_most_once:
-        found["max_attempts"] = 1
-    return Effective(at_most_once=at_most_once, **found)
+        options["max_attempts"] = 1
+    return Effective(at_most_once=at_most_once, **options)
 
 
 def lane_of(task: Shard | NewTask, handlers: Mapping[str, HandlerSpec]) -> str:
@@ -478,7 +478,9 @@ def keyed(shard: Shard, handler: HandlerSpec) -> Shard:
 
 def grade_of(priority: int) -> int:
     """Return the index in GRADES for a priority: interactive from INTERACTIVE_FROM, bulk up to BULK_TO."""
-    return 2 if priority >= INTERACTIVE_FROM else 0 if priority <= BULK_TO else 1
+    if priority >= INTERACTIVE_FROM:
+        return 2
+    return 0 if priority <= BULK_TO else 1
 
 
 def clamp_priority(priority: int) -> int:

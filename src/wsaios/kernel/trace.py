@@ -31,12 +31,12 @@ def new_trace(key: str) -> TraceContext:
 
 def parse_traceparent(text: str | None) -> TraceContext | None:
     """Return the context in a ``traceparent``, or None if it is invalid. The standard says to ignore such a value."""
-    found = _TRACEPARENT.fullmatch(text) if text else None
-    if found is None or (found[1] == "00" and found[5]):
+    match = _TRACEPARENT.fullmatch(text) if text else None
+    if match is None or (match[1] == "00" and match[5]):
         return None
-    trace_id = int(found[2], 16)
-    span_id = int(found[3], 16)
-    return TraceContext(trace_id, span_id, bool(int(found[4], 16) & 1)) if trace_id and span_id else None
+    trace_id = int(match[2], 16)
+    span_id = int(match[3], 16)
+    return TraceContext(trace_id, span_id, bool(int(match[4], 16) & 1)) if trace_id and span_id else None
 
 
 def _digest(key: str, size_bytes: int) -> int:

@@ -239,11 +239,11 @@ def shares(used: Mapping[str, float], rows: int) -> list[Spend]:
     """Divide the amounts that a call reported with `Context.used` evenly between its rows, without a remainder."""
     totals = [round(used.get(unit, 0)) for unit in (INPUT_TOKENS, OUTPUT_TOKENS, TOKENS)]
     totals.append(round(used.get(COST, 0) * BILLION))
-    found = []
+    spends = []
     for row in range(rows):
         read, written, tokens, cost = (total * (row + 1) // rows - total * row // rows for total in totals)
-        found.append(Spend(1, read, written, tokens, cost, int(COST not in used)))
-    return found
+        spends.append(Spend(1, read, written, tokens, cost, int(COST not in used)))
+    return spends
 
 
 def format_usage(usage: Usage) -> str:

@@ -73,15 +73,15 @@ def plain(options: Mapping[str, Any]) -> dict[str, Any]:
     Raises:
         InvalidInput: a datetime has no time zone or is out of range.
     """
-    found = {name: value for name, value in continued(options).items() if value is not None}
-    for name, value in found.items():
+    given = {name: value for name, value in continued(options).items() if value is not None}
+    for name, value in given.items():
         if hasattr(value, "timestamp"):
             instant_us(name, value)
-    parents = found.get("depends_on")
+    parents = given.get("depends_on")
     if parents is not None:
         several = not isinstance(parents, str) and hasattr(parents, "__iter__") and not hasattr(parents, "id")
-        found["depends_on"] = [str(getattr(each, "id", each)) for each in (parents if several else [parents])]
-    return found
+        given["depends_on"] = [str(getattr(parent, "id", parent)) for parent in (parents if several else [parents])]
+    return given
 
 
 def with_json_schema(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -154,26 +154,28 @@ class OfflineAccess:
             return
         wiring.reader.start()
         dispatcher = Dispatcher(wiring.service)
-        operations = [each for each in self._pending if (each.changes == "runs") == on_runs]
-        self._pending = deque(each for each in self._pending if (each.changes == "runs") != on_runs)
+        operations = [pending for pending in self._pending if (pending.changes == "runs") == on_runs]
+        self._pending = deque(pending for pending in self._pending if (pending.changes == "runs") != on_runs)
         answers: list[Any] = [NotRunning("the client's ledger writer")] * len(operations)
         try:
-            if self._before_task_changes is not None and any(each.changes == "tasks" for each in operations):
+            if self._before_task_changes is not None and any(pending.changes == "tasks" for pending in operations):
                 await self._before_task_changes(wiring)
-            answers = await asyncio.gather(*(each.operation(dispatcher) for each in operations), return_exceptions=True)
+            answers = await asyncio.gather(
+                *(pending.operation(dispatcher) for pending in operations), return_exceptions=True
+            )
         finally:
             dispatcher.close()
             await wiring.loop.stop()
             wiring.reader.stop()
             # Answer only after releasing the ledger: the caller may start a scheduler next.
-            for each, answer in zip(operations, answers, strict=True):
-                _settle(each.answer, answer)
+            for pending, answer in zip(operations, answers, strict=True):
+                _settle(pending.answer, answer)
 
     def _fail(self, error: Exception) -> None:
         operations = self._pending
         self._pending = deque()
-        for each in operations:
-            _settle(each.answer, error)
+        for pending in operations:
+            _settle(pending.answer, error)
 
 
 def _settle(future: "asyncio.Future[Any]", answer: object) -> None:

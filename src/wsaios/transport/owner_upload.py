@@ -83,10 +83,10 @@ class OwnerBatchUpload:
         except NotRunning as error:
             raise Interrupted(self._client.name, self._rows) from error
         except (ConnectionLost, Unacknowledged) as error:
-            found = await self._find_sealed(error)
-            if found is None:
+            sealed = await self._find_sealed(error)
+            if sealed is None:
                 raise Interrupted(self._client.name, self._rows) from error
-            return found
+            return sealed
 
     async def abort(self) -> None:
         """Discard the upload. Safe to call in any state."""
@@ -101,9 +101,9 @@ class OwnerBatchUpload:
         error: Exception = NotRunning()
         while True:
             try:
-                found = await self._find_sealed(error) if retry.lost else None
-                if found is not None:
-                    return found
+                sealed = await self._find_sealed(error) if retry.lost else None
+                if sealed is not None:
+                    return sealed
                 connection = await self._client.connect()
                 if connection is not None:
                     return await send_batch(connection, self._request, spool.chunks())
@@ -124,11 +124,11 @@ class OwnerBatchUpload:
                 connection = await self._client.connect()
                 if connection is None:
                     # Holding the lock guarantees that no owner is about to seal the batch.
-                    found = await self._client.offline.run_as_owner(lambda dispatcher: dispatcher.ask(find))
-                    return found if found is not None and found.state == BatchState.SEALED else None
-                found = await connection.ask(find)
-                if found is None or found.state == BatchState.SEALED:
-                    return found
+                    batch = await self._client.offline.run_as_owner(lambda dispatcher: dispatcher.ask(find))
+                    return batch if batch is not None and batch.state == BatchState.SEALED else None
+                batch = await connection.ask(find)
+                if batch is None or batch.state == BatchState.SEALED:
+                    return batch
             except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
                 error = again
             await retry.backoff(error)

@@ -75,8 +75,8 @@ class RedisStream:
                 # A full server or a replica still answers reads, while it refuses the workers' heartbeats.
                 client.set(f"{self._key}.probe", b"", px=_PROBE_EXPIRES_MS)
                 probe_at_s = time.monotonic() + interval_ms / 1000
-            found = client.xread({self._key: after}, count=_PAGE, block=block_ms)
-            entries = found[0][1] if found else ()
+            streams = client.xread({self._key: after}, count=_PAGE, block=block_ms)
+            entries = streams[0][1] if streams else ()
             for after, fields in entries:  # noqa: B007  # the next read continues after the last entry
                 deliver(fields.get(_FIELD, b""))
             if len(entries) < _PAGE:

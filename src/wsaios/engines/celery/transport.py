@@ -46,7 +46,8 @@ class _End:
         elif error is None and self._failing:
             self._warn("the broker is reachable again", lane=self._lane)
             self._recovered_s = time.monotonic() + _RECONNECT_S
-        self._failing, self._used_s = error is not None, time.monotonic()
+        self._failing = error is not None
+        self._used_s = time.monotonic()
 
     def connect(self) -> Broker:
         """Return a new connection to the broker."""
@@ -68,10 +69,12 @@ class CelerySchedulerTransport(_End):
 
     async def open(self, deliver: Deliver) -> None:
         """Start to follow the reports, and wait until the recent ones are delivered or the broker has failed."""
-        self._app, self._broker = lane_app(self._url), self.connect()
+        self._app = lane_app(self._url)
+        self._broker = self.connect()
         self._line = Line(self._app)
         self._commands: deque[tuple[Any, bytes]] = deque()
-        self._sender, self._closed = Sender(self._state), threading.Event()
+        self._sender = Sender(self._state)
+        self._closed = threading.Event()
         closed = self._closed
         caught_up = threading.Event()
 
@@ -113,8 +116,10 @@ class CeleryWorkerTransport(_End):
 
     async def open(self, worker: str, deliver: Deliver) -> None:
         """Start the Celery worker."""
-        self._worker, self._broker = worker, self.connect()
-        self._sender, self._closed = Sender(self._state), threading.Event()
+        self._broker = self.connect()
+        self._worker = worker
+        self._sender = Sender(self._state)
+        self._closed = threading.Event()
         consumer = CeleryWorker(worker, self._url, self._broker.queue(worker), joining(deliver), self._closed)
         loop = asyncio.get_running_loop()
 

@@ -60,7 +60,7 @@ def _kind(address: Address) -> str | None:
         (address.is_private, "is private or reserved"),
         (not address.is_global or any(address in net for net in _SPECIAL), "is not public"),
     )
-    return next((reason for found, reason in tests if found), None)
+    return next((reason for applies, reason in tests if applies), None)
 
 
 def _embedded(address: Address) -> Iterator[IPv4Address]:

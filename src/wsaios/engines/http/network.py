@@ -24,8 +24,8 @@ async def system_resolve(host: str, port: int) -> list[str]:
     Raises:
         OSError, UnicodeError: the name cannot be resolved.
     """
-    found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    return list(dict.fromkeys(str(sockaddr[0]) for *_, sockaddr in found))
+    addresses = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    return list(dict.fromkeys(str(sockaddr[0]) for *_, sockaddr in addresses))
 
 
 class GuardedNetwork(httpcore.AsyncNetworkBackend):

@@ -24,7 +24,10 @@ def parameters_of(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:
         # Some C functions have no signature; they receive whatever arguments the caller gives.
         return {}
     names = _globals(function)
-    return {name: each.replace(annotation=_evaluated(each.annotation, names)) for name, each in parameters.items()}
+    return {
+        name: parameter.replace(annotation=_evaluated(parameter.annotation, names))
+        for name, parameter in parameters.items()
+    }
 
 
 def arguments_taken(function: Callable[..., Any], context: str | None, *, batched: bool) -> list[Argument]:
@@ -32,9 +35,13 @@ def arguments_taken(function: Callable[..., Any], context: str | None, *, batche
     if batched:
         return _fields(row_type(function))
     return [
-        Argument(name, Any if each.annotation is each.empty else each.annotation, each.default is each.empty)
-        for name, each in parameters_of(function).items()
-        if name != context and each.kind in {each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY}
+        Argument(
+            name,
+            Any if parameter.annotation is parameter.empty else parameter.annotation,
+            parameter.default is parameter.empty,
+        )
+        for name, parameter in parameters_of(function).items()
+        if name != context and parameter.kind in {parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY}
     ]
 
 
@@ -46,7 +53,7 @@ def conversion_of(function: Callable[..., Any], context: str | None, *, batched:
     if batched:
         return lenient_converter(row_type(function))
     taken = arguments_taken(function, context, batched=False)
-    converters = [(each.name, convert) for each in taken if (convert := lenient_converter(each.annotation))]
+    converters = [(argument.name, convert) for argument in taken if (convert := lenient_converter(argument.annotation))]
 
     def convert_all(given: dict[str, Any]) -> dict[str, Any]:
         for name, convert in converters:
@@ -113,16 +120,16 @@ def _fields(row: Any) -> list[Argument]:
     with suppress(NameError):
         if is_pydantic_model(row):
             fields = getattr(row, "model_fields", {}).items()
-            return [Argument(each.alias or name, each.annotation, each.is_required()) for name, each in fields]
+            return [Argument(field.alias or name, field.annotation, field.is_required()) for name, field in fields]
         if is_typeddict(row):
-            return [Argument(name, each, name in row.__required_keys__) for name, each in get_type_hints(row).items()]
+            return [Argument(name, hint, name in row.__required_keys__) for name, hint in get_type_hints(row).items()]
         if dataclasses.is_dataclass(row):
             hints = get_type_hints(row)
             return [
-                Argument(each.name, hints[each.name], each.default is each.default_factory is dataclasses.MISSING)
-                for each in dataclasses.fields(row)
-                if each.init
+                Argument(field.name, hints[field.name], field.default is field.default_factory is dataclasses.MISSING)
+                for field in dataclasses.fields(row)
+                if field.init
             ]
         if isinstance(row, type) and issubclass(row, msgspec.Struct):
-            return [Argument(each.encode_name, each.type, each.required) for each in msgspec.structs.fields(row)]
+            return [Argument(field.encode_name, field.type, field.required) for field in msgspec.structs.fields(row)]
     return []

@@ -117,13 +117,13 @@ class Arguments:
         Raises:
             InvalidInput: the payload cannot be decoded, or it sets the parameter that receives the `Context`.
         """
-        found = arguments_of(run.attempts[0], run.handler)
+        arguments = arguments_of(run.attempts[0], run.handler)
         name = run.handler.context
         if name is not None:
-            if name in found:
+            if name in arguments:
                 raise InvalidInput("arguments", f"{name!r} receives the Context of the call; do not pass it")
-            found |= self.context(run, run.attempts)
-        return found
+            arguments |= self.context(run, run.attempts)
+        return arguments
 
     def context(self, run: Execution, attempts: Sequence[Attempt]) -> dict[str, Context]:
         """Return ``{parameter name: Context}`` for these attempts, or an empty dict if the handler takes no context."""

@@ -85,7 +85,7 @@ class BatchCall:
         """Return the outcomes of all rows; unfinished rows count as cancelled or timed out."""
         done = list(self._ended)
         known = {end.task for end in done}
-        return done + stopped(self._run, [each for each in self._run.attempts if each.task not in known])
+        return done + stopped(self._run, [attempt for attempt in self._run.attempts if attempt.task not in known])
 
 
 def _as_list(results: Any) -> object:

@@ -106,7 +106,7 @@ def add_record(run: LoggingCall, record: logging.LogRecord) -> None:
 def redacted_lines(lines: bytes) -> bytes:
     """Remove this process's secrets from the lines of a worker process, which has not read the configuration."""
     decoded = msgspec.json.decode(lines, type=list[LogLine])
-    return msgspec.json.encode([replace(each, message=without_secrets(each.message)) for each in decoded])
+    return msgspec.json.encode([replace(line, message=without_secrets(line.message)) for line in decoded])
 
 
 def recording_logger(run: LoggingCall) -> Any:
@@ -131,7 +131,7 @@ def _keeps_lines(run: LoggingCall) -> bool:
     return (
         not run.closed
         and not run.work.handler.startswith(_BUILT_IN)
-        and all(each.tenant == tenant for each in run.attempts)
+        and all(attempt.tenant == tenant for attempt in run.attempts)
     )
 
 
@@ -151,7 +151,11 @@ def _event_text(event: Mapping[str, Any]) -> str:
 
 
 def _traceback(exc_info: object) -> str:
-    error = exc_info[1] if isinstance(exc_info, tuple) else sys.exception() if exc_info is True else exc_info
+    error = exc_info
+    if isinstance(exc_info, tuple):
+        error = exc_info[1]
+    elif exc_info is True:
+        error = sys.exception()
     return "".join(traceback.format_exception(error)) if isinstance(error, BaseException) else ""
 
 

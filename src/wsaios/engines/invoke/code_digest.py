@@ -67,7 +67,8 @@ def code_digest(function: object) -> str:
     walk = _Walk(_module_of(function))
     walk.visit(function)
     # The first pass has found the names that any of the functions changes.
-    walk.parts, walk.seen = [], set()
+    walk.parts = []
+    walk.seen = set()
     walk.visit(function)
     return hashlib.sha256(repr(walk.parts).encode(errors="backslashreplace")).hexdigest()
 
@@ -99,7 +100,7 @@ class _Walk:
         if len(value) > MAX_ITEMS or depth >= _MAX_DEPTH or (isinstance(value, _CONTAINERS) and id(value) in self.seen):
             return
         self.seen.add(id(value))
-        items = [each for pair in list(value.items()) for each in pair] if isinstance(value, dict) else list(value)
+        items = [part for pair in list(value.items()) for part in pair] if isinstance(value, dict) else list(value)
         for item in sorted(items, key=repr) if isinstance(value, set | frozenset) else items:
             self.visit(item, depth + 1)
 
@@ -121,7 +122,11 @@ class _Walk:
         elif isinstance(value, type) or inspect.isroutine(value):
             self.parts.append((getattr(value, "__module__", None), getattr(value, "__qualname__", None)))
             if isinstance(value, type) and value.__module__ == self._module:
-                own = {name: each for name, each in vars(value).items() if name[0] != "_" or inspect.isfunction(each)}
+                own = {
+                    name: attribute
+                    for name, attribute in vars(value).items()
+                    if name[0] != "_" or inspect.isfunction(attribute)
+                }
                 self._named(own, deeper)
         else:
             self._instance(value, deeper)
@@ -144,9 +149,9 @@ class _Walk:
         for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
             with suppress(ValueError):  # the variable has no value yet
                 named[name] = cell.cell_contents
-        for each in _codes(code):
-            instructions = list(dis.get_instructions(each))
-            self._note_changes(each, instructions)
+        for nested_code in _codes(code):
+            instructions = list(dis.get_instructions(nested_code))
+            self._note_changes(nested_code, instructions)
             loaded = (step.argval for step in instructions if step.opname == "LOAD_GLOBAL")
             named.update((name, function.__globals__[name]) for name in loaded if name in function.__globals__)
         self._named(named, depth)

@@ -373,7 +373,9 @@ class Context:
             return []
         fraction, text = note
         new_checkpoint = saved if saved is not sent_saved else None
-        notes = [ProgressReport(each.task, each.fence, fraction, text, new_checkpoint) for each in self._attempts]
+        notes = [
+            ProgressReport(attempt.task, attempt.fence, fraction, text, new_checkpoint) for attempt in self._attempts
+        ]
         notes[0].used = used
         return notes
 
@@ -419,9 +421,9 @@ class Context:
 
 def _fraction(value: object) -> float:
     with suppress(TypeError, ValueError):
-        found = float(value)  # type: ignore[arg-type]  # accepts NumPy scalars and other non-float numbers
-        if not math.isnan(found):
-            return found
+        number = float(value)  # type: ignore[arg-type]  # accepts NumPy scalars and other non-float numbers
+        if not math.isnan(number):
+            return number
     raise InvalidInput("fraction", f"{value!r:.80} is not a valid progress value; use a number from 0 to 1, or None")
 
 

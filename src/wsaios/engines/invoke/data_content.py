@@ -46,7 +46,7 @@ def _pandas(frame: Any) -> object:
 
 
 def _arrow_table(table: Any) -> object:
-    return table.shape, table.column_names, [each[_sample(table.shape)].to_pylist() for each in table.columns]
+    return table.shape, table.column_names, [column[_sample(table.shape)].to_pylist() for column in table.columns]
 
 
 def _arrow_array(array: Any) -> object:

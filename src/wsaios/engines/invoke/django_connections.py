@@ -45,4 +45,4 @@ def _idle_connections() -> list[Any]:
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
     if connections is None or settings is None or not settings.configured:
         return []
-    return [each for each in connections.all(initialized_only=True) if not each.in_atomic_block]
+    return [connection for connection in connections.all(initialized_only=True) if not connection.in_atomic_block]

@@ -26,11 +26,11 @@ def import_function(text: str, folder: Path, field: str = _HANDLER) -> Callable[
         UnknownHandler: the module or function does not exist, or the import raised. In that case the message ends with
             the user's frames of the traceback.
     """
-    found = import_object(text, folder, field)
-    if not callable(found):
+    function = import_object(text, folder, field)
+    if not callable(function):
         name, _, attribute = text.partition(":")
-        raise UnknownHandler(text, f"{attribute} in {name} is {type(found).__name__}, which cannot be called")
-    return found
+        raise UnknownHandler(text, f"{attribute} in {name} is {type(function).__name__}, which cannot be called")
+    return function
 
 
 def import_object(text: str, folder: Path, field: str) -> object:
@@ -43,12 +43,12 @@ def import_object(text: str, folder: Path, field: str) -> object:
     # in the new one could shadow other modules in worker processes.
     if name not in sys.modules and str(folder) not in sys.path:
         sys.path.insert(0, str(folder))
-    found: Any = _module(name, text, folder)
+    target: Any = _module(name, text, folder)
     for part in attribute.split("."):
-        if not hasattr(found, part):
-            raise UnknownHandler(text, _describe_missing(found, name, attribute, folder))
-        found = getattr(found, part)
-    return found
+        if not hasattr(target, part):
+            raise UnknownHandler(text, _describe_missing(target, name, attribute, folder))
+        target = getattr(target, part)
+    return target
 
 
 def _module(name: str, text: str, folder: Path) -> ModuleType:
@@ -70,7 +70,9 @@ def _module(name: str, text: str, folder: Path) -> ModuleType:
 
 def _describe_missing(module: object, name: str, attribute: str, folder: Path) -> str:
     functions = sorted(
-        each for each, value in vars(module).items() if not each.startswith("_") and inspect.isroutine(value)
+        function_name
+        for function_name, value in vars(module).items()
+        if not function_name.startswith("_") and inspect.isroutine(value)
     )
     more = f" and {len(functions) - _MAX_LISTED} more" if len(functions) > _MAX_LISTED else ""
     available = f"; its functions are {', '.join(functions[:_MAX_LISTED])}{more}" if functions else ""

@@ -140,18 +140,18 @@ def _body(function: Any) -> Any:
 
 def _context_name(parameters: Mapping[str, inspect.Parameter]) -> str | None:
     """Return the parameter annotated with `Context`, or else a bare ``context``, which has no type or own default."""
-    by_name = [each for each in parameters.values() if each.kind in _BY_NAME]
-    for each in by_name:
-        if _is_context(each.annotation):
-            return each.name
-    for each in by_name:
-        if each.name == "context" and each.annotation in (each.empty, Any, object):
-            return each.name if each.default is each.empty or each.default is None else None
+    by_name = [parameter for parameter in parameters.values() if parameter.kind in _BY_NAME]
+    for parameter in by_name:
+        if _is_context(parameter.annotation):
+            return parameter.name
+    for parameter in by_name:
+        if parameter.name == "context" and parameter.annotation in (parameter.empty, Any, object):
+            return parameter.name if parameter.default is parameter.empty or parameter.default is None else None
     return None
 
 
 def _is_context(annotation: object) -> bool:
-    return any(each is Context or _CONTEXT.fullmatch(_written(each)) for each in members(annotation))
+    return any(member is Context or _CONTEXT.fullmatch(_written(member)) for member in members(annotation))
 
 
 def _written(annotation: object) -> str:
@@ -174,9 +174,11 @@ def _accepts(
         inspect.signature(function)
     except (ValueError, TypeError):
         return None
-    if any(each.kind is each.VAR_KEYWORD for each in parameters.values()):
+    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
         return None
-    return frozenset(each.name for each in parameters.values() if each.kind in _BY_NAME and each.name != context)
+    return frozenset(
+        parameter.name for parameter in parameters.values() if parameter.kind in _BY_NAME and parameter.name != context
+    )
 
 
 def _check_single(where: str, parameters: Mapping[str, inspect.Parameter]) -> None:

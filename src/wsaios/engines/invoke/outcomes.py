@@ -76,7 +76,8 @@ def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:
         verdict = _VERDICTS.get(cause, Verdict.FAILED)
         failure = failure_of(error, source)
     ends = [
-        Ended(each.task, each.fence, verdict, failure=failure, retry_after_s=wait_s, cause=cause) for each in attempts
+        Ended(attempt.task, attempt.fence, verdict, failure=failure, retry_after_s=wait_s, cause=cause)
+        for attempt in attempts
     ]
     if len(ends) == 1 and (steps := origins(error, ends[0].task)):
         ends[0].failed_steps = tuple(sorted({name for origin in steps for name in origin.steps}))
@@ -90,7 +91,7 @@ def failed(attempts: Iterable[Attempt], kind: str, message: str, *, permanent: b
     """Fail attempts for a reason that the engine found; with `permanent`, they are not retried."""
     failure = Failure(kind, message)
     verdict = Verdict.GIVEN_UP if permanent else Verdict.FAILED
-    return [Ended(each.task, each.fence, verdict, failure=failure) for each in attempts]
+    return [Ended(attempt.task, attempt.fence, verdict, failure=failure) for attempt in attempts]
 
 
 def stopped(run: Execution, attempts: Iterable[Attempt]) -> list[Ended]:
@@ -101,4 +102,4 @@ def stopped(run: Execution, attempts: Iterable[Attempt]) -> list[Ended]:
         limit_s = run.work.timeout_s or 0.0
         verdict = Verdict.TIMED_OUT
         failure = Failure("TimedOut", f"it did not finish within {limit_s:g} s")
-    return [Ended(each.task, each.fence, verdict, failure=failure) for each in attempts]
+    return [Ended(attempt.task, attempt.fence, verdict, failure=failure) for attempt in attempts]

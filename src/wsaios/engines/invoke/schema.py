@@ -22,8 +22,8 @@ def arguments_schema(handler: Handler) -> dict[str, Any]:
     definitions: dict[str, Any] = {}
     schema: dict[str, Any] = {
         "type": "object",
-        "properties": {each.name: _schema(each.annotation, definitions) for each in taken},
-        "required": [each.name for each in taken if each.required],
+        "properties": {argument.name: _schema(argument.annotation, definitions) for argument in taken},
+        "required": [argument.name for argument in taken if argument.required],
         "additionalProperties": handler.accepts is None,
     }
     return schema | {"$defs": definitions} if definitions else schema
@@ -32,7 +32,7 @@ def arguments_schema(handler: Handler) -> dict[str, Any]:
 def _schema(annotation: Any, definitions: dict[str, Any]) -> dict[str, Any]:
     options = members(annotation)
     if len(options) > 1:
-        return {"anyOf": [_schema(each, definitions) for each in options]}
+        return {"anyOf": [_schema(option, definitions) for option in options]}
     try:
         return type_schema(annotation, definitions)
     except Exception:  # noqa: BLE001  # this evaluates the annotations of the user's classes
@@ -48,9 +48,9 @@ def type_schema(annotation: Any, definitions: dict[str, Any]) -> dict[str, Any]:
     def of_class(annotation: Any) -> dict[str, Any]:
         kind = get_origin(annotation) or annotation
         if is_pydantic_model(kind) and hasattr(kind, "model_json_schema"):
-            found: dict[str, Any] = kind.model_json_schema()
-            definitions.update(found.pop("$defs", {}))
-            return found
+            schema: dict[str, Any] = kind.model_json_schema()
+            definitions.update(schema.pop("$defs", {}))
+            return schema
         if (scalar := scalar_type(kind)) is not None:
             return msgspec.json.schema(scalar)
         # msgspec takes an empty schema for a missing one.

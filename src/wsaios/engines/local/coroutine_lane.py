@@ -58,7 +58,8 @@ class CoroutineLane:
         work: Coroutine[Any, Any, None] = self._batch(run) if run.handler.batched else self._single(run)
         run.quantum_us = run.work.quantum_us
         if run.quantum_us is not None:
-            run.timed, work = True, Timed(work, run.took)
+            work = Timed(work, run.took)
+            run.timed = True
         run.task = self._tracker.loop.create_task(work, context=self._base.copy())
         return True
 
@@ -113,7 +114,8 @@ class CoroutineLane:
         used_up = run.used_up(self._tracker.loop.time())
         if run.closed or run.cancelled or run.open_waits or not (run.preempted or used_up):
             return
-        run.preempted, run.resumed = False, self._tracker.loop.create_future()
+        run.preempted = False
+        run.resumed = self._tracker.loop.create_future()
         left_s = None if run.timer is None else run.timer[0] - time.monotonic()
         self._tracker.deadlines.disarm(run)
         self._occupied -= 1

@@ -30,7 +30,7 @@ class GpuQueue:
 
     def advance(self) -> None:
         """Free the GPUs of the calls that have ended, and give them to the oldest calls that fit."""
-        for run in [each for each in self._holding if each.closed]:
+        for run in [holder for holder in self._holding if holder.closed]:
             self._holding.remove(run)
             self._gpus.release(run.attempts[0].gpus, amount_of(run))
         for run in list(self._waiting):

@@ -142,7 +142,8 @@ class Tracker:
             del running[key]
             recent.add(key)
         if len(recent) >= REMEMBERED:
-            self._older, self._recent = recent, set()
+            self._older = recent
+            self._recent = set()
         if not run.reported:
             if run.used is not None:
                 add_used(ended, run.used)
@@ -221,8 +222,8 @@ class Tracker:
 
     def flush(self) -> None:
         """Send the queued reports to the sink now."""
-        for each in self.before_flush:
-            each()
+        for callback in self.before_flush:
+            callback()
         self._flushing = False
         if not self._reports or self._closed:
             return

@@ -134,8 +134,8 @@ def classify(error: BaseException) -> ProviderError | None:
     try:
         for source in causes(error):
             response = response_of(source)
-            if found := _classify_response(source, response) or _classify_connection(source):
-                return found
+            if classification := _classify_response(source, response) or _classify_connection(source):
+                return classification
             if response.status >= _ERRORS_FROM:
                 break
     except BaseException:  # noqa: BLE001  # the exception's attributes run third-party code
@@ -145,8 +145,8 @@ def classify(error: BaseException) -> ProviderError | None:
 
 def cause_of(error: BaseException) -> Cause:
     """Return only the cause that `classify` finds, or `Cause.NONE`."""
-    found = classify(error)
-    return Cause.NONE if found is None else found.cause
+    classification = classify(error)
+    return Cause.NONE if classification is None else classification.cause
 
 
 def blames_input(error: BaseException) -> bool:
@@ -161,7 +161,7 @@ def blames_model(text: str) -> bool:
 
 def blames_certificate(error: BaseException) -> bool:
     """Return whether a server's certificate was not trusted. Windows words that in its own way and language."""
-    is_typed = any(isinstance(each, ssl.SSLCertVerificationError) for each in (error, *error.args))
+    is_typed = any(isinstance(candidate, ssl.SSLCertVerificationError) for candidate in (error, *error.args))
     return is_typed or "CERTIFICATE_VERIFY_FAILED" in str(error)
 
 

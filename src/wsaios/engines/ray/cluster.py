@@ -75,7 +75,9 @@ def revision_of(setup: Setup) -> str:
     digest = hashlib.sha256(msgspec.json.encode([version("wsaios"), lane, shared, models], order="sorted"))
     for parent, folders, names in os.walk(file.parent):
         folders[:] = sorted(
-            each for each in folders if each[0] != "." and not Path(parent, each, "pyvenv.cfg").exists()
+            subfolder
+            for subfolder in folders
+            if subfolder[0] != "." and not Path(parent, subfolder, "pyvenv.cfg").exists()
         )
         for path in (Path(parent, name) for name in sorted(names) if name.endswith(".py")):
             with suppress(OSError):
@@ -99,12 +101,12 @@ def start_actor(setup: Setup, revision: str) -> tuple[str, Any]:
 
 def find_actors(lane: str) -> dict[str, Any]:
     """Return the handles of a lane's actors by name, including those that wait for resources."""
-    found = {}
+    actors = {}
     for name in ray.util.list_named_actors():
         if re.fullmatch(rf"{re.escape(lane)}(-[0-9a-f]{{6}}){{2}}", name):
             with suppress(ValueError):  # it has died since
-                found[name] = ray.get_actor(name)
-    return found
+                actors[name] = ray.get_actor(name)
+    return actors
 
 
 def remove_actors(name: str, lane: RayLane) -> list[str]:

@@ -123,7 +123,7 @@ class ActorPool:
 
     async def _serve(self, actor: _Actor) -> None:
         duties = self._deliver, self._warn_if_slow, self._watch, self._probe
-        helpers = [self._group.create_task(each(actor)) for each in duties]
+        helpers = [self._group.create_task(duty(actor)) for duty in duties]
         try:
             error = await self._poll(actor)
         except RayError as died:
@@ -222,7 +222,7 @@ class ActorPool:
             lane = self._setup.ray
             wanted = {"CPU": lane.cpus, "GPU": lane.gpus, **lane.resources}
             free = ray.available_resources()
-            amounts = (f"{name} {each:g} (free: {free.get(name, 0):g})" for name, each in wanted.items() if each)
+            amounts = (f"{name} {amount:g} (free: {free.get(name, 0):g})" for name, amount in wanted.items() if amount)
             self._tell(Problem("a Ray actor has not started yet", f"{actor.name} asks for {', '.join(amounts)}"))
 
 

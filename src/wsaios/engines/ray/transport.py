@@ -121,8 +121,8 @@ class RayTransport:
 
     def _handle(self, message: FromDriver, deliver: Deliver) -> None:
         if isinstance(message, Relay):
-            for each in message.messages:
-                deliver(each)
+            for body in message.messages:
+                deliver(body)
         elif isinstance(message, Gone):
             # Ray's word is final, so say what the worker would have said instead of waiting for missed heartbeats.
             stopped = Heartbeat(Registration(1, {}), Load(), "stopped", 0, 0, 0, hears=False)

@@ -24,15 +24,15 @@ class Balancer:
     def candidates(self, work: Work, suitable: Sequence[Capacity]) -> Sequence[Capacity]:
         """Return those of the suitable workers that a call may go to, whether they have room or not."""
         key = self.key_of(work)
-        return [max(suitable, key=lambda each: _rank(key, each))] if key and suitable else suitable
+        return [max(suitable, key=lambda worker: _rank(key, worker))] if key and suitable else suitable
 
     def choices(self, work: Work, suitable: Sequence[Capacity]) -> Iterator[Capacity]:
         """Yield a worker for each of several calls like `work`, until none of those that suit it has room.
 
         The caller reserves the call's slot on a worker before it asks for the next one.
         """
-        free = [each for each in self.candidates(work, suitable) if each.has_room(work)]
-        loaded = [each for each in free if work.handler in each.load.loaded]
+        free = [worker for worker in self.candidates(work, suitable) if worker.has_room(work)]
+        loaded = [worker for worker in free if work.handler in worker.load.loaded]
         for group in (loaded, free):
             if self._method in {"round_robin", "weighted"}:
                 yield from self._in_turn(work, group)
@@ -46,20 +46,20 @@ class Balancer:
     def _in_turn(self, work: Work, workers: Sequence[Capacity]) -> Iterator[Capacity]:
         """Pick by smooth weighted round robin, which interleaves the workers."""
         balance = self._credits
-        while workers := [each for each in workers if each.has_room(work)]:
+        while workers := [worker for worker in workers if worker.has_room(work)]:
             total = 0.0
-            for each in workers:
-                weight = each.weight if self._method == "weighted" else 1.0
-                balance[each.worker] = balance.get(each.worker, 0.0) + weight
+            for worker in workers:
+                weight = worker.weight if self._method == "weighted" else 1.0
+                balance[worker.worker] = balance.get(worker.worker, 0.0) + weight
                 total += weight
-            chosen = max(workers, key=lambda each: balance[each.worker])
+            chosen = max(workers, key=lambda worker: balance[worker.worker])
             balance[chosen.worker] -= total
             yield chosen
 
 
 def _lowest_first(work: Work, workers: Sequence[Capacity], score: Callable[[Capacity], float]) -> Iterator[Capacity]:
     """Pick from a heap, so that many calls on many workers need only one pass over the workers."""
-    heap = [(score(each), index) for index, each in enumerate(workers)]
+    heap = [(score(worker), index) for index, worker in enumerate(workers)]
     heapq.heapify(heap)
     while heap:
         index = heap[0][1]
@@ -70,13 +70,14 @@ def _lowest_first(work: Work, workers: Sequence[Capacity], score: Callable[[Capa
             heapq.heappop(heap)
 
 
-def _connections(each: Capacity) -> float:
-    return (each.busy + 1) / (each.slots * each.weight)
+def _connections(worker: Capacity) -> float:
+    return (worker.busy + 1) / (worker.slots * worker.weight)
 
 
-def _load(each: Capacity) -> float:
+def _load(worker: Capacity) -> float:
     # The share of busy slots stands in for the load that was added since the last heartbeat.
-    return (each.load.cpu + each.load.memory + (each.load.gpu or 0.0) + each.busy / each.slots) / each.weight
+    load = worker.load
+    return (load.cpu + load.memory + (load.gpu or 0.0) + worker.busy / worker.slots) / worker.weight
 
 
 def _rank(key: str, capacity: Capacity) -> float:

@@ -34,7 +34,7 @@ class Call:
 
     def __init__(self, work: Work) -> None:
         self.work = work
-        self.keys = dict.fromkeys([(each.task, each.fence) for each in work.attempts])
+        self.keys = dict.fromkeys([(attempt.task, attempt.fence) for attempt in work.attempts])
         self.member: Member | None = None
         self.holds_slot = self.waits = False
         self.cancelled: set[AttemptRef] | None = None
@@ -92,9 +92,9 @@ class Calls:
         recent = self._recent
         older = self._older
         new = [
-            each
-            for each in work.attempts
-            if (key := (each.task, each.fence)) not in calls and key not in recent and key not in older
+            attempt
+            for attempt in work.attempts
+            if (key := (attempt.task, attempt.fence)) not in calls and key not in recent and key not in older
         ]
         if len(new) == len(work.attempts):
             return work
@@ -124,7 +124,8 @@ class Calls:
         self._stuck.discard(key)
         self._recent.add(key)
         if len(self._recent) >= REMEMBERED:
-            self._older, self._recent = self._recent, set()
+            self._older = self._recent
+            self._recent = set()
         self._check()
 
     def clear(self) -> None:
@@ -204,7 +205,7 @@ class Waiting:
         A call without `keys` is cancelled.
         """
         self._queues = {demand: queue for demand, queue in self._queues.items() if queue}
-        return [(demand[-1], self._queues[demand]) for demand in sorted(self._queues, key=lambda each: -each[0])]
+        return [(demand[-1], self._queues[demand]) for demand in sorted(self._queues, key=lambda demand: -demand[0])]
 
     def take_all(self) -> list[Call]:
         """Remove and return all calls."""

@@ -77,7 +77,7 @@ class Channel:
             request = replace(request, token=secrets.token_hex(16))
         data = encoded_request(request)
         future = Future[Any]()
-        keys = [(each.task, each.fence) for each in attempts]
+        keys = [(attempt.task, attempt.fence) for attempt in attempts]
         with self._lock:
             self._last += 1
             message = CallRequest(self._last, keys, data, self._receipt_for(request))
@@ -131,11 +131,13 @@ class Channel:
 
     def _resend(self, numbers: Sequence[int]) -> None:
         messages = []
-        for each in filter(None, map(self._open.get, numbers)):
-            if each.session == self._session or each.message.receipt or each.request.may_resend():
-                messages.append(replace(each.message, request=encoded_request(each.request.resent()), again=True))
+        for pending in filter(None, map(self._open.get, numbers)):
+            if pending.session == self._session or pending.message.receipt or pending.request.may_resend():
+                messages.append(replace(pending.message, request=encoded_request(pending.request.resent()), again=True))
             else:
-                self._settle(Answer.failed(each.message.id, Unacknowledged("the scheduler changed before it answered")))
+                self._settle(
+                    Answer.failed(pending.message.id, Unacknowledged("the scheduler changed before it answered"))
+                )
         if messages:
             self._send(Requests(messages))
 

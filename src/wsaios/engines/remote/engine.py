@@ -2,7 +2,8 @@
 
 import asyncio
 import secrets
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections import deque
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Literal, NamedTuple
 
@@ -13,7 +14,7 @@ from wsaios.engines.local.engine import utc_us
 from wsaios.engines.local.tracker import Warn, silent
 from wsaios.engines.remote.balancer import Balancer
 from wsaios.engines.remote.calls import Call, Calls, Key, Waiting
-from wsaios.engines.remote.capacity import ISOLATING_DEATHS
+from wsaios.engines.remote.capacity import ISOLATING_DEATHS, Capacity
 from wsaios.engines.remote.matching import matching
 from wsaios.engines.remote.messages import Control, Run
 from wsaios.engines.remote.request_messages import CallRequest, Requests
@@ -93,8 +94,11 @@ class RemoteEngine:
     async def start(self, sink: OutcomeSink) -> None:
         """Find the workers, and adopt the running attempts that they hold."""
         await self.stop()
-        self._sink, self._calls, self._waiting = sink, Calls(), Waiting()
-        self.adopted, self._adoptable = [], set(self.ownership.running)
+        self._sink = sink
+        self._calls = Calls()
+        self._waiting = Waiting()
+        self.adopted = []
+        self._adoptable = set(self.ownership.running)
         self.on_supply(self._supply)
         await self._roster.open(self.ownership.ledger, self.ownership.epoch)
         self._adoptable = set()
@@ -102,7 +106,9 @@ class RemoteEngine:
 
     async def stop(self) -> None:
         """Disconnect. Calls keep running on their workers, for the next owner to adopt."""
-        self._sink, self._active, self._supply = None, {}, Supply()
+        self._sink = None
+        self._active = {}
+        self._supply = Supply()
         self._models = None
         self._cancel_publishing()
         self._calls.clear()
@@ -131,11 +137,11 @@ class RemoteEngine:
 
     def resume(self, resumed: Sequence[Resumed]) -> None:
         """Resume suspended calls on their workers, even if that exceeds a worker's slots for a while."""
-        for each in resumed:
-            call = self._calls.get(each.ref)
+        for resumption in resumed:
+            call = self._calls.get(resumption.ref)
             if call is not None and call.member is not None:
                 call.hold_slot(held=True)
-                self._roster.tell(call.member, Control(resume=[each]))
+                self._roster.tell(call.member, Control(resume=[resumption]))
 
     def recall(self, *, whole: bool = False) -> None:
         """Give back the calls that wait here at once, and ask the workers to give back theirs."""
@@ -146,7 +152,9 @@ class RemoteEngine:
 
     def capacity(self) -> Mapping[str, int]:
         """Return the number of free slots on the workers."""
-        return {self.lane: sum(max(0, each.capacity.slots - each.capacity.busy) for each in self._active.values())}
+        return {
+            self.lane: sum(max(0, member.capacity.slots - member.capacity.busy) for member in self._active.values())
+        }
 
     async def probe(self, refs: Sequence[AttemptRef]) -> Mapping[AttemptRef, Literal["running", "unknown"]]:
         """Return which attempts were accepted and have not been reported as finished."""
@@ -194,9 +202,9 @@ class RemoteEngine:
         """Adopt a new worker's calls that the ledger still records as running, and cancel the others."""
         obsolete: list[AttemptRef] = []
         for work in calls:
-            wanted = [each for each in work.attempts if (each.task, each.fence) in self._adoptable]
-            keys = [(each.task, each.fence) for each in wanted]
-            obsolete += {AttemptRef(each.task, each.fence) for each in work.attempts}.difference(keys)
+            wanted = [attempt for attempt in work.attempts if (attempt.task, attempt.fence) in self._adoptable]
+            keys = [(attempt.task, attempt.fence) for attempt in wanted]
+            obsolete += {AttemptRef(attempt.task, attempt.fence) for attempt in work.attempts}.difference(keys)
             if wanted:
                 self._adoptable.difference_update(keys)
                 self._calls.add(replace(work, attempts=wanted)).assign(member)
@@ -242,7 +250,7 @@ class RemoteEngine:
         if call is None:
             raise stale(message.attempts[0][0])
         named = set(message.attempts)
-        attempts = [each for each in call.work.attempts if (each.task, each.fence) in named]
+        attempts = [attempt for attempt in call.work.attempts if (attempt.task, attempt.fence) in named]
         if message.receipt and isinstance(request, CallComponent):
             receipt = message.receipt, message.id
             return await self.dispatcher.write_once(attempts, holds, request.call, receipt, again=message.again)
@@ -251,7 +259,9 @@ class RemoteEngine:
     def is_overdue(self, member: Member, stalled_s: float) -> bool:
         """Return whether a worker has been stalled for clearly longer than the timeouts of all its calls."""
         timeouts = [call.work.timeout_s for call in self._calls.running_on(member)]
-        return bool(timeouts) and all(each is not None and stalled_s > each + OVERRUN_S for each in timeouts)
+        return bool(timeouts) and all(
+            timeout_s is not None and stalled_s > timeout_s + OVERRUN_S for timeout_s in timeouts
+        )
 
     def left(self, member: Member, reason: str | None) -> None:
         """Report the calls of a worker that is gone, so that they run on other workers."""
@@ -277,11 +287,8 @@ class RemoteEngine:
         return Receipt.ACCEPTED
 
     def _place(self) -> None:
-        """Send waiting calls to the workers that have room for them.
-
-        While an isolated call waits, the least busy of its workers gets no other calls, so that it becomes free.
-        """
-        sent: dict[Member, list[Call]] = {}
+        """Send waiting calls to the workers that have room for them."""
+        assigned: dict[Member, list[Call]] = {}
         reserved: set[str] = set()
         for needs, queue in self._waiting.queues():
             first = queue[0].work
@@ -290,25 +297,37 @@ class RemoteEngine:
             if not suitable:
                 self._give_back(first, list(queue), mismatch)
                 queue.clear()
+                continue
             candidates = self._balancer.candidates(first, suitable)
-            usable = [each for each in candidates if each.worker not in reserved] if reserved else candidates
-            choices = self._balancer.choices(first, usable)
-            while queue:
-                if queue[0].keys:
-                    chosen = next(choices, None)
-                    if chosen is None:
-                        break
-                    member = self._active[chosen.worker]
-                    queue[0].assign(member)
-                    sent.setdefault(member, []).append(queue[0])
-                queue.popleft()
-            if queue and first.worker_deaths >= ISOLATING_DEATHS and len(usable) == len(candidates):
-                reserved.add(min(usable, key=lambda each: each.busy).worker)
-        for member, calls in sent.items():
-            self._roster.tell(member, Run([call.work for call in calls]))
-            # The worker must know of these rows too, to notice when all rows of a micro-batch are cancelled.
-            if cancelled := [ref for call in calls for ref in call.cancelled or ()]:
-                self._roster.tell(member, Control(cancel=cancelled))
+            usable = [worker for worker in candidates if worker.worker not in reserved] if reserved else candidates
+            self._assign(queue, self._balancer.choices(first, usable), assigned)
+            # A call that may have killed its workers runs alone. While it waits, the least busy of its workers gets
+            # no other calls, so that it becomes free. One reserved worker is enough for all such calls.
+            waits_to_run_alone = bool(queue) and first.worker_deaths >= ISOLATING_DEATHS
+            if waits_to_run_alone and len(usable) == len(candidates):
+                reserved.add(min(usable, key=lambda worker: worker.busy).worker)
+        for member, calls in assigned.items():
+            self._send_calls(member, calls)
+
+    def _assign(self, queue: deque[Call], choices: Iterator[Capacity], assigned: dict[Member, list[Call]]) -> None:
+        """Move calls from the front of `queue` to `assigned`, until no worker has room."""
+        while queue:
+            call = queue[0]
+            # A call without keys has ended while it waited.
+            if call.keys:
+                chosen = next(choices, None)
+                if chosen is None:
+                    return
+                member = self._active[chosen.worker]
+                call.assign(member)
+                assigned.setdefault(member, []).append(call)
+            queue.popleft()
+
+    def _send_calls(self, member: Member, calls: list[Call]) -> None:
+        self._roster.tell(member, Run([call.work for call in calls]))
+        # The worker must know of these rows too, to notice when all rows of a micro-batch are cancelled.
+        if cancelled := [ref for call in calls for ref in call.cancelled or ()]:
+            self._roster.tell(member, Control(cancel=cancelled))
 
     def _give_back(self, work: Work, calls: list[Call], mismatch: str) -> None:
         """Return calls that no worker suits. The scheduler holds back a missing handler's; the others are delayed."""
@@ -331,12 +350,12 @@ class RemoteEngine:
             asyncio.ensure_future(self._sink(reports)).add_done_callback(lambda it: it.cancelled() or it.exception())
 
     def _by_member(self, refs: Sequence[AttemptRef]) -> dict[Member, list[AttemptRef]]:
-        found: dict[Member, list[AttemptRef]] = {}
+        refs_by_member: dict[Member, list[AttemptRef]] = {}
         for ref in refs:
             call = self._calls.get(ref)
             if call is not None and call.member is not None:
-                found.setdefault(call.member, []).append(ref)
-        return found
+                refs_by_member.setdefault(call.member, []).append(ref)
+        return refs_by_member
 
 
 def _fits(engine: RemoteEngine) -> Engine:

@@ -37,23 +37,25 @@ _NOTHING: Final = Needs()
 def needs_of(work: Work) -> Needs:
     """Read what a call needs from its payloads. The result of a chain's previous handler needs nothing."""
     if work.handler.startswith(MODEL):
-        asked = [_fields(each) or {} for each in work.attempts if _RESPONSES in each.payload]
+        asked = [_fields(attempt) or {} for attempt in work.attempts if _RESPONSES in attempt.payload]
         return (
-            Needs(responses_api=True) if any(bytes(each.get("url", b"")) == _RESPONSES for each in asked) else _NOTHING
+            Needs(responses_api=True)
+            if any(bytes(fields.get("url", b"")) == _RESPONSES for fields in asked)
+            else _NOTHING
         )
-    names = frozenset([frozenset(found) for each in work.attempts if (found := _fields(each)) is not None])
+    names = frozenset([frozenset(fields) for attempt in work.attempts if (fields := _fields(attempt)) is not None])
     return Needs(names, cleans_up=bool(work.attempts[0].cleans))
 
 
 def matching(handler: str, needs: Needs, workers: Sequence[Capacity]) -> tuple[list[Capacity], str]:
     """Return those of a handler's workers that meet the needs, and the reason why one of the others does not."""
-    offers = [each.registration.handlers[handler] for each in workers]
+    offers = [worker.registration.handlers[handler] for worker in workers]
     declared: set[str] = set()
     if offers and (offers[0].spec.batched or offers[0].spec.batch_size > 1):
-        declared.update(*(each.schema.get("properties", ()) for each in offers))
-    reasons = [_mismatch(handler, needs, each.registration, declared) for each in workers]
-    found = [each for each, reason in zip(workers, reasons, strict=True) if not reason]
-    return found, next(filter(None, reasons), "")
+        declared.update(*(offer.schema.get("properties", ()) for offer in offers))
+    reasons = [_mismatch(handler, needs, worker.registration, declared) for worker in workers]
+    suitable = [worker for worker, reason in zip(workers, reasons, strict=True) if not reason]
+    return suitable, next(filter(None, reasons), "")
 
 
 def _mismatch(handler: str, needs: Needs, registration: Registration, declared: set[str]) -> str:

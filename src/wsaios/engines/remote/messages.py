@@ -211,7 +211,7 @@ def _encode(value: object) -> bytes:
 
 def _storable(value: object) -> object:
     if isinstance(value, dict):
-        return {_storable(key): _storable(each) for key, each in value.items()}
+        return {_storable(key): _storable(element) for key, element in value.items()}
     if isinstance(value, list | tuple):
-        return [_storable(each) for each in value]
+        return [_storable(element) for element in value]
     return storable(value) if isinstance(value, str) else value

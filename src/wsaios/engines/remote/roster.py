@@ -131,7 +131,9 @@ class Roster:
 
     async def open(self, ledger: str, epoch: int) -> None:
         """Start to listen, and wait a bounded time for the workers that were recently alive to join."""
-        self._ledger, self._epoch, self._answered = ledger, epoch, asyncio.Event()
+        self._ledger = ledger
+        self._epoch = epoch
+        self._answered = asyncio.Event()
         loop = asyncio.get_running_loop()
         inbox = Mailbox(loop, self._receive, self._flush)
         self._timer = loop.call_later(self._config.heartbeat_s, self._tick)
@@ -212,13 +214,13 @@ class Roster:
         elif isinstance(body, Requests):
             self._asked(member, body)
         else:
-            for number, each in enumerate((body, *notice.more), notice.number):
-                self._accept(member, number, each)
+            for number, message in enumerate((body, *notice.more), notice.number):
+                self._accept(member, number, message)
 
     def _asked(self, member: Member, body: Requests) -> None:
         # Until it has joined, it is unknown which attempts the worker holds. It will send the requests again.
         if member.joined:
-            if any(not each.again for each in body.new):
+            if any(not request.again for request in body.new):
                 member.missed = 0
             self._listener.asked(member, body)
 
@@ -263,7 +265,9 @@ class Roster:
             return
         if heartbeat.hears:
             member.missed = 0
-        member.heartbeat, member.heartbeat_at, member.capacity.load = heartbeat, datetime.now(UTC), heartbeat.load
+        member.heartbeat = heartbeat
+        member.heartbeat_at = datetime.now(UTC)
+        member.capacity.load = heartbeat.load
         member.draining |= heartbeat.state == "draining"
         if member.draining or heartbeat.registration != member.capacity.registration:
             member.capacity.register(heartbeat.registration)

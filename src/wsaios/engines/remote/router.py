@@ -78,7 +78,7 @@ class Router:
     async def probe(self, refs: Sequence[AttemptRef]) -> Mapping[AttemptRef, Literal["running", "unknown"]]:
         """Return for each attempt whether any engine is running it."""
         answers = [await engine.probe(refs) for engine in self._engines]
-        return {ref: "running" if any(each[ref] == "running" for each in answers) else "unknown" for ref in refs}
+        return {ref: "running" if any(answer[ref] == "running" for answer in answers) else "unknown" for ref in refs}
 
     async def drain(self, timeout_s: float) -> bool:
         """Wait until no engine runs a call; return False on timeout."""

@@ -23,21 +23,21 @@ class Supply(msgspec.Struct, frozen=True):
 
 def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) -> Supply:
     """Sum up the active workers. Calls that finish on draining workers keep their slots."""
-    slots = sum(each.slots for each in workers)
+    slots = sum(worker.slots for worker in workers)
     largest = dict(before.largest)
     total: Counter[str] = Counter()
     calls: Counter[str] = Counter()
     offers: dict[str, Offer] = {}
     models: defaultdict[str, set[str]] = defaultdict(set)
-    for each in sorted(workers, key=lambda each: each.registration.started_s):
-        for unit, amount in each.resources.items():
+    for worker in sorted(workers, key=lambda worker: worker.registration.started_s):
+        for unit, amount in worker.resources.items():
             total[unit] += amount
             largest[unit] = max(amount, largest.get(unit, 0))
         # The description of the worker that started last wins, as it should during an upgrade.
-        for name, offer in each.registration.handlers.items():
+        for name, offer in worker.registration.handlers.items():
             offers[name] = _with_announced(offer, offers.get(name))
             models[name].update(offer.spec.fingerprints[:1])
-            calls[name] += min(each.slots, each.limits.get(name, each.slots))
+            calls[name] += min(worker.slots, worker.limits.get(name, worker.slots))
     for name, fingerprints in models.items():
         if len(fingerprints) > 1:
             # While workers run different models under one name, an answer must not be reused as that of either.

@@ -241,11 +241,11 @@ class Worker:
             self._acknowledged.set()
             bodies = (command.body, *command.more) if isinstance(command.body, list) else ()
             for number, body in enumerate(bodies, command.number):
-                for each in body if self._link.accept(number) else ():
-                    if isinstance(each, Run):
-                        await self._run(each.works)
+                for order in body if self._link.accept(number) else ():
+                    if isinstance(order, Run):
+                        await self._run(order.works)
                     else:
-                        self._control(each)
+                        self._control(order)
 
     def _is_abandoned(self) -> bool:
         """Return whether the scheduler has been silent for much longer than a restart takes."""
@@ -281,12 +281,17 @@ class Worker:
         self._installation.joined(command.ledger, command.installation)
         running = self._engine.running()
         # The new owner knows of no suspended call. Of the reports about slots, it needs only which calls wait now.
-        reports = [each for each in self._unacknowledged() if isinstance(each, ProgressReport) or ended_by(each)]
+        reports = [
+            report for report in self._unacknowledged() if isinstance(report, ProgressReport) or ended_by(report)
+        ]
         self._engine.resume([Resumed(_refs(work)[0], None) for work in running])
-        calls = [replace(work, attempts=[_without_data(each) for each in work.attempts]) for work in running]
+        calls = [replace(work, attempts=[_without_data(attempt) for attempt in work.attempts]) for work in running]
         finished = dict.fromkeys(key for report in reports for key in ended_by(report))
         calls += [Work("", "", [Attempt(*key, 0, 0, b"", "")]) for key in finished]
-        self._ledger, self._session, self._link, self._missed = command.ledger, command.session, Link(), 0
+        self._ledger = command.ledger
+        self._session = command.session
+        self._link = Link()
+        self._missed = 0
         joined = Joined(self._heartbeat(), calls)
         self._send(self._link.add(joined), joined)
         self._report([*reports, *self._engine.released_slots()])
@@ -330,13 +335,13 @@ class Worker:
         self, number: int, body: Heartbeat | Joined | Requests | Sequence[Report], *more: Joined | Sequence[Report]
     ) -> None:
         packed = body if isinstance(body, Heartbeat | Joined | Requests) else pack(body)
-        rest = [each if isinstance(each, Joined) else pack(each) for each in more]
+        rest = [later_body if isinstance(later_body, Joined) else pack(later_body) for later_body in more]
         notice = Notice(self.id, self._ledger, self._session, number, self._link.received, packed, rest)
         self._transport.send(self._codec.encode(notice))
 
 
 def _refs(work: Work) -> list[AttemptRef]:
-    return [AttemptRef(each.task, each.fence) for each in work.attempts]
+    return [AttemptRef(attempt.task, attempt.fence) for attempt in work.attempts]
 
 
 def _without_data(attempt: Attempt) -> Attempt:

@@ -24,7 +24,9 @@ def encoding_fault(data: bytes, error: UnicodeDecodeError) -> str:
         data.decode("cp1252")
         likely = "the file looks like Windows-1252 (cp1252); "
     with suppress(UnicodeDecodeError):
-        other = [each for each in data[: error.start + 4096].decode("gb18030", "ignore") if not each.isascii()]
+        other = [
+            character for character in data[: error.start + 4096].decode("gb18030", "ignore") if not character.isascii()
+        ]
         data.decode("gb18030")
         # An accented letter and the letter after it also decode, but to a character outside the common GB2312 set.
         if len("".join(other).encode("gb2312", "ignore")) > len(other):

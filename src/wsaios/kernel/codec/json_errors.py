@@ -78,13 +78,13 @@ def _refuse_constant(name: str) -> object:
 def _reason(decode_error: Exception) -> str:
     if "surrogate" in str(decode_error) or "truncated" in str(decode_error):
         return r"an escape such as \ud800 is an unpaired surrogate; write the full pair or the character itself"
-    found = _ERROR_MESSAGE.fullmatch(str(decode_error))
-    reason = found[1] if found else str(decode_error)
+    match = _ERROR_MESSAGE.fullmatch(str(decode_error))
+    reason = match[1] if match else str(decode_error)
     return reason[:1].lower() + reason[1:]
 
 
 def _position(text: str, decode_error: Exception | None) -> int | None:
-    found = _ERROR_MESSAGE.fullmatch(str(decode_error))
-    if found is None or found[2] is None:
+    match = _ERROR_MESSAGE.fullmatch(str(decode_error))
+    if match is None or match[2] is None:
         return None
-    return len(text.encode()[: int(found[2])].decode(errors="ignore"))
+    return len(text.encode()[: int(match[2])].decode(errors="ignore"))

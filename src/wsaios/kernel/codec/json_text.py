@@ -154,9 +154,9 @@ def _first_flaw(value: object, path: str, test: Test, depth: int = 0) -> str | N
     if depth == MAX_DEPTH:
         return f"{path} is nested more than {MAX_DEPTH} levels deep, or it contains itself"
     for where, item in inner:
-        found = _first_flaw(item, where, test, depth + 1)
-        if found:
-            return found
+        flaw = _first_flaw(item, where, test, depth + 1)
+        if flaw:
+            return flaw
     return None
 
 

@@ -69,7 +69,7 @@ def scalar_type(kind: Any) -> type | None:
     if _is_from(kind, "pandas", "Timestamp", "Timedelta") or _is_from(kind, "numpy", "datetime64", "str_"):
         return str
     names = {"bool_": bool, "integer": int, "floating": float}
-    return next((found for name, found in names.items() if _is_from(kind, "numpy", name)), None)
+    return next((python_type for name, python_type in names.items() if _is_from(kind, "numpy", name)), None)
 
 
 def is_pydantic_model(kind: Any) -> bool:
@@ -120,7 +120,7 @@ def _from_pandas(value: Any) -> Any:
     if isinstance(value, pandas.Series | pandas.Index | pandas.api.extensions.ExtensionArray):
         items = [None if missing else item for item, missing in zip(value.tolist(), value.isna(), strict=True)]
         labels = value.index.tolist() if isinstance(value, pandas.Series) else []
-        is_labelled = labels and all(isinstance(each, str) for each in labels) and len(set(labels)) == len(labels)
+        is_labelled = labels and all(isinstance(label, str) for label in labels) and len(set(labels)) == len(labels)
         return dict(zip(labels, items, strict=True)) if is_labelled else items
     raise TypeError(f"{type(value).__name__} has no JSON form")
 

@@ -56,7 +56,7 @@ def members(annotation: Any) -> tuple[Any, ...]:
     if origin is Annotated:
         return members(get_args(annotation)[0])
     if origin is Union or origin is UnionType:
-        return tuple(member for each in get_args(annotation) for member in members(each))
+        return tuple(member for argument in get_args(annotation) for member in members(argument))
     if type(origin or annotation).__name__ == "TypeAliasType":
         value = annotation.__value__
         return members(value[get_args(annotation)] if origin else value)
@@ -75,38 +75,38 @@ def _nodes(annotation: Any) -> list[info.Type] | None:
     """Return msgspec's description of the type and of all types in it, or None if msgspec does not support it."""
     try:
         msgspec.json.Decoder(annotation)
-        found = [info.type_info(annotation)]
+        nodes = [info.type_info(annotation)]
     except Exception:  # noqa: BLE001  # this evaluates the annotations of the user's classes
         return None
-    seen = {id(found[0])}
-    for node in found:
+    seen = {id(nodes[0])}
+    for node in nodes:
         for inner in _inner(node):
             if id(inner) not in seen:
                 seen.add(id(inner))
-                found.append(inner)  # a breadth-first search
-    return found
+                nodes.append(inner)  # a breadth-first search
+    return nodes
 
 
 def _inner(node: object) -> Iterator[info.Type]:
     for part in msgspec.structs.astuple(node) if isinstance(node, msgspec.Struct) else ():
-        for each in part if isinstance(part, tuple) else (part,):
-            if isinstance(each, info.Type):
-                yield each
-            elif isinstance(each, info.Field):
-                yield each.type
+        for child in part if isinstance(part, tuple) else (part,):
+            if isinstance(child, info.Type):
+                yield child
+            elif isinstance(child, info.Field):
+                yield child.type
 
 
 def _union(options: Sequence[Any]) -> Convert | None:
     """Try the alternatives in turn. JSON types come first, so that ``str | Path`` leaves a string as it is."""
-    converters = [converter_of(each) for each in sorted(options, key=lambda each: not is_json_type(each))]
-    known = [each for each in converters if each is not None]
+    converters = [converter_of(option) for option in sorted(options, key=lambda option: not is_json_type(option))]
+    known = [converter for converter in converters if converter is not None]
     if Any in options or object in options or (len(known) < len(options) and all(map(is_json_type, options))):
         return None
 
     def convert(value: Any) -> Any:
-        for each in known[:-1]:
+        for converter in known[:-1]:
             with suppress(Exception):
-                return each(value)
+                return converter(value)
         return known[-1](value)
 
     return convert if known else None
@@ -117,9 +117,9 @@ def _by_parts(kind: Any) -> Convert | None:
     origin = get_origin(kind)
     arguments = get_args(kind)
     if origin in {list, Sequence, Iterable} and arguments and (item := converter_of(arguments[0])):
-        return lambda value: [item(each) for each in msgspec.convert(value, list)]
+        return lambda value: [item(element) for element in msgspec.convert(value, list)]
     if origin in {dict, Mapping} and arguments and (entry := converter_of(arguments[-1])):
-        return lambda value: {key: entry(each) for key, each in msgspec.convert(value, dict).items()}
+        return lambda value: {key: entry(element) for key, element in msgspec.convert(value, dict).items()}
     return partial(_dataclass, kind) if dataclasses.is_dataclass(kind) else None
 
 

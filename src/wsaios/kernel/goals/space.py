@@ -25,7 +25,7 @@ class Range(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     @property
     def integer(self) -> bool:
         """Whether its values are integers."""
-        return not any(isinstance(each, float) for each in (self.low, self.high, self.step))
+        return not any(isinstance(number, float) for number in (self.low, self.high, self.step))
 
     @property
     def count(self) -> float:
@@ -79,7 +79,7 @@ class Choices(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def holds(self, value: Any) -> bool:
         """Return whether the value is one of its values."""
-        return any(same(value, each) for each in self.choices)
+        return any(same(value, choice) for choice in self.choices)
 
     def at(self, fraction: float) -> Any:
         """Return the value at a fraction of the list, from 0 to 1."""
@@ -138,13 +138,13 @@ def strategy_of(given: Mapping[str, Any], where: str) -> Strategy:
     """
     actions = given.get("actions", [])
     workflow = given.get("workflow", "")
-    if not isinstance(actions, list) or not all(isinstance(each, str) and each for each in actions):
+    if not isinstance(actions, list) or not all(isinstance(action, str) and action for action in actions):
         raise InvalidInput(f"{where}, actions", f"must be a list of handler names, not {actions!r:.80}")
     if not isinstance(workflow, str) or bool(actions) == bool(workflow):
         raise InvalidInput(where, "must have either a list of `actions` or the name of a published `workflow`")
     space = space_of(given.get("params", {}), f"{where}, params")
     # Leave out the ranges, so that a strategy keeps its measurements when they change.
-    constants = {name: each.at(0) if each.count == 1 else None for name, each in space.items()}
+    constants = {name: dimension.at(0) if dimension.count == 1 else None for name, dimension in space.items()}
     digest = hashlib.blake2b(msgspec.json.encode((actions, workflow, constants), order="sorted"), digest_size=6)
     return Strategy(digest.hexdigest(), actions, workflow, space)
 
@@ -157,20 +157,20 @@ def _dimension(given: Any, where: str) -> Dimension:
     if given.keys() == {"value"}:
         return Choices([given["value"]])
     try:
-        found: Dimension = msgspec.convert(given, Choices) if "choices" in given else msgspec.convert(given, Range)
+        dimension: Dimension = msgspec.convert(given, Choices) if "choices" in given else msgspec.convert(given, Range)
     except msgspec.ValidationError as error:
         raise InvalidInput(where, f"{error}; {_FORMS}") from None
-    if isinstance(found, Range):
-        _check(found, where)
-    elif not found.choices:
+    if isinstance(dimension, Range):
+        _check(dimension, where)
+    elif not dimension.choices:
         raise InvalidInput(where, "needs at least one choice")
-    return found
+    return dimension
 
 
-def _check(found: Range, where: str) -> None:
-    if not -_LARGEST <= found.low <= found.high <= _LARGEST:
+def _check(span: Range, where: str) -> None:
+    if not -_LARGEST <= span.low <= span.high <= _LARGEST:
         raise InvalidInput(where, f"low must not be above high, and both must be within ±{_LARGEST:g}")
-    if found.step is not None and (not 1 / _LARGEST <= found.step <= _LARGEST or found.log):
+    if span.step is not None and (not 1 / _LARGEST <= span.step <= _LARGEST or span.log):
         raise InvalidInput(where, "step must be above 0, and cannot be combined with log")
-    if found.log and found.low <= 0:
+    if span.log and span.low <= 0:
         raise InvalidInput(where, "with log, low must be above 0")

@@ -71,8 +71,10 @@ def call_of(component: Component, method: str, /, *arguments: object, **options:
     Raises:
         InvalidInput: an argument is not JSON.
     """
-    positional = [checked(each, f"argument {n} of {component}.{method}") for n, each in enumerate(arguments, start=1)]
-    named = {name: checked(each, name) for name, each in options.items()}
+    positional = [
+        checked(argument, f"argument {n} of {component}.{method}") for n, argument in enumerate(arguments, start=1)
+    ]
+    named = {name: checked(option, name) for name, option in options.items()}
     return ComponentCall(component, method, msgspec.json.encode([positional, named]))
 
 
@@ -84,8 +86,8 @@ class StateAccess:
 
     def get(self, key: str, default: Any = None) -> Any:
         """Return the value at `key`, or `default`."""
-        found = self.read(key)
-        return found.value if found.version else default
+        stored = self.read(key)
+        return stored.value if stored.version else default
 
     def read(self, key: str) -> StateValue:
         """Return the value at `key` together with its version. Without a value, that is None and version 0."""

@@ -255,10 +255,10 @@ class CoreComponents(NamedTuple):
 
 def by_component(facts: Iterable[tuple[str, str, object]]) -> defaultdict[str, dict[str, object]]:
     """Group the ledger's (component, key, value) facts by component, in the form that `load` takes."""
-    found: defaultdict[str, dict[str, object]] = defaultdict(dict)
+    grouped: defaultdict[str, dict[str, object]] = defaultdict(dict)
     for component, key, value in facts:
-        found[component][key] = value
-    return found
+        grouped[component][key] = value
+    return grouped
 
 
 def load(component_set: ComponentSet, facts: Mapping[str, Mapping[str, object]]) -> None:

@@ -49,11 +49,11 @@ def enter_span(span: TraceContext) -> None:
 
 def enter_attempts(attempts: Sequence[Attempt]) -> None:
     """Enter the span of a call: that of its first sampled row, or else of its first row that has one."""
-    found = None
+    chosen = None
     for attempt in attempts:
         if attempt.traceparent is not None and (span := _parse(attempt.traceparent)) is not None:
-            found = span if span.sampled or found is None else found
+            chosen = span if span.sampled or chosen is None else chosen
             if span.sampled:
                 break
-    if found is not None:
-        enter_span(found)
+    if chosen is not None:
+        enter_span(chosen)

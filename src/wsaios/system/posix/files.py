@@ -64,10 +64,10 @@ def remove(path: Path) -> None:
 def file_id(path: Path, *, follow: bool = True) -> str:
     """Return the file's device and inode, or an empty string if the file is missing."""
     try:
-        found = path.stat(follow_symlinks=follow)
+        status = path.stat(follow_symlinks=follow)
     except OSError:
         return ""
-    return f"{found.st_dev:x}-{found.st_ino:x}"
+    return f"{status.st_dev:x}-{status.st_ino:x}"
 
 
 def owner(path: Path) -> str | None:

@@ -143,10 +143,10 @@ def _ensure_private(folder: Path) -> bool:
     """Create the folder if needed, and return whether it is a real directory that only this user can access."""
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
-        found = folder.lstat()
+        status = folder.lstat()
     except OSError:
         return False
-    return stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o077
+    return stat.S_ISDIR(status.st_mode) and status.st_uid == os.getuid() and not status.st_mode & 0o077
 
 
 def _fits(path: Path) -> bool:

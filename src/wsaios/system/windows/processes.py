@@ -77,8 +77,8 @@ def after_fork(_hook: Callable[[], None]) -> None:
 
 def detached(*sockets: int) -> dict[str, Any]:
     """Return the options of `Popen` for a child that Ctrl-C does not reach, and that inherits these sockets."""
-    for each in sockets:
-        os.set_handle_inheritable(each, True)  # noqa: FBT003  # positional only
+    for handle in sockets:
+        os.set_handle_inheritable(handle, True)  # noqa: FBT003  # positional only
     return {
         "creationflags": subprocess.CREATE_NEW_PROCESS_GROUP,
         "startupinfo": subprocess.STARTUPINFO(lpAttributeList={"handle_list": list(sockets)}),

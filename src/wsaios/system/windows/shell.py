@@ -27,13 +27,13 @@ def quote(word: str) -> str:
 
 def from_sh(command: str) -> str:
     """Rewrite commands for `sh` that are joined by ``&&``, which Windows PowerShell lacks."""
-    return " and then: ".join(" ".join(map(quote, shlex.split(each))) for each in command.split(" && "))
+    return " and then: ".join(" ".join(map(quote, shlex.split(step))) for step in command.split(" && "))
 
 
 def check_arguments(argv: Sequence[str]) -> None:
     """Raise `ValueError` if the program is a batch file, and cmd.exe would interpret a part of its command line."""
     for number, word in enumerate(argv if _BATCH_FILE.search(ntpath.normpath(argv[0])) else ()):
         # Python quotes a word that has a space. That protects parentheses, as in "Program Files (x86)".
-        if found := _CMD_SYNTAX.search(word) or (" " not in word and re.search(r"[()]", word)):
+        if match := _CMD_SYNTAX.search(word) or (" " not in word and re.search(r"[()]", word)):
             place = f"argument {number}; pass such text on stdin, or run an .exe" if number else "its path"
-            raise ValueError(f"it is a batch file, so cmd.exe would interpret {found[0]!r} in {place}")
+            raise ValueError(f"it is a batch file, so cmd.exe would interpret {match[0]!r} in {place}")

@@ -74,8 +74,10 @@ class Etcd:
 
     async def values(self, prefix: str) -> tuple[list[bytes], int]:
         """Return the values under a prefix, oldest key first, and the revision at which a quorum confirmed them."""
-        found = await self._call("kv/range", _span(prefix) | {"sort_order": "ASCEND", "sort_target": "CREATE"}, _Range)
-        return [entry.value for entry in found.kvs], found.header.revision
+        response = await self._call(
+            "kv/range", _span(prefix) | {"sort_order": "ASCEND", "sort_target": "CREATE"}, _Range
+        )
+        return [entry.value for entry in response.kvs], response.header.revision
 
     async def wait_for_change(self, prefix: str, revision: int, timeout_s: float) -> None:
         """Return when a key under the prefix has changed since `revision`, the watch has broken, or time is up."""

@@ -49,14 +49,14 @@ async def read_members(etcd: Etcd, cluster: str) -> tuple[list[Member], int]:
 
 def leader_of(members: Sequence[Member]) -> Member | None:
     """Return the leader. One that was replaced stays registered until its lease ends, so the epoch decides."""
-    return max((each for each in members if each.role == "leader"), key=lambda each: each.epoch, default=None)
+    return max((member for member in members if member.role == "leader"), key=lambda member: member.epoch, default=None)
 
 
 def checks_of(member: Member, members: Sequence[Member]) -> dict[str, str]:
     """Return the verdict on a member of each other member that has one: a problem, or an empty string."""
-    return {each.id: each.checks[member.id] for each in members if member.id in each.checks}
+    return {checker.id: checker.checks[member.id] for checker in members if member.id in checker.checks}
 
 
 def successor_of(members: Sequence[Member]) -> Member | None:
     """Return the member that is elected to lead next: the healthy standby that registered first."""
-    return next((each for each in members if each.role == "standby" and each.health == "healthy"), None)
+    return next((member for member in members if member.role == "standby" and member.health == "healthy"), None)

@@ -87,8 +87,8 @@ class Membership:
         return (elected is not None and elected.id == self._id) or free_for_s >= self._config.lease_s
 
     def _targets(self) -> dict[str, Target]:
-        others = [each for each in self._members if each.address and each.id != self._id]
-        return {each.id: Target(f"{each.address}/readyz") for each in others}
+        others = [member for member in self._members if member.address and member.id != self._id]
+        return {member.id: Target(f"{member.address}/readyz") for member in others}
 
     def _health_changed(self, member: str, problem: str) -> None:
         if problem:
@@ -130,7 +130,7 @@ class Membership:
                 warned = True
                 await asyncio.sleep(_RETRY_S)
                 continue
-            for gone in sorted({each.id for each in self._members} - {each.id for each in members}):
+            for gone in sorted({member.id for member in self._members} - {member.id for member in members}):
                 self._log.warning("a scheduler has left the cluster", member=gone)
             self._members = members
             warned = False

@@ -38,7 +38,9 @@ async def cluster_status(config: ClusterConfig) -> ClusterStatus:
         members = None
     finally:
         await etcd.close()
-    leader, successor = (each.id if each else None for each in (leader_of(members or ()), successor_of(members or ())))
+    leader, successor = (
+        member.id if member else None for member in (leader_of(members or ()), successor_of(members or ()))
+    )
     health = list(map(EtcdHealth, config.etcd, problems))
     return ClusterStatus(config.name, members is not None, leader, successor, members or [], health)
 
@@ -55,6 +57,6 @@ async def service_addresses(config: ClusterConfig) -> list[str]:
     finally:
         await etcd.close()
     leader = leader_of(members)
-    failing = {each.id for each in members if any(checks_of(each, members).values())}
-    members.sort(key=lambda each: (each.id in failing, each is not leader, each.health == "no ledger"))
-    return [each.address for each in members if each.address]
+    failing = {member.id for member in members if any(checks_of(member, members).values())}
+    members.sort(key=lambda member: (member.id in failing, member is not leader, member.health == "no ledger"))
+    return [member.address for member in members if member.address]

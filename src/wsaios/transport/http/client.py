@@ -93,7 +93,7 @@ class HttpClient:
                 async with aclosing(self._connection.post(lambda: body)) as pages:
                     async for page in pages:
                         retry = self._retry(waits=True)
-                        if fresh := [each for each in _PAGE.decode(page) if pending.mark(each[0])]:
+                        if fresh := [outcome for outcome in _PAGE.decode(page) if pending.mark(outcome[0])]:
                             yield fresh
             except (ConnectionLost, NoOwner) as error:
                 await retry.backoff(error)

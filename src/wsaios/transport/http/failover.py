@@ -32,10 +32,10 @@ class Failover:
             InvalidInput, Unauthenticated: an address or the key cannot be used.
         """
         self._cluster = _cluster_of(url)
-        listed = [] if self._cluster else [Connection(each.strip(), api_key) for each in _NEXT_URL.split(url)]
-        self.name = ",".join(each.name for each in listed) or url
+        listed = [] if self._cluster else [Connection(address.strip(), api_key) for address in _NEXT_URL.split(url)]
+        self.name = ",".join(connection.name for connection in listed) or url
         self._key = checked_key(self.name, api_key)
-        self._known = {each.name: each for each in listed}
+        self._known = {connection.name: connection for connection in listed}
         self._order = list(self._known.values())
         self._waiting: dict[asyncio.Timeout, Connection] = {}
         self._checking: asyncio.Task[None] | None = None
@@ -47,7 +47,7 @@ class Failover:
     @property
     def answered(self) -> bool:
         """Whether the service has ever answered."""
-        return any(each.answered for each in self._known.values())
+        return any(connection.answered for connection in self._known.values())
 
     async def post(self, body: Callable[[], bytes | AsyncIterator[bytes]]) -> AsyncGenerator[msgspec.Raw, None]:
         """Send a body to the first address that accepts a connection; see `Connection.post`."""
@@ -62,7 +62,7 @@ class Failover:
                     while (value := await self._next(connection, values)) is not None:
                         yield value
             except (ConnectionLost, NotRunning, LedgerUnavailable) as error:
-                self._order.sort(key=lambda each: each is connection)
+                self._order.sort(key=lambda candidate: candidate is connection)
                 self._stale = True
                 # Whether a request that was sent may be sent again is for the caller to decide.
                 if not isinstance(error, NoOwner) or error.ledger != connection.name:
@@ -119,12 +119,13 @@ class Failover:
                     raise
                 self._order = list(dict.fromkeys([*self._order, *self._known.values()]))
             else:
-                new = [Connection(each, self._key) for each in addresses]
-                found = [self._known.setdefault(each.name, each) for each in new]
+                new = [Connection(address, self._key) for address in addresses]
+                discovered = [self._known.setdefault(connection.name, connection) for connection in new]
                 # A dead scheduler stays registered until its lease ends, so known addresses keep their order.
-                kept = [each for each in self._order if each in found or not found]
-                self._order = list(dict.fromkeys([*kept, *found]))
-            self._discovered_s, self._stale = time.monotonic(), not self._order
+                kept = [connection for connection in self._order if connection in discovered or not discovered]
+                self._order = list(dict.fromkeys([*kept, *discovered]))
+            self._discovered_s = time.monotonic()
+            self._stale = not self._order
 
 
 def _cluster_of(url: str) -> ClusterConfig | None:

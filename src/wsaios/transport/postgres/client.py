@@ -182,8 +182,8 @@ class PostgresClient:
                 return await self._send_to_owner(request)
             if isinstance(request, OverviewOf):
                 # An overview counts everything, which is slow on a large ledger, so the owner gets more time.
-                found = await self._prefer_owner(request, self.retry_s)
-                return cast("A", msgspec.structs.replace(found, owned=await self._completions.owner() is not None))
+                status = await self._prefer_owner(request, self.retry_s)
+                return cast("A", msgspec.structs.replace(status, owned=await self._completions.owner() is not None))
             if request.answered_by is AnsweredBy.OWNER_OR_LEDGER:
                 return await self._prefer_owner(request, _POLL_S)
             if request.waits:
@@ -209,7 +209,7 @@ class PostgresClient:
                             lambda: dispatcher.ask(FollowNext(handle, _PAGE)),
                             lambda: f"{pending.left} of the tasks have not ended",
                         )
-                        fresh = [each for each in page if pending.mark(each[0])]
+                        fresh = [outcome for outcome in page if pending.mark(outcome[0])]
                         if fresh:
                             yield fresh
                         if not page:
@@ -236,7 +236,11 @@ class PostgresClient:
         own, options = split_options(request.options)
         template = intake_template(self._calls, request.handler, options)
         before_last = [request.handler, *(stage.handler for stage in template.task.then)][:-1]
-        if own or options.get("idempotency_key") is not None or any(each.startswith(MODEL) for each in before_last):
+        if (
+            own
+            or options.get("idempotency_key") is not None
+            or any(handler_name.startswith(MODEL) for handler_name in before_last)
+        ):
             # Only the owner can look a key up, or check what follows a model. And an older one would admit a definition
             # from the intake and ignore it.
             return OwnerBatchUpload(self, request)
@@ -388,8 +392,8 @@ class PostgresClient:
             raise
         if isinstance(reply, Failed):
             raise decode_error(reply.fault)
-        found: A = msgspec.msgpack.decode(reply.value, type=answer_type(type(request)))
-        return found
+        answer: A = msgspec.msgpack.decode(reply.value, type=answer_type(type(request)))
+        return answer
 
     async def _await_reply(self, number: int, within_s: float, *, no_deadline: bool) -> bytes:
         answers = self._completions.answers

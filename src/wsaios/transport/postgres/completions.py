@@ -49,8 +49,8 @@ class CompletionListener:
         """Report all work that finishes during this block to the `Waiters`."""
         async with self._lock:
             if not self._waiting:
-                found = await self.link.rows("ends_from")
-                self._cursor = (found[0][0], found[0][1]) if found else (0, 0)
+                positions = await self.link.rows("ends_from")
+                self._cursor = (positions[0][0], positions[0][1]) if positions else (0, 0)
                 # With no waiters, the listener task sleeps without a timeout.
                 self._wakeup.wake()
             self._waiting += 1
@@ -138,10 +138,10 @@ class CompletionListener:
         if everything or len(tasks) > _MAX_LOOKUPS:
             await self._scan()
         else:
-            found = await self.link.rows("ends_from")
+            positions = await self.link.rows("ends_from")
             if tasks:
                 await self._report_tasks(tasks)
-            self._cursor = (found[0][0], 0) if found else (0, 0)
+            self._cursor = (positions[0][0], 0) if positions else (0, 0)
         if batches:
             finished = await self.link.rows("batches_over", ids=batches)
             self._waiters.wake_batches([number for (number,) in finished])

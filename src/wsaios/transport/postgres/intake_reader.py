@@ -1,7 +1,7 @@
 """Admission of work from the intake of a PostgreSQL ledger into its scheduler."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -12,7 +12,7 @@ from wsaios.kernel.errors import InvalidInput, NotRunning
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.intake import LANE_OF, IntakeKind, IntakeRecord
 from wsaios.kernel.ports.events import AdmitBatch, AdmitTasks, Barrier, Scope
-from wsaios.kernel.task import Batch, NewTask, lane_of
+from wsaios.kernel.task import Batch, HandlerSpec, NewTask, Shard, lane_of
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.intake import batch_of, records_of, tasks_of, template_tasks
 from wsaios.scheduler.runtime.loop import Loop
@@ -70,8 +70,8 @@ class IntakeReader:
             await self._admit(await self._unblocked(single))
         rows = await self._waiting()
         await self._admit(rows)
-        full = len(rows) == _ROWS or sum(each.length for each in rows) >= _TASKS
-        full = full or sum(len(each.body) for each in rows) >= _BYTES
+        full = len(rows) == _ROWS or sum(row.length for row in rows) >= _TASKS
+        full = full or sum(len(row.body) for row in rows) >= _BYTES
         if full and self._seen:
             await self._take_turn(rows[-1].batch)
             await self._supply(self._running_low())
@@ -83,9 +83,9 @@ class IntakeReader:
     async def _take_turn(self, oldest: int) -> None:
         for after in dict.fromkeys((self._turn, 0)):
             unread = list(self.unread)
-            if found := await self._link.rows("intake_turn", after=after, but=oldest, rows=_TURN_ROWS, unread=unread):
-                self._turn = found[-1][0]
-                await self._admit(await self._with_parents([first for _, first in found]))
+            if turns := await self._link.rows("intake_turn", after=after, but=oldest, rows=_TURN_ROWS, unread=unread):
+                self._turn = turns[-1][0]
+                await self._admit(await self._with_parents([first for _, first in turns]))
                 return
 
     def _running_low(self) -> list[int]:
@@ -103,24 +103,24 @@ class IntakeReader:
     async def _supply(self, batches: list[int]) -> None:
         if batches:
             asked = {"most": _OUT_OF_TURN, "rows": _TURN_ROWS, "unread": list(self.unread)}
-            found = await self._link.rows("intake_supply", batches=batches, **asked)
-            await self._admit(await self._with_parents([first for (first,) in found]))
+            supplied = await self._link.rows("intake_supply", batches=batches, **asked)
+            await self._admit(await self._with_parents([first for (first,) in supplied]))
 
     async def _waiting(self, after: int = 0, *, single: bool = False) -> list[IntakeRecord]:
         unread = list(self.unread)
-        found = await self._link.rows(
+        rows = await self._link.rows(
             "intake_waiting", rows=_ROWS, most=_TASKS, bytes=_BYTES, unread=unread, after=after, single=single
         )
-        return records_of(found)
+        return records_of(rows)
 
     async def _with_parents(self, ids: list[int]) -> list[IntakeRecord]:
         """Return the intake rows that hold these ids or their dependencies, in order with batch headers first."""
-        found: dict[int, IntakeRecord] = {}
+        by_place: dict[int, IntakeRecord] = {}
         while ids:
             rows = records_of(await self._link.rows("intake_ahead", ids=ids, unread=list(self.unread)))
-            ids = list({parent for row in rows if row.place not in found for parent in _parents(row)})
-            found.update((row.place, row) for row in rows)
-        return sorted(found.values(), key=lambda row: (row.kind != IntakeKind.BATCH, row.place))
+            ids = list({parent for row in rows if row.place not in by_place for parent in _parents(row)})
+            by_place.update((row.place, row) for row in rows)
+        return sorted(by_place.values(), key=lambda row: (row.kind != IntakeKind.BATCH, row.place))
 
     async def mark_cancelled(self, link: SharedConnection, scope: Scope, reason: str) -> int:
         """Mark the intake rows of a lane, a batch or everything to be cancelled on admission; return the task count.
@@ -135,31 +135,15 @@ class IntakeReader:
         if core is not None and scope.name not in core.executor.lanes:
             return 0
         reason = reason or "cancelled"
-        found = records_of(await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason))
-        # Count each task only for the first cancellation that covers it.
-        rows = [
-            row
-            for row in found
-            if not {"all:*", f"batch:{row.batch}", scope.key}.intersection(before for before, _ in row.called_off[:-1])
-        ]
+        marked = records_of(await link.rows("intake_call_off", scope=scope.key, batch=scope.number, reason=reason))
+        newly_marked = [row for row in marked if not _was_cancelled_before(row, scope)]
         if core is None:
-            return sum(row.length for row in rows if row.kind != IntakeKind.BATCH)
+            return sum(row.length for row in newly_marked if row.kind != IntakeKind.BATCH)
         # Mark the rows by handler too: the process that admits them may not know the handler's lane.
-        for name, places in _by_handler(found, core.table.batches).items():
+        for name, places in _by_handler(marked, core.table.batches).items():
             if (spec := core.executor.handlers.get(name)) is not None and spec.lane == scope.name:
                 await link.change("intake_call_off_at", scope=LANE_OF + name, reason=reason, places=places)
-        # All rows of a batch share a lane. If its header is already admitted, its shards give that lane.
-        lanes = {shard.batch: lane_of(shard, core.executor.handlers) for shard in core.table.shards.values()}
-        count = 0
-        for row in sorted(rows, key=lambda row: row.kind):
-            tasks = template_tasks(row)
-            if row.kind == IntakeKind.BATCH:
-                lanes.update((row.batch, lane_of(task, core.executor.handlers)) for task in tasks)
-            elif row.kind == IntakeKind.ROWS:
-                count += row.length * (lanes.get(row.batch) == scope.name)
-            else:
-                count += sum(lane_of(task, core.executor.handlers) == scope.name for task in tasks)
-        return count
+        return _count_in_lane(newly_marked, scope.name, core.executor.handlers, core.table.shards.values())
 
     async def _core_ready(self) -> None:
         """Wait until the core has taken a step. Before that, a rebuilt core knows no lanes or handlers."""
@@ -174,7 +158,7 @@ class IntakeReader:
     async def _unblocked(self, rows: list[IntakeRecord]) -> list[IntakeRecord]:
         """Return, in order, the rows that depend on nothing that would remain in the intake after their admission."""
         parents = {row.place: _parents(row) for row in rows}
-        ids = list({parent for each in parents.values() for parent in each})
+        ids = list({parent for row_parents in parents.values() for parent in row_parents})
         left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=[])} if ids else set()
         free = []
         for row in rows:
@@ -221,10 +205,10 @@ class IntakeReader:
     async def _admit(self, rows: list[IntakeRecord]) -> None:
         # A row that was not committed, for any reason, is still there at the next poll.
         outcomes = await asyncio.gather(*(self._admit_record(record) for record in rows), return_exceptions=True)
-        for each in outcomes:
-            if isinstance(each, NotRunning):
-                raise each
-        if any(isinstance(each, BaseException) for each in outcomes):
+        for outcome in outcomes:
+            if isinstance(outcome, NotRunning):
+                raise outcome
+        if any(isinstance(outcome, BaseException) for outcome in outcomes):
             await asyncio.sleep(0.05)
 
     async def _admit_record(self, record: IntakeRecord) -> None:
@@ -274,6 +258,31 @@ class IntakeReader:
             new.id = number
             tasks.append(new)
         return tasks, refused
+
+
+def _was_cancelled_before(row: IntakeRecord, scope: Scope) -> bool:
+    """Return whether an earlier cancellation covered the row, and so has counted its tasks."""
+    earlier_scopes = (key for key, _ in row.called_off[:-1])
+    return not {"all:*", f"batch:{row.batch}", scope.key}.isdisjoint(earlier_scopes)
+
+
+def _count_in_lane(
+    rows: list[IntakeRecord], lane: str, handlers: Mapping[str, HandlerSpec], shards: Iterable[Shard]
+) -> int:
+    """Return how many tasks of these rows belong to `lane`."""
+    # All rows of a batch share a lane. If its header is already admitted, its shards give that lane.
+    batch_lanes = {shard.batch: lane_of(shard, handlers) for shard in shards}
+    count = 0
+    # The order by kind puts a batch's header before its rows.
+    for row in sorted(rows, key=lambda row: row.kind):
+        tasks = template_tasks(row)
+        if row.kind == IntakeKind.BATCH:
+            batch_lanes.update((row.batch, lane_of(task, handlers)) for task in tasks)
+        elif row.kind == IntakeKind.ROWS:
+            count += row.length if batch_lanes.get(row.batch) == lane else 0
+        else:
+            count += sum(lane_of(task, handlers) == lane for task in tasks)
+    return count
 
 
 def _by_handler(rows: list[IntakeRecord], batches: Mapping[int, Batch]) -> dict[str, list[int]]:

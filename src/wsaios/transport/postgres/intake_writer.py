@@ -104,7 +104,8 @@ class IntakeWriter:
             LedgerUnavailable: the database is unreachable.
         """
         if self._ids.length < count or time.monotonic() - self._leased_s > _LEASE_S:
-            self._ids, self._leased_s = await self.ids(max(count, _LEASE)), time.monotonic()
+            self._ids = await self.ids(max(count, _LEASE))
+            self._leased_s = time.monotonic()
         taken = IdRange(self._ids.first, count)
         self._ids = IdRange(self._ids.at(count), self._ids.length - count)
         return taken
@@ -196,13 +197,13 @@ class IntakeWriter:
             self.written()
         except Exception as error:  # noqa: BLE001  # any error must reach every waiting caller
             outcomes = [error] * len(calls)
-        for call, each in zip(calls, outcomes, strict=True):
+        for call, outcome in zip(calls, outcomes, strict=True):
             if call.future.done():
                 continue
-            if isinstance(each, int):
-                call.future.set_result(each)
+            if isinstance(outcome, int):
+                call.future.set_result(outcome)
             else:
-                call.future.set_exception(each)
+                call.future.set_exception(outcome)
 
     async def _write_together(self, calls: list[PendingSubmit], ids: IdRange) -> list[int | Exception]:
         body = self._encode([call.entry for call in calls])

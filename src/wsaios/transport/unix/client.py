@@ -144,7 +144,7 @@ class SocketClient:
                 connection = await self.connect()
                 async with aclosing(self._pages(connection or self.offline.reader(), ranges)) as pages:
                     async for page in pages:
-                        fresh = [each for each in page if pending.mark(each[0])]
+                        fresh = [outcome for outcome in page if pending.mark(outcome[0])]
                         if fresh and connection is not None:
                             retry.reset()
                         if fresh:

@@ -239,10 +239,10 @@ class Connection(asyncio.Protocol):
             self._out.put(self._encode(RequestFrame(next(self._numbers), end(handle))))
 
     def _decoder(self, kind: type[Request[Any]]) -> "msgspec.msgpack.Decoder[Any]":
-        found = self._decoders.get(kind)
-        if found is None:
-            found = self._decoders[kind] = msgspec.msgpack.Decoder(answer_type(kind))
-        return found
+        decoder = self._decoders.get(kind)
+        if decoder is None:
+            decoder = self._decoders[kind] = msgspec.msgpack.Decoder(answer_type(kind))
+        return decoder
 
     def _on_greeting(self, body: bytes) -> None:
         greeting = self._greetings.decode(body)

@@ -33,18 +33,20 @@ def origins(error: BaseException, task: int) -> list[Origin]:
 
     An exception that the function only replaced with another counts as a cause, also without ``raise ... from``.
     """
-    found: list[Origin] = []
+    task_origins: list[Origin] = []
     seen = set()
     left = [error]
     while left:
-        each = left.pop()
-        if id(each) not in seen:
-            seen.add(id(each))
-            found += [origin for origin in vars(each).get(ORIGIN, ()) if origin.task == task]
-            left += [each.__cause__] if each.__cause__ is not None else []
-            left += each.exceptions if isinstance(each, BaseExceptionGroup) else ()
-            left += [each.__context__] if each.__context__ is not None and not _handled(each.__context__) else []
-    return found
+        current = left.pop()
+        if id(current) not in seen:
+            seen.add(id(current))
+            task_origins += [origin for origin in vars(current).get(ORIGIN, ()) if origin.task == task]
+            left += [current.__cause__] if current.__cause__ is not None else []
+            left += current.exceptions if isinstance(current, BaseExceptionGroup) else ()
+            left += (
+                [current.__context__] if current.__context__ is not None and not _handled(current.__context__) else []
+            )
+    return task_origins
 
 
 def _handled(error: BaseException) -> bool:

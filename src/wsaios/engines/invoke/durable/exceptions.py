@@ -73,7 +73,8 @@ def _stored(error: BaseException, depth: int = 0) -> _Stored:
     classes = [(kind.__module__, kind.__qualname__) for kind in type(error).__mro__ if issubclass(kind, Exception)]
     was = _Stored(classes, [message_of(error)], {}, [], message=message_of(error))
     if isinstance(error, ExceptionGroup):
-        was.args, was.members = [error.message], [_stored(each, depth) for each in error.exceptions]
+        was.members = [_stored(member, depth) for member in error.exceptions]
+        was.args = [error.message]
     for name, value in _attributes(error).items():
         if isinstance(value, Exception) and depth < _MAX_DEPTH:
             was.errors[name] = _stored(value, depth + 1)
@@ -94,24 +95,24 @@ def _stored(error: BaseException, depth: int = 0) -> _Stored:
 
 def _attributes(error: BaseException) -> dict[str, Any]:
     """Return an exception's attributes, including those in slots, such as `errno`."""
-    found = {name: value for name, value in vars(error).items() if name != ORIGIN}
+    attributes = {name: value for name, value in vars(error).items() if name != ORIGIN}
     if error.__cause__ is not None:
-        found["__cause__"] = error.__cause__
+        attributes["__cause__"] = error.__cause__
     if isinstance(error, ExceptionGroup):
-        return found
+        return attributes
     for kind in type(error).__mro__:
         for name, slot in vars(kind).items():
             if isinstance(slot, MemberDescriptorType) and not name.startswith("__"):
                 # An OSError prints a `filename` that was set to None.
                 with suppress(AttributeError):
                     if (value := slot.__get__(error)) is not None or kind is not OSError:
-                        found[name] = value
+                        attributes[name] = value
     if isinstance(error, AttributeError):
         # Python adds the whole object that lacked the attribute, which may be a program's settings.
-        found.pop("obj", None)
+        attributes.pop("obj", None)
     with suppress(InvalidInput):  # this exception was stored before, without them
-        found["args"] = error.args
-    return found
+        attributes["args"] = error.args
+    return attributes
 
 
 def _exact(name: str, value: object) -> msgspec.Raw | None:
@@ -124,27 +125,27 @@ def _exact(name: str, value: object) -> msgspec.Raw | None:
 
 def _numbers(value: object) -> dict[str, Any]:
     fields = getattr(value, "__dict__", {})
-    numbers = {name: each for name, each in fields.items() if type(each) in {int, bool} and name[:1] != "_"}
+    numbers = {name: field for name, field in fields.items() if type(field) in {int, bool} and name[:1] != "_"}
     return numbers if "status_code" in numbers or "status" in numbers else {}
 
 
 def _details(error: Any) -> tuple[str, list[dict[str, Any]]]:
     details = error.errors(include_url=False, include_context=False)
-    for each in details:
-        each["input"] = None if any(map(names_credential, each["loc"])) else _exact("input", each["input"])
+    for detail in details:
+        detail["input"] = None if any(map(names_credential, detail["loc"])) else _exact("input", detail["input"])
     return error.title, details
 
 
 def _revived(was: _Stored, task: int) -> Exception:
     def refuse(path: str, *names: object) -> NoReturn:
-        path = ".".join([path, *(each for each in names if isinstance(each, str))])
+        path = ".".join([path, *(part for part in names if isinstance(part, str))])
         reason = (
             "this attribute could not be stored, and the function has started again since the step raised the "
             "exception. Catch the exception inside the step, and return what you need from it"
         )
         raise from_step(InvalidInput(f"{was.classes[0][1]}.{path}", reason), Origin(task, (), final=True))
 
-    attributes = was.attributes | {name: _revived(each, task) for name, each in was.errors.items()}
+    attributes = was.attributes | {name: _revived(nested, task) for name, nested in was.errors.items()}
     missing = []
     for name, numbers in was.numbers.items():
         if numbers:
@@ -174,13 +175,17 @@ def _revived(was: _Stored, task: int) -> Exception:
 def _blank(kind: Any, was: _Stored, task: int) -> Exception:
     """Create an exception without its constructor, whose parameters are unknown."""
     if was.members:
-        error = kind.__new__(kind, was.args[0], [_revived(each, task) for each in was.members])
+        error = kind.__new__(kind, was.args[0], [_revived(member, task) for member in was.members])
     elif hasattr(kind, "from_exception_data"):
         # The only way to create pydantic's ValidationError.
         custom = class_named("pydantic_core", "PydanticCustomError", Exception)
         lines = [
-            {"type": custom(each["type"], each["msg"]), "loc": tuple(each["loc"]), "input": unpacked(each["input"])}
-            for each in was.details
+            {
+                "type": custom(detail["type"], detail["msg"]),
+                "loc": tuple(detail["loc"]),
+                "input": unpacked(detail["input"]),
+            }
+            for detail in was.details
         ]
         error = kind.from_exception_data(was.attributes.get("title", kind.__name__), lines)
     else:

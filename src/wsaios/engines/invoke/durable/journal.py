@@ -269,7 +269,8 @@ class Journal:
                 # A step beside this one has cancelled the function, and this one is no part of the clean-up.
                 await self._connection.end()
             # The function was here when its task was cancelled.
-            self.cleaning_up, self._cancelled_at = True, moment()
+            self.cleaning_up = True
+            self._cancelled_at = moment()
             await self._interrupt()
         if step is None and self.cleaning_up and kind != "step":
             reason = f"a cancelled function cannot use context.{kind}; do its clean-up with context.step"
@@ -288,7 +289,8 @@ class Journal:
                 if self._ended is None:
                     self._ended = await self._load()
                     if self._ended:
-                        self._order, self._loops = Order(), Loops(self._ended.values())
+                        self._loops = Loops(self._ended.values())
+                        self._order = Order()
                         self._earlier_clean_up = [step for step in self._ended.values() if step.cleans_up]
         if self._earlier_clean_up and not self._only_cleans_up:
             first = min(self._earlier_clean_up, key=lambda step: step.started_us).name
@@ -378,7 +380,8 @@ class Journal:
         try:
             put_result(step, call.function, await call.run(), self._writer)
         except Exception as error:  # noqa: BLE001  # `step` raises it
-            step.state, step.error = "failed", stored(error)
+            step.error = stored(error)
+            step.state = "failed"
             outcome = from_step(error, self._origin(step.name, final=False))
         except (SystemExit, KeyboardInterrupt) as error:
             # In a task of its own, it would stop the event loop.
@@ -451,7 +454,7 @@ class Journal:
         `gather` raises only its first exception, so the function has not caught the others either. Children are left
         out unless the error is `final`: they have had their own attempts, and only a replay may give them more.
         """
-        beside = [each for each, kind in self._active.items() if final or kind == "step"]
+        beside = [active_name for active_name, kind in self._active.items() if final or kind == "step"]
         return Origin(self._ref[0], self._raised.failing([name, *beside]), final)
 
 

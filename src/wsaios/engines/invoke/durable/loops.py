@@ -65,7 +65,7 @@ def bound_to(function: object) -> list[object]:
 def _texts(value: object) -> list[object]:
     with suppress(Exception):  # the value's class is user code
         fields = value if isinstance(value, dict) else fields_of(value) or {}
-        return [each for each in islice(fields.values(), _MAX_FIELDS) if isinstance(each, str)]
+        return [field for field in islice(fields.values(), _MAX_FIELDS) if isinstance(field, str)]
     return []
 
 

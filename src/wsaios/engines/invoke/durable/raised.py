@@ -56,7 +56,9 @@ class RaisedErrors:
         if isinstance(handled := sys.exception(), Exception):
             from_step(handled, follows)
         # The tasks of `gather` do not see the exception that their creator is handling.
-        earlier = [each.error for each in self._open if may_undo and not runs_beside(chain, each.chain, each.at)]
+        earlier = [
+            raised.error for raised in self._open if may_undo and not runs_beside(chain, raised.chain, raised.at)
+        ]
         if self._failing[-1]:
             self._failing.append(set())
         try:
@@ -66,8 +68,8 @@ class RaisedErrors:
             raise
         finally:
             if earlier:
-                marked = {id(from_step(each, follows)) for each in earlier}
-                self._open = [each for each in self._open if id(each.error) not in marked]
+                marked = {id(from_step(earlier_error, follows)) for earlier_error in earlier}
+                self._open = [raised for raised in self._open if id(raised.error) not in marked]
 
     def spare_caught(self) -> None:
         """Keep a step whose exception was caught from running again only because it failed beside another."""

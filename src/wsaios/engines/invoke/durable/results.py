@@ -26,7 +26,8 @@ def put_result(step: StepRecord, function: Callable[..., Any], value: object, wr
     """Put a function's result into its step, or an error if the result would not come back as it is."""
     data = writer.write(value, "its result")
     if isinstance(data, Failure):
-        step.state, step.error = "failed", StepError(data.kind, data.message)
+        step.state = "failed"
+        step.error = StepError(data.kind, data.message)
         return
     back = msgspec.json.decode(data)
     misfit = ""
@@ -35,7 +36,8 @@ def put_result(step: StepRecord, function: Callable[..., Any], value: object, wr
     except Exception as error:  # noqa: BLE001  # a user's validator may raise anything
         misfit = str(error) or type(error).__name__
     if change := _change(value, back, misfit):
-        step.state, step.error = "failed", StepError("ResultChanged", f"its result{change}")
+        step.state = "failed"
+        step.error = StepError("ResultChanged", f"its result{change}")
     else:
         step.result = data
         step.typed = not misfit

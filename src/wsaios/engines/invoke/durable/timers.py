@@ -30,12 +30,12 @@ async def until_no_timer(call: object) -> None:
 @lru_cache(maxsize=1)
 def _calls_with_timers(loop: asyncio.AbstractEventLoop, _period: int) -> frozenset[int]:
     """Return the `id` of each such call. Calls that ask in the same period share one scan."""
-    found: set[int] = set()
+    call_ids: set[int] = set()
     for timer in _timers(loop):
         parts = gc.get_referents(timer)
         if any(callable(part) and not isinstance(part, type) and _is_of_asyncio(part) for part in parts):
-            found.update(id(call) for part in parts if isinstance(part, Context) for call in _calls_in(part))
-    return frozenset(found)
+            call_ids.update(id(call) for part in parts if isinstance(part, Context) for call in _calls_in(part))
+    return frozenset(call_ids)
 
 
 def _calls_in(context: Context) -> Iterator[object]:
@@ -48,9 +48,15 @@ def _calls_in(context: Context) -> Iterator[object]:
 def _timers(loop: asyncio.AbstractEventLoop) -> Iterator[Any]:
     """Yield a loop's timers. No loop has an interface for that, and only the garbage collector sees those of uvloop."""
     scheduled = getattr(loop, "_scheduled", None)
-    sets = [scheduled] if scheduled is not None else [each for each in gc.get_referents(loop) if isinstance(each, set)]
-    for each in sets:
-        yield from (timer for timer in tuple(each) if type(timer).__name__ == "TimerHandle" and not timer.cancelled())
+    sets = (
+        [scheduled]
+        if scheduled is not None
+        else [referent for referent in gc.get_referents(loop) if isinstance(referent, set)]
+    )
+    for handles in sets:
+        yield from (
+            timer for timer in tuple(handles) if type(timer).__name__ == "TimerHandle" and not timer.cancelled()
+        )
 
 
 def _is_of_asyncio(callback: object) -> bool:

@@ -97,11 +97,11 @@ def names_credential(name: object) -> bool:
 def class_named(module: str, name: str, base: type) -> Any:
     """Find a class by its names. One that is defined inside a function is found among the subclasses of `base`."""
     with suppress(ImportError, AttributeError):
-        found: Any = sys.modules["__main__"] if module in _MAIN else importlib.import_module(module)
+        target: Any = sys.modules["__main__"] if module in _MAIN else importlib.import_module(module)
         for part in name.split("."):
-            found = getattr(found, part)
-        if isinstance(found, type) and issubclass(found, base):
-            return found
+            target = getattr(target, part)
+        if isinstance(target, type) and issubclass(target, base):
+            return target
     named = [kind for kind in _subclasses(base) if kind.__qualname__ == name]
     return [kind for kind in named if kind.__module__ == module or module in _MAIN][-1]
 
@@ -133,13 +133,13 @@ def _built(kind: Any, state: dict[str, Any]) -> Any:
     if is_pydantic_model(kind):
         value.__setstate__(state)
     else:
-        for name, each in state.items():
-            object.__setattr__(value, name, each)
+        for name, attribute in state.items():
+            object.__setattr__(value, name, attribute)
     return value
 
 
 def _subclasses(kind: type) -> Iterator[type]:
-    each: type
-    for each in type.__subclasses__(kind):
-        yield each
-        yield from _subclasses(each)
+    subclass: type
+    for subclass in type.__subclasses__(kind):
+        yield subclass
+        yield from _subclasses(subclass)

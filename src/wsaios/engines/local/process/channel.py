@@ -91,7 +91,10 @@ class Channel:
             if notes:
                 self.send(
                     JobProgress(
-                        [(each.task, each.fence, each.fraction, each.note, each.saved, each.used) for each in notes]
+                        [
+                            (report.task, report.fence, report.fraction, report.note, report.saved, report.used)
+                            for report in notes
+                        ]
                     )
                 )
 

@@ -248,7 +248,7 @@ class Child:
 
     def _called(self, run: Execution, handler: Handler | Failure) -> list[Ended]:
         if isinstance(handler, Failure):
-            return [Ended(each.task, each.fence, Verdict.FAILED, failure=handler) for each in run.attempts]
+            return [Ended(attempt.task, attempt.fence, Verdict.FAILED, failure=handler) for attempt in run.attempts]
         if run.cancelled:
             return stopped(run, run.attempts)
         run.handler = handler
@@ -290,12 +290,12 @@ class Child:
 
     def _arguments(self, run: Execution) -> dict[str, Any]:
         name = run.handler.context
-        found = arguments_of(run.attempts[0], run.handler)
+        arguments = arguments_of(run.attempts[0], run.handler)
         if name is None:
-            return found
-        if name in found:
+            return arguments
+        if name in arguments:
             raise InvalidInput("arguments", f"{name!r} receives the Context of the call; do not pass it")
-        return found | self._context(run, run.attempts)
+        return arguments | self._context(run, run.attempts)
 
     def _context(self, run: Execution, attempts: Sequence[Attempt]) -> dict[str, Context]:
         name = run.handler.context
@@ -394,8 +394,8 @@ def _settle(boot: WorkerConfig) -> None:
 
 def _import_failure(ref: FunctionRef, error: BaseException) -> Failure:
     (end,) = raised((Attempt(0, 0, 0, 0, b"", ""),), error)
-    found = end.failure or Failure(type(error).__name__, "")
-    return Failure(found.kind, f"a worker process could not import {ref.what}: {found.message}", found.traceback)
+    failure = end.failure or Failure(type(error).__name__, "")
+    return Failure(failure.kind, f"a worker process could not import {ref.what}: {failure.message}", failure.traceback)
 
 
 def _end(end: Ended) -> RowOutcome:

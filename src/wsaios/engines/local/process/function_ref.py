@@ -48,11 +48,11 @@ def function_ref_of(name: str, function: Callable[..., Any]) -> FunctionRef:
     loaded = sys.modules.get(module)
     if loaded is None:
         raise InvalidInput(where, f"a worker process cannot import it: there is no module {module!r}")
-    found = _attribute_at(loaded, path)
+    importable = _attribute_at(loaded, path)
     # During an import, a decorator runs before its function's name is bound in the module.
-    early = found is None and (module in {"__main__", MAIN} or _is_loading(loaded))
-    if not early and found != function:
-        other = "something else" if found is not None else "nothing"
+    early = importable is None and (module in {"__main__", MAIN} or _is_loading(loaded))
+    if not early and importable != function:
+        other = "something else" if importable is not None else "nothing"
         raise InvalidInput(
             where, f"a worker process would find {other} under {module}:{path}; register the object with that name"
         )
@@ -81,10 +81,10 @@ def loading(what: str) -> None:
 
 
 def _attribute_at(module: ModuleType, path: str) -> object:
-    found: object = module
+    target: object = module
     for part in path.split("."):
-        found = getattr(found, part, None)
-    return found
+        target = getattr(target, part, None)
+    return target
 
 
 def _is_loading(module: ModuleType) -> bool:

@@ -22,12 +22,12 @@ class Functions:
         """Import and return the function. Errors of the import propagate."""
         loading(os.fsdecode(ref.path) if ref.path else ref.module)
         try:
-            found: Any = self._imported(ref)
+            target: Any = self._imported(ref)
         finally:
             loading("")
         for part in ref.name.split("."):
-            found = getattr(found, part)
-        function: Callable[..., Any] = found
+            target = getattr(target, part)
+        function: Callable[..., Any] = target
         return function
 
     def _imported(self, ref: FunctionRef) -> ModuleType:

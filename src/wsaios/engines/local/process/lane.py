@@ -314,7 +314,9 @@ class ProcessLane:
         idle = [worker for worker in self._workers if worker.open and not worker.held]
         for worker in self._workers if idle else ():
             run = worker.first
-            able = next((each for each in idle if run is not None and run.handler.name in each.loaded), None)
+            able = next(
+                (candidate for candidate in idle if run is not None and run.handler.name in candidate.loaded), None
+            )
             if able is not None and (runs := worker.take_importing()):
                 idle.remove(able)
                 self._return(runs)
@@ -401,30 +403,43 @@ class ProcessLane:
         if left_s:
             self._import_timer = self._tracker.loop.call_later(max(_WAKE_S, min(left_s)), self._check_imports)
 
-    def _on_replies(self, worker: Worker, replies: Iterable[Reply]) -> None:  # noqa: C901  # one branch per reply
+    def _on_replies(self, worker: Worker, replies: Iterable[Reply]) -> None:
+        """Handle what a worker has sent. Then retire it if it has died, or else give out waiting calls."""
         for reply in replies:
+            # Most replies are outcomes, so they take the shortest path.
             if type(reply) is JobFinished:
                 self._on_finished(worker, reply)
-            elif type(reply) is JobProgress:
-                self._on_progress(reply)
-            elif type(reply) is JobLogged:
-                self._on_logged(reply)
-            elif type(reply) is JobStarted:
-                worker.begins(reply.seq)
-            elif isinstance(reply, (CallRequest, DropRequest)):
-                worker.requests.receive(reply, self._tracker.owner)
-            elif type(reply) is Imported:
-                self._imported(worker, reply)
-            elif type(reply) is WorkerReady:
-                worker.up, worker.since_s = True, time.monotonic()
-                self._failed_starts = 0
-                self._tracker.loop.call_soon(self._check_imports)
-            elif isinstance(reply, (LogMessage, StructlogEvent)) and self._monitor is not None:
-                self._monitor.log(reply)
+            else:
+                self._on_notice(worker, reply)
         if worker.dead and worker in self._workers:
             self._retire(worker, self._grace_s if worker.retiring else _EXIT_WAIT_S)
-        elif self._queue or self._import_timer is not None or len(self._workers) > self._most:
+            return
+        has_surplus_workers = len(self._workers) > self._most
+        if self._queue or self._import_timer is not None or has_surplus_workers:
             self._feed()
+
+    def _on_notice(self, worker: Worker, reply: Reply) -> None:
+        """Handle a reply that is not the outcome of a call."""
+        if type(reply) is JobProgress:
+            self._on_progress(reply)
+        elif type(reply) is JobLogged:
+            self._on_logged(reply)
+        elif type(reply) is JobStarted:
+            worker.begins(reply.seq)
+        elif isinstance(reply, (CallRequest, DropRequest)):
+            worker.requests.receive(reply, self._tracker.owner)
+        elif type(reply) is Imported:
+            self._imported(worker, reply)
+        elif type(reply) is WorkerReady:
+            self._on_ready(worker)
+        elif isinstance(reply, (LogMessage, StructlogEvent)) and self._monitor is not None:
+            self._monitor.log(reply)
+
+    def _on_ready(self, worker: Worker) -> None:
+        worker.up = True
+        worker.since_s = time.monotonic()
+        self._failed_starts = 0
+        self._tracker.loop.call_soon(self._check_imports)
 
     def _imported(self, worker: Worker, reply: Imported) -> None:
         self._return(worker.imported(reply.seq))
@@ -448,9 +463,10 @@ class ProcessLane:
 
     def _shrink(self) -> None:
         """Stop workers that have been underused for `idle_s`, the least needed first."""
-        self._idle, now_s = None, time.monotonic()
+        self._idle = None
+        now_s = time.monotonic()
         idle = [worker for worker in self._workers if worker.open and not worker.held]
-        idle.sort(key=lambda each: each.need.until_s)
+        idle.sort(key=lambda worker: worker.need.until_s)
         # A worker that is still importing cannot take calls, so it does not count towards the minimum.
         ready = sum(worker.importing is None for worker in self._workers)
         for worker in idle[: max(0, ready - self._spec.processes.least)]:

@@ -152,7 +152,7 @@ def _size_of(what: LogMessage | StructlogEvent) -> int:
     """Return the approximate memory size of a record."""
     fields = what.extra | (what.fields or {}) if isinstance(what, LogMessage) else what.fields
     text = len(what.message) + len(what.trace or "") if isinstance(what, LogMessage) else 0
-    return _RECORD + text + sum(len(str(each)) for each in fields.values())
+    return _RECORD + text + sum(len(str(field)) for field in fields.values())
 
 
 def _log(what: LogMessage) -> None:
@@ -170,7 +170,8 @@ def _log(what: LogMessage) -> None:
     try:
         raise RaisedInWorker(what.trace)  # noqa: TRY301  # see above
     except RaisedInWorker:
-        record.exc_text, record.exc_info = what.trace, sys.exc_info()
+        record.exc_text = what.trace
+        record.exc_info = sys.exc_info()
         logger.handle(record)
 
 

@@ -24,13 +24,16 @@ from wsaios.kernel.codec.text import storable
 
 def levels() -> dict[str, int]:
     """Return the levels set on this process's loggers, under every name that a worker may use for them."""
-    return {name: each.level for each in _loggers() if each.level or not each.parent for name in _names(each)}
+    return {name: logger.level for logger in _loggers() if logger.level or not logger.parent for name in _names(logger)}
 
 
 def log_handlers() -> list[LogHandler]:
     """Describe this process's logging handlers, under every name that a worker may use for their loggers."""
     return [
-        _identity(storable(name), handler) for each in _loggers() for handler in each.handlers for name in _names(each)
+        _identity(storable(name), handler)
+        for logger in _loggers()
+        for handler in logger.handlers
+        for name in _names(logger)
     ]
 
 
@@ -70,22 +73,27 @@ class DuplicateHandlers:
 
     def writers(self, record: logging.LogRecord) -> list[logging.Handler]:
         """Return the handlers in this process that write `record`."""
-        found = [each for logger in _propagation_path(record) for each in logger.handlers if each is not self._forward]
-        found = [each for each in found if not isinstance(each, logging.NullHandler)]
-        return [each for each in found if record.levelno >= each.level and not self.silent(each, record)]
+        handlers = [
+            handler
+            for logger in _propagation_path(record)
+            for handler in logger.handlers
+            if handler is not self._forward
+        ]
+        handlers = [handler for handler in handlers if not isinstance(handler, logging.NullHandler)]
+        return [handler for handler in handlers if record.levelno >= handler.level and not self.silent(handler, record)]
 
     def silent(self, handler: logging.Handler, record: logging.LogRecord) -> bool:
         """Return whether the scheduler's copy of `handler` gets `record`. A forked child forwards nothing."""
         path = _propagation_path(record)
         if path[-1] is not logging.root or os.getpid() != self._pid:
             return False
-        return any(_identity(each.name, handler) in self.theirs for each in path if handler in each.handlers)
+        return any(_identity(logger.name, handler) in self.theirs for logger in path if handler in logger.handlers)
 
     def _settle(self, loggers: list[logging.Logger]) -> None:
         if self._forward not in logging.root.handlers:
             logging.root.addHandler(self._forward)
-        for handler in [each for logger in loggers for each in logger.handlers if each is not self._forward]:
-            if not any(isinstance(each, _Silencer) for each in handler.filters):
+        for handler in [handler for logger in loggers for handler in logger.handlers if handler is not self._forward]:
+            if not any(isinstance(log_filter, _Silencer) for log_filter in handler.filters):
                 # Put it first, so that the user's filters run only in the process that writes the record.
                 handler.filters = [_Silencer(self, handler), *handler.filters]
 
@@ -116,7 +124,8 @@ def prints(handler: logging.Handler) -> bool:
 def _identity(logger: str, handler: logging.Handler) -> LogHandler:
     stream = getattr(handler, "stream", None)
     file = getattr(handler, "baseFilename", None) or getattr(stream, "name", "")
-    return logger, type(handler).__name__, "-" if prints(handler) else storable(file) if isinstance(file, str) else ""
+    file_name = storable(file) if isinstance(file, str) else ""
+    return logger, type(handler).__name__, "-" if prints(handler) else file_name
 
 
 def _propagation_path(record: logging.LogRecord) -> list[logging.Logger]:
@@ -130,8 +139,8 @@ def _propagation_path(record: logging.LogRecord) -> list[logging.Logger]:
 
 
 def _loggers() -> list[logging.Logger]:
-    found = [logging.root, *logging.root.manager.loggerDict.values()]
-    return [each for each in found if isinstance(each, logging.Logger)]
+    loggers = [logging.root, *logging.root.manager.loggerDict.values()]
+    return [logger for logger in loggers if isinstance(logger, logging.Logger)]
 
 
 def _names(logger: logging.Logger) -> set[str]:

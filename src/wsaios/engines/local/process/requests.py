@@ -40,7 +40,10 @@ class PipeOwner:
         future = Future[Any]()
         self._open[number] = future, type(request)
         future.add_done_callback(partial(self._done, number))
-        rows = [JobRow(each.task, each.fence, each.number, 0, b"", each.tenant, each.batch) for each in attempts]
+        rows = [
+            JobRow(attempt.task, attempt.fence, attempt.number, 0, b"", attempt.tenant, attempt.batch)
+            for attempt in attempts
+        ]
         self._send(CallRequest(number, rows, data))
         return future
 

@@ -194,19 +194,19 @@ class Worker:
             new = HandlerInfo(number, handler.name, ref, handler.batched, handler.context, *takes, log_handlers())
         rows = [
             JobRow(
-                each.task,
-                each.fence,
-                each.number,
-                each.codec,
-                each.payload,
-                each.tenant,
-                each.batch,
-                each.saved,
-                each.traceparent,
-                each.gpus,
-                each.cleans,
+                attempt.task,
+                attempt.fence,
+                attempt.number,
+                attempt.codec,
+                attempt.payload,
+                attempt.tenant,
+                attempt.batch,
+                attempt.saved,
+                attempt.traceparent,
+                attempt.gpus,
+                attempt.cleans,
             )
-            for each in run.attempts
+            for attempt in run.attempts
         ]
         self._new.append(Job(self._seq, number, rows, work.timeout_s, work.at_most_once, new, work.metered))
         self.held.append((self._seq, run))
@@ -216,7 +216,8 @@ class Worker:
     def ended(self, spent_us: int) -> Execution:
         """Remove and return the finished first call; `late_us` accumulates how late the calls behind it are."""
         _, run = self.held.popleft()
-        self.answered, self.since_s = True, time.monotonic()
+        self.answered = True
+        self.since_s = time.monotonic()
         self.need.worked(spent_us / 1e6, self.since_s)
         self.expected_us = max(0.0, self.expected_us - run.expected_us) if self.held else 0.0
         self.late_us = max(0.0, self.late_us + spent_us - run.expected_us) if self.held else 0.0
@@ -324,7 +325,8 @@ class Worker:
             return
         self.requests.close()
         self._unstarted = self._take_turns()
-        self.dead, self.final_output = True, left_in(self._tail)
+        self.final_output = left_in(self._tail)
+        self.dead = True
         self._loop.remove_reader(self._answers)
         if self._pidfd is not None:
             self._loop.remove_reader(self._pidfd)
@@ -395,11 +397,12 @@ def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: 
     folder = os.getcwd()  # noqa: PTH109  # sys.path needs a string
     # Imports ignore entries that are not strings. File names need not be UTF-8, which `json` can still encode.
     entries: list[object] = [*sys.path]
-    path = [each or folder for each in entries if isinstance(each, str)]
+    path = [path_entry or folder for path_entry in entries if isinstance(path_entry, str)]
     # `multiprocessing` uses the same private function; there is no public one.
     flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]  # noqa: SLF001
     homes = [(name, str(Path(sys.modules[name].__path__[0]).parent)) for name in ("msgspec", "wsaios")]
-    config = json.dumps([msgspec.to_builtins(boot), homes, path, [str(each) for each in sys.argv]]).encode("ascii")
+    argv = [str(argument) for argument in sys.argv]
+    config = json.dumps([msgspec.to_builtins(boot), homes, path, argv]).encode("ascii")
     # Pass it in a file: with a long `sys.argv` it would not fit into one argument.
     with os.fdopen(_anonymous_file("wsaios-boot"), "wb") as file:
         file.write(config)
