@@ -18,7 +18,7 @@ from tests.servers.wsaios_serve import ROOT, Served
 from wsaios import Scheduler
 
 pytestmark = pytest.mark.slow
-RELEASES = {"0.3.0": "80aa3af3", "0.4.0": "18315c6d"}
+RELEASES = {"0.3.0": "80aa3af3", "0.4.0": "18315c6d", "0.5.0": "417b8070"}
 ROWS = [{"prompt": f"row {number}"} for number in range(12)]
 
 
