@@ -39,7 +39,7 @@ def both(left, right):
     return left + right
 
 def measure(rows):
-    return [{"rows": len(row), "of": row["text"]} for row in rows]
+    return [{"rows": len(rows), "of": row["text"]} for row in rows]
 
 def picky(text):
     said(text)

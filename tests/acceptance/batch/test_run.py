@@ -46,7 +46,9 @@ def test_without_a_mapping_columns_are_arguments_and_the_id_is_left_out(folder: 
 def test_a_batched_handler_gets_rows_in_lists(folder: Folder) -> None:
     folder.texts("in.csv", 20)
     assert folder.batch("in.csv", "work:measure", "--batch-size", "8").status == 0
-    assert folder.lines("r.jsonl")[6] == {"id": 7, "result": {"rows": 1, "of": "text 7"}}
+    results = [line["result"] for line in folder.lines("r.jsonl")]
+    assert [result["of"] for result in results] == [f"text {row}" for row in range(1, 21)]
+    assert 1 < max(result["rows"] for result in results) <= 8
 
 
 def test_a_limit_takes_the_first_rows(folder: Folder) -> None:
