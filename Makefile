@@ -8,6 +8,7 @@ CODE := src tests tools $(wildcard demo examples benchmarks)
 PINS := pyproject.toml constraints/versions.txt tools/setup.sh
 DEMO_READY := $(VENV)/.demo-ready
 CLUSTER_READY := $(VENV)/.cluster-ready
+QUICK_READY := $(VENV)/.quick-ready
 READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
 PARALLEL := --numprocesses auto --dist loadfile --no-loadscope-reorder --durations 10
@@ -24,7 +25,7 @@ ONLY ?=
 
 export PYTHON
 
-.PHONY: help setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-windows test-setup lint lint-js types arch pins reference generated proto check format
+.PHONY: help quick setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-windows test-setup lint lint-js types arch pins reference generated proto check format
 .PHONY: test-slow-setup test-downloads test-slow-main test-rabbitmq test-openai-2
 .PHONY: crash reruns chaos simulate bench soak growth docs site clean FORCE
 
@@ -44,9 +45,19 @@ $(CLUSTER_READY): $(DEMO_READY)
 	@tools/setup.sh $(VENV) embeddings,fast,celery,postgres,server
 	@touch $@
 
+$(QUICK_READY): $(DEMO_READY)
+	@tools/setup.sh $(VENV) quick
+	@touch $@
+
 $(READY): $(DEMO_READY)
 	@tools/setup.sh $(VENV) dev
-	@touch $@
+	@touch $@ $(QUICK_READY)
+
+quick: $(QUICK_READY) ## run ruff, the import contracts and the unit tests of one package; ONLY=scheduler
+	$(PY) -m ruff check $(CODE)
+	$(PY) -m ruff format --check $(CODE)
+	$(VENV)/bin/lint-imports --no-logo
+	$(PY) -m pytest -q tests/unit/$(or $(ONLY),scheduler) --numprocesses auto -m "not slow"
 
 setup: $(READY) ## create .venv with wsaios, every extra and the test tools
 # Without the model its tests are skipped, or fail if CI=true.

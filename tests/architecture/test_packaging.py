@@ -31,7 +31,8 @@ def imported_roots(path: Path) -> set[str]:
 @pytest.mark.slow
 def test_the_package_imports_only_what_it_declares() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-    adapters = (extra for name, extra in project["optional-dependencies"].items() if name not in ("test", "dev"))
+    extras = project["optional-dependencies"]
+    adapters = (extra for name, extra in extras.items() if name not in ("quick", "test", "dev"))
     listed = [*project["dependencies"], *(text for extra in adapters for text in extra)]
     declared = {canonicalize_name(Requirement(text).name) for text in listed}
     distributions = metadata.packages_distributions()
