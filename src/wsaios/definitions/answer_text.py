@@ -30,7 +30,7 @@ def json_values(text: str) -> Iterator[Found]:
     A part of broken JSON is not yielded, because it must not pass for the whole answer.
     """
     yield from map(Found, _decoded(text))
-    spans = [found.span(1) for found in _FENCED.finditer(text)]
+    spans = [match.span(1) for match in _FENCED.finditer(text)]
     at = earliest_end = 0
     for count in range(_MAX_OPENINGS + 1):
         if (opening := _OPENING.search(text, at)) is None:

@@ -36,12 +36,12 @@ def changed(
     Raises:
         InvalidInput: an option could have no effect.
     """
-    found = replace(definition, **options)
-    if not any(map(found.holds, handlers)):
+    updated = replace(definition, **options)
+    if not any(map(updated.holds, handlers)):
         for name in ("outage_timeout_s", "on_stop"):
-            if name in options and not (options[name] == "pause" and found.cap is not None):
+            if name in options and not (options[name] == "pause" and updated.cap is not None):
                 raise no_effect(name, "has no effect on a batch that does not hold; give " + option("hold", value=True))
-    called = [*handlers, found.cheap_handler] if found.cheap_handler else handlers
+    called = [*handlers, updated.cheap_handler] if updated.cheap_handler else handlers
     for spec in map(specs, called if "max_cost" in options else ()):
         if spec is not None and spec.unpriced:
             reason = f"{spec.name} has no price; give it one, or use " + option("token_budget")
@@ -50,8 +50,8 @@ def changed(
     if caps and not any(spec is None or spec.reports_usage for spec in map(specs, handlers)):
         hint = "use a model, or give the handler a Context and call context.used(…)"
         raise no_effect(min(caps), f"no handler of this batch can report usage; {hint}")
-    check_provider_batch(found, options, handlers[0], specs(handlers[0]))
-    return found
+    check_provider_batch(updated, options, handlers[0], specs(handlers[0]))
+    return updated
 
 
 def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, specs: Specs) -> Meta:

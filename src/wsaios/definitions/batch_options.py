@@ -82,7 +82,10 @@ def _template(field: str, value: object) -> str:
 
 def _templates(field: str, value: object) -> list[str | None]:
     given = value if isinstance(value, list | tuple) else [value]
-    return [None if each is None or each == "" else Template.parse(text(field, each), field).text for each in given]
+    return [
+        None if template is None or template == "" else Template.parse(text(field, template), field).text
+        for template in given
+    ]
 
 
 def _schema(field: str, value: object) -> dict[str, Any]:
@@ -146,8 +149,8 @@ def declared(kind: type[msgspec.Struct]) -> dict[str, Declared]:
 
 
 OPTIONS: Final = declared(BatchOptions)
-CHANGEABLE: Final = tuple(name for name, each in OPTIONS.items() if each.rule.changeable)
-IDENTITY: Final = tuple(name for name, each in OPTIONS.items() if each.rule.identity)
+CHANGEABLE: Final = tuple(name for name, declaration in OPTIONS.items() if declaration.rule.changeable)
+IDENTITY: Final = tuple(name for name, declaration in OPTIONS.items() if declaration.rule.identity)
 _DEFAULT: Final = BatchDefinition()
 
 
@@ -158,8 +161,8 @@ def check_options(given: Mapping[str, Any], kind: type[msgspec.Struct] = BatchOp
         InvalidInput: a value is invalid.
     """
     return {
-        name: _check(option(name), given[name], each)
-        for name, each in declared(kind).items()
+        name: _check(option(name), given[name], declaration)
+        for name, declaration in declared(kind).items()
         if given.get(name) is not None
     }
 
@@ -193,8 +196,8 @@ def split_options(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str,
 
 def refuse_max_tokens() -> None:
     """Raise `InvalidInput` for the option ``max_tokens``, which could mean either of two limits."""
-    each = "to limit each answer, give " + option("params", ANY_VALUE, key="max_tokens")
-    reason = each + "; to cap the whole batch, give " + option("token_budget")
+    per_answer = "to limit each answer, give " + option("params", ANY_VALUE, key="max_tokens")
+    reason = per_answer + "; to cap the whole batch, give " + option("token_budget")
     raise InvalidInput(option("max_tokens"), reason, code="unknown_option")
 
 

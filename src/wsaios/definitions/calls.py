@@ -133,8 +133,8 @@ class TaskBuilder:
         data = self._writer.write(value, what)
         if isinstance(data, Failure):
             raise InvalidInput(what, data.message)
-        found: dict[str, Any] = msgspec.json.decode(data)
-        return found
+        decoded: dict[str, Any] = msgspec.json.decode(data)
+        return decoded
 
     def choose(self, new: NewTask, options: Mapping[str, Any], now_us: int) -> None:
         """Validate call options and set them on `new`. Times have the same units as in `build`.
@@ -171,10 +171,10 @@ def with_defaults(options: Mapping[str, Any], spec: HandlerSpec | None) -> Mappi
     """Return the call's options with the handler's defaults filled in."""
     if spec is None or not spec.calls:
         return options
-    found = {**spec.calls, **options}
+    merged = {**spec.calls, **options}
     if options.get("run_at") is not None and "delay_s" not in options:
-        found.pop("delay_s", None)
-    return found
+        merged.pop("delay_s", None)
+    return merged
 
 
 def set_option(new: NewTask, option: str, value: object, now_us: int) -> None:
@@ -192,16 +192,16 @@ def retries(given: Mapping[str, Any]) -> Options:
     Raises:
         InvalidInput: a value is invalid.
     """
-    found = dict(given)
+    validated = dict(given)
     for key, value in given.items():
         if value is None:
             continue
         if key in USAGE_OPTIONS:
-            found[key] = amounts_of(key, value, TASKS if key == "resources" else REQUESTS)
+            validated[key] = amounts_of(key, value, TASKS if key == "resources" else REQUESTS)
         else:
             ATTEMPT_CHECKS[key](key, value)
-            found[key] = checked(value, key)
-    return Options(**found)
+            validated[key] = checked(value, key)
+    return Options(**validated)
 
 
 def check_name(field: str, value: object) -> str:
@@ -271,14 +271,14 @@ def amounts_of(field: str, given: object, counted: str = TASKS) -> Amounts:
     Raises:
         InvalidInput: the value is not a mapping of units to non-negative numbers, or contains `counted`.
     """
-    found: dict[str, float] = {}
+    by_unit: dict[str, float] = {}
     for unit, amount in mapping_of(field, given).items():
         where = f"{field}[{unit!r}]"
         if unit_of(where, unit) == counted:
             raise InvalidInput(where, f"{counted} are counted automatically; remove this entry")
         if seconds(where, amount, 0.0, MAX_AMOUNT, what="number"):
-            found[str.__str__(unit)] = float(amount)
-    return amounts(found)
+            by_unit[str.__str__(unit)] = float(amount)
+    return amounts(by_unit)
 
 
 def mapping_of(field: str, value: object) -> Mapping[Any, Any]:
@@ -313,15 +313,15 @@ def stages_of(handler: str, given: object, field: str = _THEN) -> tuple[Stage, .
     """
     if isinstance(given, str | Mapping) or not isinstance(given, Iterable):
         given = [given]
-    found = tuple(_stage(f"{field}[{position}]", each) for position, each in enumerate(given))
-    names = [handler, *(stage.handler for stage in found)]
+    stages = tuple(_stage(f"{field}[{position}]", stage) for position, stage in enumerate(given))
+    names = [handler, *(stage.handler for stage in stages)]
     if len(names) > MAX_STAGES:
         raise InvalidInput(field, f"a result can pass through at most {MAX_STAGES} handlers, not {len(names)}")
-    twice = next((each for position, each in enumerate(names) if each in names[:position]), None)
+    twice = next((name for position, name in enumerate(names) if name in names[:position]), None)
     if twice is not None:
         how = "declare the model" if twice.startswith(MODEL) else "register the function"
         raise InvalidInput(field, f"{twice} appears twice; {how} under a second name to use it again")
-    return found
+    return stages
 
 
 def _stage(field: str, given: object) -> Stage:

@@ -32,10 +32,10 @@ def share(field: str, value: object) -> float:
 def shares_by_label(field: str, value: object) -> dict[str, float]:
     """Return the share of each label in a mapping, or in one or more texts ``LABEL=SHARE``. Raises `InvalidInput`."""
     if isinstance(value, Mapping):
-        pairs = [(str(spelling_of(label)).strip(), each) for label, each in value.items()]
+        pairs = [(str(spelling_of(label)).strip(), target) for label, target in value.items()]
     else:
-        pairs = [_label_and_share(field, each) for each in (value if isinstance(value, list | tuple) else [value])]
-    shares = {label: share(field, each) for label, each in pairs}
+        pairs = [_label_and_share(field, pair) for pair in (value if isinstance(value, list | tuple) else [value])]
+    shares = {label: share(field, target) for label, target in pairs}
     if not shares or len(shares) < len(pairs):
         raise InvalidInput(field, "must name at least one label, and each label only once")
     return shares
@@ -79,16 +79,16 @@ def cascade_fields(
 def _recall_of_labels(shares: Mapping[str, float], labels: Sequence[str]) -> dict[str, float]:
     """Return the shares with each label spelled as in `labels`. Raises `InvalidInput`."""
     field = option("recall")
-    found = dict[str, float]()
+    by_label = dict[str, float]()
     if not labels:
         raise InvalidInput(field, "applies only with " + option("labels"), code="no_effect")
-    for given, each in shares.items():
+    for given, target in shares.items():
         if (label := find_label(given, labels)) is None:
             raise InvalidInput(field, f"{given!r:.80} is not one of the labels, which are {listed(labels)}")
-        if label in found:
+        if label in by_label:
             raise InvalidInput(field, f"the label {label!r:.80} is given twice")
-        found[label] = each
-    return found
+        by_label[label] = target
+    return by_label
 
 
 def embeds(spec: HandlerSpec | None) -> bool:

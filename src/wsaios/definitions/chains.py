@@ -63,12 +63,12 @@ class Chain:
         if after in self._prompts:
             for placeholder in template_of(self._prompts[after]).columns:
                 path = path_from(RESULT, placeholder)
-                if path and not any(_has(each, path[0]) for each in forms):
+                if path and not any(_has(form, path[0]) for form in forms):
                     reason = f"{before} answers with {what}, so {{{placeholder}}} in the prompt of {after} has no value"
                     raise InvalidInput(
                         self._field, f"{reason}; use {{result}}, or give {before} a schema with that field"
                     )
-        elif (spec := self._specs(after)) is not None and not any(_takes(spec, each) for each in forms):
+        elif (spec := self._specs(after)) is not None and not any(_takes(spec, form) for form in forms):
             remedy = "put a function between them that converts the answer"
             if spec.model is not None:
                 option = f"{self._field}-prompt" if self._field.startswith("-") else "then_prompt"
@@ -89,7 +89,7 @@ def _answers(spec: HandlerSpec | None, arguments: Mapping[str, Any]) -> _Answers
     if not isinstance(schema, dict):
         return _TEXT
     forms = _forms(schema, schema, _MAX_DEPTH)
-    fields = ", ".join(sorted({name for each in forms for name in each.fields}))
+    fields = ", ".join(sorted({name for form in forms for name in form.fields}))
     return f"the JSON of its schema{f' ({fields:.200})' if fields else ''}", forms
 
 
@@ -110,12 +110,14 @@ def _forms(schema: object, root: dict[str, Any], depth: int) -> tuple[_Answer, .
             target = target.get(key) if isinstance(target, dict) else None
         return _forms(target, root, depth - 1)
     if isinstance(options := schema.get("anyOf", schema.get("oneOf", schema.get("allOf"))), list):
-        found = [_forms(each, root, depth - 1) for each in options] if "properties" not in schema else []
-        return tuple(form for each in found for form in each) if all(found) else ()
+        alternatives = (
+            [_forms(alternative, root, depth - 1) for alternative in options] if "properties" not in schema else []
+        )
+        return tuple(form for forms in alternatives for form in forms) if all(alternatives) else ()
     kinds = schema.get("type", "object" if "properties" in schema else None)
     if kinds is None:
         values = [schema["const"]] if "const" in schema else schema.get("enum")
-        kinds = [_TYPES.get(type(each), "other") for each in values] if isinstance(values, list) else []
+        kinds = [_TYPES.get(type(value), "other") for value in values] if isinstance(values, list) else []
     required = _names(schema.get("required"))
     fields = _names(schema.get("properties")) | required
     return tuple(_Answer(str(kind), fields, required) for kind in (kinds if isinstance(kinds, list) else [kinds]))

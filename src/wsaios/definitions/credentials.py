@@ -46,8 +46,8 @@ def credentials_in(value: object, name: str = "") -> Iterator[tuple[str, str]]:
         for key in value.keys() - _CONTENT:
             yield from credentials_in(value[key], str(key))
     elif isinstance(value, list):
-        for each in value:
-            yield from credentials_in(each, name)
+        for element in value:
+            yield from credentials_in(element, name)
     elif _is_credential(name, value):
         yield name, str(value)
 
@@ -55,9 +55,11 @@ def credentials_in(value: object, name: str = "") -> Iterator[tuple[str, str]]:
 def without_credentials(value: Any, name: str = "") -> Any:
     """Return a copy of some parameters in which `HIDDEN` replaces each credential."""
     if isinstance(value, Mapping):
-        return {key: each if key in _CONTENT else without_credentials(each, str(key)) for key, each in value.items()}
+        return {
+            key: member if key in _CONTENT else without_credentials(member, str(key)) for key, member in value.items()
+        }
     if isinstance(value, list):
-        return [without_credentials(each, name) for each in value]
+        return [without_credentials(element, name) for element in value]
     return HIDDEN if _is_credential(name, value) else value
 
 
@@ -65,9 +67,9 @@ def shown_arguments(arguments: bytes) -> bytes:
     """Return the JSON arguments of a model's task without the credentials in their `params` or their `body`."""
     if b'"params"' in arguments or b'"body"' in arguments:
         with suppress(msgspec.MsgspecError):
-            found = msgspec.json.decode(arguments, type=dict[str, Any])
-            if names := [name for name in ("params", "body") if any(credentials_in(found.get(name)))]:
-                return msgspec.json.encode(found | {name: without_credentials(found[name]) for name in names})
+            decoded = msgspec.json.decode(arguments, type=dict[str, Any])
+            if names := [name for name in ("params", "body") if any(credentials_in(decoded.get(name)))]:
+                return msgspec.json.encode(decoded | {name: without_credentials(decoded[name]) for name in names})
     return arguments
 
 

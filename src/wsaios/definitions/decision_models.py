@@ -68,7 +68,7 @@ def check_decision_input(model: str, given: ModelInput, max_labels: int) -> None
     for message in given.messages:
         content = message.get("content")
         parts = content if isinstance(content, list) else ()
-        if message.get("tool_calls") or not all(isinstance(each, dict) and "text" in each for each in parts):
+        if message.get("tool_calls") or not all(isinstance(part, dict) and "text" in part for part in parts):
             raise refusal("messages", model, "reads only text")
 
 

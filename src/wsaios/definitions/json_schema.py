@@ -194,23 +194,23 @@ def _fault(value: Any, validator: Any, expected: ValueType, *, explain: bool) ->
 def _candidates(text: str, schema: dict[str, Any], *, cut_off: bool) -> Iterator[Found]:
     """Yield the values that a text may mean, the likeliest first."""
     # Prose that was cut off may be thinking whose closing tag never came, and JSON in it only a draft.
-    for found in () if cut_off and _PROSE.match(text) else json_values(text):
-        value = found.value
+    for embedded in () if cut_off and _PROSE.match(text) else json_values(text):
+        value = embedded.value
         if isinstance(value, dict) and value.keys() == {WRAPPER_KEY} and schema.get("type") != "object":
             yield Found(value[WRAPPER_KEY])
         elif not (cut_off and isinstance(value, int | float)):  # the start of a number is also a number
-            yield found
-    choices = [each for each in schema.get("enum", ()) if isinstance(each, str)]
+            yield embedded
+    choices = [choice for choice in schema.get("enum", ()) if isinstance(choice, str)]
     if choices and (choice := _whole_label(text, choices, cut_off=cut_off)) is not None:
         yield Found(choice)
 
 
 def _label_list(text: str, labels: Mapping[str, str], *, cut_off: bool) -> list[str]:
-    found = find_labels(text, list(labels))
+    chosen = find_labels(text, list(labels))
     # More labels may have followed in a text that was cut off, unless it is complete JSON.
-    if not labels.keys() >= set(found) or (cut_off and not isinstance(decoded(text), list | dict)):
+    if not labels.keys() >= set(chosen) or (cut_off and not isinstance(decoded(text), list | dict)):
         raise Mismatch("it is not a list of the labels")
-    return found
+    return chosen
 
 
 def _whole_label(text: str, labels: list[str], *, cut_off: bool) -> str | None:
@@ -218,7 +218,7 @@ def _whole_label(text: str, labels: list[str], *, cut_off: bool) -> str | None:
     if label is None or not cut_off or text.rstrip().endswith(('"', "}")):
         return label
     # A text that was cut off may be the start of a longer label.
-    return None if any(each != label and each.casefold().startswith(label.casefold()) for each in labels) else label
+    return None if any(other != label and other.casefold().startswith(label.casefold()) for other in labels) else label
 
 
 @lru_cache(maxsize=64)
@@ -266,7 +266,7 @@ def schema_fields(schema: object) -> tuple[str, ...]:
 
     Local references are followed, and the properties of all alternatives count.
     """
-    found: dict[str, None] = {}
+    names: dict[str, None] = {}
     seen: set[int] = set()
     pending = [schema]
     while pending:
@@ -275,9 +275,9 @@ def schema_fields(schema: object) -> tuple[str, ...]:
             continue
         seen.add(id(part))
         if isinstance(properties := part.get("properties"), dict):
-            found.update(dict.fromkeys(properties))
+            names.update(dict.fromkeys(properties))
         pending += reversed(list(_subschemas(part, schema)))
-    return tuple(found)
+    return tuple(names)
 
 
 def schema_choices(schema: object, field: str | None) -> tuple[tuple[str, ...], bool]:
@@ -290,8 +290,8 @@ def schema_choices(schema: object, field: str | None) -> tuple[tuple[str, ...], 
         part = _only_choice(part.get("properties", {}).get(field), schema)
     several = "items" in part
     values = (_only_choice(part["items"], schema) if several else part).get("enum", ())
-    values = [each for each in values if each is not None]
-    is_plain = bool(values) and all(type(each) in {str, int} for each in values)
+    values = [value for value in values if value is not None]
+    is_plain = bool(values) and all(type(value) in {str, int} for value in values)
     return (tuple(dict.fromkeys(map(str, values))), several) if is_plain else ((), False)
 
 
@@ -300,7 +300,7 @@ def _only_choice(part: object, root: object) -> dict[str, Any]:
     seen: set[int] = set()
     while isinstance(part, dict) and id(part) not in seen:
         seen.add(id(part))
-        others = [each for each in _subschemas(part, root) if each != {"type": "null"}]
+        others = [subschema for subschema in _subschemas(part, root) if subschema != {"type": "null"}]
         if len(others) != 1 or part.keys() & {"enum", "items", "properties"}:
             return part
         part = others[0]

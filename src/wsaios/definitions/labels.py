@@ -46,11 +46,12 @@ def check_labels(field: str, value: object) -> dict[str, str]:
     """
     labels: dict[str, str] = {}
     seen: dict[str, str] = {}
-    for given, description in _pairs(field, value):
-        if not isinstance(given, str | Integral) or not isinstance(description, str | None):
-            found = description if isinstance(given, str) else given
-            raise InvalidInput(field, f"each label and description must be text, not {found!r:.80}")
-        label, description = str(given).strip(), " ".join((description or "").split())  # noqa: PLW2901
+    for given, explanation in _pairs(field, value):
+        if not isinstance(given, str | Integral) or not isinstance(explanation, str | None):
+            invalid = explanation if isinstance(given, str) else given
+            raise InvalidInput(field, f"each label and description must be text, not {invalid!r:.80}")
+        label = str(given).strip()
+        description = " ".join((explanation or "").split())
         if (
             len(label.splitlines()) != 1
             or _CONTROL.search(label)
@@ -71,14 +72,14 @@ def check_labels(field: str, value: object) -> dict[str, str]:
 
 def within_size(field: str, pairs: Iterable[tuple[object, object]]) -> list[tuple[object, object]]:
     """Return labels with their descriptions. Raise `InvalidInput` as soon as they are too many or too long."""
-    found = []
+    accepted = []
     size = 0
     for pair in pairs:
-        size += _JSON_BYTES + sum(len(each.strip()) for each in pair if isinstance(each, str))
+        size += _JSON_BYTES + sum(len(part.strip()) for part in pair if isinstance(part, str))
         if size > _MAX_BYTES:
             raise InvalidInput(field, _TOO_LARGE)
-        found.append(pair)
-    return found
+        accepted.append(pair)
+    return accepted
 
 
 def _pairs(field: str, value: Any) -> Iterable[tuple[object, object]]:
@@ -104,9 +105,9 @@ def spelling_of(label: object) -> object:
 
 def labels_in(schema: object) -> dict[str, str] | None:
     """Return the labels and their descriptions if the schema stands for labels, and otherwise None."""
-    found = schema.get(LABELS) if isinstance(schema, dict) else None
-    is_valid = found and isinstance(found, dict) and schema == label_schema(found, several=is_multi_label(schema))
-    return found if is_valid else None
+    labels = schema.get(LABELS) if isinstance(schema, dict) else None
+    is_valid = labels and isinstance(labels, dict) and schema == label_schema(labels, several=is_multi_label(schema))
+    return labels if is_valid else None
 
 
 def is_multi_label(schema: object) -> bool:
@@ -137,14 +138,16 @@ def find_labels(text: str, labels: Sequence[str]) -> list[str]:
     if isinstance(value, dict) and value.keys() == {LABELS_KEY}:
         value = value[LABELS_KEY]
     if isinstance(value, list):
-        found = {find_label(str(each), labels) or str(each) for each in value}
+        chosen = {find_label(str(element), labels) or str(element) for element in value}
     elif (label := find_label(text, labels)) is not None:
-        found = {label}
+        chosen = {label}
     elif _folded(text) in _NO_LABELS:
-        found = set()
+        chosen = set()
     else:
-        found = set(_items(text[1:-1] if text[:1] + text[-1:] in {"[]", "{}"} else text, labels, _SEPARATORS)) or {text}
-    return [each for each in labels if each in found] + sorted(found.difference(labels))
+        chosen = set(_items(text[1:-1] if text[:1] + text[-1:] in {"[]", "{}"} else text, labels, _SEPARATORS)) or {
+            text
+        }
+    return [label for label in labels if label in chosen] + sorted(chosen.difference(labels))
 
 
 def _items(text: str, labels: Sequence[str], separators: Sequence[re.Pattern[str]]) -> Iterator[str]:
@@ -177,10 +180,10 @@ def find_label(text: str, labels: Sequence[str]) -> str | None:
 @lru_cache(maxsize=64)
 def _by_folded_form(labels: tuple[str, ...]) -> dict[str, str | None]:
     """Return each label by its folded form. A form that two values of a schema's ``enum`` share gives None."""
-    found: dict[str, str | None] = {}
+    by_form: dict[str, str | None] = {}
     for label in labels:
-        found[_folded(label)] = None if _folded(label) in found else label
-    return found
+        by_form[_folded(label)] = None if _folded(label) in by_form else label
+    return by_form
 
 
 def _folded(text: str) -> str:

@@ -21,11 +21,11 @@ def split_large(payload: bytes, inline_bytes: int) -> tuple[bytes, list[Blob]]:
 
     Data URLs are moved first, each to its own blob, so that a photo that many requests share is stored once.
     """
-    found: dict[str, Blob] = {}
-    arguments = _without_data_urls(msgspec.json.decode(payload), found)
+    blobs: dict[str, Blob] = {}
+    arguments = _without_data_urls(msgspec.json.decode(payload), blobs)
     if len(msgspec.json.encode(arguments)) > inline_bytes:
-        arguments = {name: _without_values(value, found) for name, value in arguments.items()}
-    return msgspec.json.encode(arguments), list(found.values())
+        arguments = {name: _without_values(value, blobs) for name, value in arguments.items()}
+    return msgspec.json.encode(arguments), list(blobs.values())
 
 
 def decode_data_url(text: str) -> tuple[str, bytes] | None:
@@ -41,17 +41,17 @@ def decode_data_url(text: str) -> tuple[str, bytes] | None:
     return (head[1], data) if data and b64encode(data) == encoded else None
 
 
-def _without_data_urls(value: Any, found: dict[str, Blob]) -> Any:
+def _without_data_urls(value: Any, blobs: dict[str, Blob]) -> Any:
     if isinstance(value, dict):
-        return {name: _without_data_urls(each, found) for name, each in value.items()}
+        return {name: _without_data_urls(member, blobs) for name, member in value.items()}
     if isinstance(value, list):
-        return [_without_data_urls(each, found) for each in value]
+        return [_without_data_urls(element, blobs) for element in value]
     if isinstance(value, str) and len(value) >= _MIN_BYTES and (url := decode_data_url(value)) is not None:
-        return _reference(url[1], url[0], found)
+        return _reference(url[1], url[0], blobs)
     return value
 
 
-def _without_values(value: Any, found: dict[str, Blob]) -> Any:
+def _without_values(value: Any, blobs: dict[str, Blob]) -> Any:
     """Move a large value to a blob, and return a reference to it.
 
     A blob must not contain references. So if the value has any, its parts are moved separately instead.
@@ -60,12 +60,12 @@ def _without_values(value: Any, found: dict[str, Blob]) -> Any:
     if len(data) < _MIN_BYTES:
         return value
     if MARK in data and isinstance(value, dict):
-        return {name: _without_values(each, found) for name, each in value.items()}
+        return {name: _without_values(member, blobs) for name, member in value.items()}
     if MARK in data and isinstance(value, list):
-        return [_without_values(each, found) for each in value]
-    return _reference(data, JSON, found)
+        return [_without_values(element, blobs) for element in value]
+    return _reference(data, JSON, blobs)
 
 
-def _reference(data: bytes, kind: str, found: dict[str, Blob]) -> str:
+def _reference(data: bytes, kind: str, blobs: dict[str, Blob]) -> str:
     blob = Blob.of(data)
-    return found.setdefault(blob.name, blob).reference(kind)
+    return blobs.setdefault(blob.name, blob).reference(kind)

@@ -36,13 +36,13 @@ def limits_of(given: object) -> list[Limit]:
     """
     if isinstance(given, str | Mapping) or not isinstance(given, Iterable):
         raise InvalidInput("limits", f"must be a list of Limit(…), not {given!r:.80}")
-    found: dict[str, Limit] = {}
-    for position, each in enumerate(given):
-        limit = limit_of(f"limits[{position}]", each)
-        if limit.on in found:
+    by_scope: dict[str, Limit] = {}
+    for position, declared in enumerate(given):
+        limit = limit_of(f"limits[{position}]", declared)
+        if limit.on in by_scope:
             raise InvalidInput(f"limits[{position}]", f"there are two limits for {limit.on!r}; merge them into one")
-        found[limit.on] = limit
-    return list(found.values())
+        by_scope[limit.on] = limit
+    return list(by_scope.values())
 
 
 def check_reserved_slots(field: str, reserved: object, slots: int) -> None:
@@ -104,11 +104,11 @@ def of_handler(handler: str, running: object, rates: object, learn: object) -> L
     if running is None and rates is None and learn in (None, False):
         return None
     tasks = {} if running is None else {TASKS: float(check_integer("running", running, 1, MAX_TASKS))}
-    found: dict[str, Rate] = {}
+    by_unit: dict[str, Rate] = {}
     for unit, rate in mapping_of("rates", rates or {}).items():
-        found[unit] = rate_of(f"rates[{unit!r}]", rate) if isinstance(rate, str) else rate
+        by_unit[unit] = rate_of(f"rates[{unit!r}]", rate) if isinstance(rate, str) else rate
     how = Learn() if learn is True else learn or None
-    return limit_of("limit", Limit(f"handler:{handler}", tasks, found, how))  # type: ignore[arg-type]  # validated
+    return limit_of("limit", Limit(f"handler:{handler}", tasks, by_unit, how))  # type: ignore[arg-type]  # validated
 
 
 def rate_of(field: str, text: str) -> Rate:
@@ -117,10 +117,10 @@ def rate_of(field: str, text: str) -> Rate:
     Raises:
         InvalidInput: the string is not a rate.
     """
-    found = _RATE.fullmatch(text.strip())
+    match = _RATE.fullmatch(text.strip())
     try:
-        if found is not None:
-            return Rate(float(found[1]), float(found[2] or 1) * _SPANS[found[3]], float(found[4]) if found[4] else None)
+        if match is not None:
+            return Rate(float(match[1]), float(match[2] or 1) * _SPANS[match[3]], float(match[4]) if match[4] else None)
     except ValueError:
         pass
     examples = "60/m, 100000/30s or 5/d (60/m,burst=10 for a token bucket)"
@@ -139,33 +139,34 @@ def given(on: str, running: list[str], rates: list[str], learn: list[str] | None
     Raises:
         InvalidInput: a value is malformed or is set twice.
     """
-    found: dict[str, float] = {}
+    amounts_by_unit: dict[str, float] = {}
     for text in running:
-        unit, value = _pair("running", text, TASKS, found)
-        found[unit] = _number(f"running {unit}", value)
+        unit, value = _pair("running", text, TASKS, amounts_by_unit)
+        amounts_by_unit[unit] = _number(f"running {unit}", value)
     speeds: dict[str, Rate] = {}
     for text in rates:
         unit, value = _pair("rate", text, REQUESTS, speeds)
         speeds[unit] = rate_of(f"rate {unit}", value)
-    return limit_of("limit", Limit(on, found, speeds, None if learn is None else _learn(learn)))
+    return limit_of("limit", Limit(on, amounts_by_unit, speeds, None if learn is None else _learn(learn)))
 
 
 def _learn(values: list[str]) -> Learn:
-    found: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     for text in values:
-        field, value = _pair("learn", text, "start", found)
+        field, value = _pair("learn", text, "start", settings)
         if field not in Learn.__struct_fields__:
             known = ", ".join(Learn.__struct_fields__)
             raise InvalidInput("learn", f"unknown setting {field!r}; valid settings: {known}")
         number = _number(f"learn {field}", value)
-        found[field] = number if field == "cut" else int(number) if number.is_integer() else number
-    return Learn(**found)
+        is_count = field != "cut" and number.is_integer()
+        settings[field] = int(number) if is_count else number
+    return Learn(**settings)
 
 
-def _pair(field: str, text: str, unit: str, found: Mapping[str, object]) -> tuple[str, str]:
+def _pair(field: str, text: str, unit: str, seen: Mapping[str, object]) -> tuple[str, str]:
     key, mark, value = text.partition("=")
     key, value = (key, value) if mark and "/" not in key else (unit, text)
-    if key in found:
+    if key in seen:
         raise InvalidInput(f"{field} {key}", "is set twice; remove one of them")
     return key, value
 
@@ -182,7 +183,7 @@ def _check_on(field: str, on: object) -> None:
     if not mark or kind not in SCOPES:
         close = get_close_matches(kind, SCOPES, 1)
         hint = f"; did you mean {close[0]!r}?" if close else ""
-        kinds = ", ".join(f"{each}:NAME" for each in SCOPES)
+        kinds = ", ".join(f"{scope}:NAME" for scope in SCOPES)
         raise InvalidInput(
             field, f"must be one of {kinds} (or {SCOPES[2]}:{EACH} for every {SCOPES[2]}), not {on!r:.80}{hint}"
         )

@@ -95,7 +95,11 @@ def check_text(field: str, value: object) -> str:
 
 def check_messages(field: str, value: object) -> list[dict[str, Any]]:
     """Return `value`, or raise `InvalidInput` unless it is a non-empty list of objects that have a role."""
-    if isinstance(value, list) and value and all(isinstance(each, dict) and each.get("role") for each in value):
+    if (
+        isinstance(value, list)
+        and value
+        and all(isinstance(message, dict) and message.get("role") for message in value)
+    ):
         return value
     raise InvalidInput(field, 'must be a list of messages such as [{"role": "user", "content": "Hello"}]')
 
@@ -108,10 +112,10 @@ def conversation_of(field: str, value: object) -> list[dict[str, Any]]:
     """
     if isinstance(value, list):
         value = [
-            _message_of(f"{field}[{at}]", each)
-            if isinstance(each, dict) and "from" in each and not each.get("role")
-            else each
-            for at, each in enumerate(value)
+            _message_of(f"{field}[{at}]", message)
+            if isinstance(message, dict) and "from" in message and not message.get("role")
+            else message
+            for at, message in enumerate(value)
         ]
     return check_messages(field, value)
 

@@ -38,12 +38,12 @@ def ordering_of(
 
 def _policy(given: object) -> AnyPolicy:
     if isinstance(given, str):
-        found = PROFILES.get(given)
-        if found is None:
+        profile = PROFILES.get(given)
+        if profile is None:
             close = get_close_matches(given, PROFILES, 1)
             hint = f"; did you mean {close[0]!r}?" if close else ""
             raise InvalidInput("policy", f"unknown policy {given!r:.80}; valid policies: {', '.join(PROFILES)}{hint}")
-        return found
+        return profile
     if not isinstance(given, get_args(AnyPolicy)):
         raise InvalidInput("policy", f"must be one of {', '.join(PROFILES)}, or a policy object, not {given!r:.80}")
     policy: AnyPolicy = given
@@ -126,14 +126,14 @@ def shares(weights: list[str], *, fair_share: bool | None) -> bool | FairShare |
         return fair_share
     if fair_share is False:
         raise InvalidInput("weight", "tenant weights require fair share; remove " + option("fair_share", value=False))
-    found: dict[str, float] = {}
+    by_tenant: dict[str, float] = {}
     for text in weights:
         tenant, value = _pair("weight", text)
         try:
-            found[tenant] = float(value)
+            by_tenant[tenant] = float(value)
         except ValueError:
             raise InvalidInput("weight", f"must be a number for tenant {tenant!r}, not {value!r:.80}") from None
-    return _fair(FairShare(found))
+    return _fair(FairShare(by_tenant))
 
 
 def _pair(field: str, text: str) -> tuple[str, str]:

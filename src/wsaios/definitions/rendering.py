@@ -122,7 +122,7 @@ def render_payload(
 
 def stage_columns(templates: Iterable[str]) -> list[str]:
     """Return the placeholders in later stages' templates that come from the row, and not from ``{result}``."""
-    return [each for text in templates for each in template_of(text).columns if path_from(RESULT, each) is None]
+    return [column for text in templates for column in template_of(text).columns if path_from(RESULT, column) is None]
 
 
 def split_stored(stored: bytes) -> tuple[bytes, bytes | None]:
@@ -147,17 +147,17 @@ def row_with_arguments(
     This is for readers that rename or convert columns. `render_row` gets the arguments back. To save space, an argument
     that equals a column is stored as that column's name, and one that comes from `shared` is left out.
     """
-    found = _Arguments({}, {})
+    converted = _Arguments({}, {})
     by_value = {id(value): column for column, value in columns.items()}
     for name, value in arguments.items():
         if name in shared and value is shared[name]:
             continue
         column = name if name in columns and _is_same(columns[name], value) else by_value.get(id(value))
         if column is None:
-            found.values[name] = value
+            converted.values[name] = value
         else:
-            found.columns[name] = column
-    return {**columns, ARGUMENTS: [found.columns, found.values]}
+            converted.columns[name] = column
+    return {**columns, ARGUMENTS: [converted.columns, converted.values]}
 
 
 def unreadable_row(columns: Mapping[str, Any], reason: str) -> Mapping[str, Any]:
@@ -167,8 +167,8 @@ def unreadable_row(columns: Mapping[str, Any], reason: str) -> Mapping[str, Any]
 
 def why_unreadable(row: Mapping[str, Any]) -> str | None:
     """Return the reason of an `unreadable_row`, or None for any other row."""
-    found = row.get(ARGUMENTS)
-    return str(found[UNREADABLE]) if isinstance(found, dict) and UNREADABLE in found else None
+    arguments = row.get(ARGUMENTS)
+    return str(arguments[UNREADABLE]) if isinstance(arguments, dict) and UNREADABLE in arguments else None
 
 
 def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
@@ -194,7 +194,9 @@ def _own_text(definition: BatchDefinition, row: Mapping[str, Any], expensive: Ha
     if definition.prompt is not None and ARGUMENTS not in row:
         values = [value_of(column, row) for column in dict.fromkeys(template_of(definition.prompt).columns)]
         return "\n".join(
-            each if isinstance(each, str) else msgspec.json.encode(each).decode() for each in values if each is not None
+            value if isinstance(value, str) else msgspec.json.encode(value).decode()
+            for value in values
+            if value is not None
         )
     arguments = render_row(definition, row, definition.expensive_handler, expensive)
     return model_input(arguments, embeds=False, system=None, params={}).text

@@ -31,12 +31,12 @@ class SchemaCost(NamedTuple):
 def cost_of(schema: dict[str, Any]) -> SchemaCost:
     """Measure a schema, which need not be valid."""
     objects = list(_objects(schema))
-    patterns = [each["pattern"] for each in objects if isinstance(each.get("pattern"), str)]
-    patterns += [key for each in objects if isinstance(keys := each.get("patternProperties"), dict) for key in keys]
+    patterns = [part["pattern"] for part in objects if isinstance(part.get("pattern"), str)]
+    patterns += [key for part in objects if isinstance(keys := part.get("patternProperties"), dict) for key in keys]
     automata = sum(1 + 2 * sum(map(pattern.count, _SPLITS_PATTERN)) for pattern in set(patterns))
-    unevaluated = sum(key in each for each in objects for key in _UNEVALUATED)
+    unevaluated = sum(key in part for part in objects for key in _UNEVALUATED)
     # An inner $id changes what the references below it mean.
-    rebased = any(isinstance(each.get("$id", each.get("id")), str) for each in objects[1:])
+    rebased = any(isinstance(part.get("$id", part.get("id")), str) for part in objects[1:])
     parts, finite = _expand(schema, follow=not rebased)
     return SchemaCost(parts, finite and not patterns and not unevaluated, automata, unevaluated)
 
@@ -69,33 +69,45 @@ def _expand(root: dict[str, Any], *, follow: bool) -> tuple[int, bool]:
     was not followed.
     """
     parts = 0
-    finite = True
-    unknown = 0
-    inside: set[int] = set()
+    is_recursive = False
+    has_unfollowed = False
+    ancestors: set[int] = set()
+    # The stack replaces recursion, which a deep schema would exhaust. An object is on it twice: to enter, and to leave.
     pending: list[tuple[Any, bool]] = [(root, False)]
     while pending and parts <= MAX_PARTS:
-        part, leaving = pending.pop()
-        if leaving:
-            inside.remove(id(part))
+        part, is_leaving = pending.pop()
+        if is_leaving:
+            ancestors.remove(id(part))
             continue
         parts += 1
         if isinstance(part, list):
-            pending += ((each, False) for each in part)
-        elif id(part) in inside:
-            finite = False
+            pending += ((element, False) for element in part)
+        elif id(part) in ancestors:
+            is_recursive = True
         elif isinstance(part, dict):
-            inside.add(id(part))
+            ancestors.add(id(part))
+            children = list(_children(part, root, follow=follow))
+            has_unfollowed |= None in children
             pending.append((part, True))
-            for key, value in part.items():
-                if key in _REFERENCES and isinstance(value, str):
-                    target = pointed_at(root, value) if follow and key == "$ref" else None
-                    unknown += target is None
-                    pending.append((target, False))
-                elif isinstance(value, dict | list | bool) and not (part is root and key in _DEFINITIONS):
-                    pending.append((value, False))
-    if unknown:
-        # Each reference that was not followed can double the work.
-        everything = list(_objects(root))
-        references = sum(key in each for each in everything for key in _REFERENCES)
-        return max(parts, len(everything) << min(references // 2, _MAX_DOUBLINGS)), False
-    return parts, finite and parts <= MAX_PARTS
+            pending += ((child, False) for child in children)
+    if has_unfollowed:
+        return max(parts, _parts_with_unknown_references(root)), False
+    return parts, not is_recursive and parts <= MAX_PARTS
+
+
+def _children(part: dict[str, Any], root: dict[str, Any], *, follow: bool) -> Iterator[object]:
+    """Yield the parts directly below an object. A reference yields its target, or None if it is not followed."""
+    for key, value in part.items():
+        if key in _REFERENCES and isinstance(value, str):
+            yield pointed_at(root, value) if follow and key == "$ref" else None
+        elif part is root and key in _DEFINITIONS:
+            continue  # definitions count only where they are referred to
+        elif isinstance(value, dict | list | bool):
+            yield value
+
+
+def _parts_with_unknown_references(root: dict[str, Any]) -> int:
+    """Estimate the parts of a schema whose references cannot be followed. Every two of them can double the work."""
+    objects = list(_objects(root))
+    references = sum(key in part for part in objects for key in _REFERENCES)
+    return len(objects) << min(references // 2, _MAX_DOUBLINGS)

@@ -35,18 +35,20 @@ class _Reader:
         if id(part) in inside or len(inside) > 2 * _MAX_DEPTH or self._steps > _MAX_STEPS:
             return JSON
         inside = (*inside, id(part))
-        required = [self.read(each, inside) for each in part.get("allOf", ())]
+        required = [self.read(subschema, inside) for subschema in part.get("allOf", ())]
         if isinstance(reference := part.get("$ref"), str):
             required.append(self.read(pointed_at(self._root, reference), inside))
-        required += [_either([self.read(each, inside) for each in part.get(name, ())]) for name in ("anyOf", "oneOf")]
+        required += [
+            _either([self.read(subschema, inside) for subschema in part.get(name, ())]) for name in ("anyOf", "oneOf")
+        ]
         return _both([_either(list(self._own(part, inside))), *required])
 
     def _own(self, part: dict[str, Any], inside: tuple[int, ...]) -> Iterator[ValueType]:
         """Yield a type for each one that the part itself allows."""
         values = [part["const"]] if "const" in part else part.get("enum", ())
-        kinds = part.get("type") or ("object" if "properties" in part else "array" if "items" in part else None)
+        kinds = part.get("type") or _implied_kind(part)
         if kinds is None:
-            yield from (ValueType(_KINDS.get(type(each), JSON.kind)) for each in values)
+            yield from (ValueType(_KINDS.get(type(value), JSON.kind)) for value in values)
         for kind in [kinds] if isinstance(kinds, str) else kinds or ():
             if kind == "object":
                 yield self._object(part, inside)
@@ -57,29 +59,36 @@ class _Reader:
                 yield ValueType("date" if (kind, part.get("format")) == ("string", "date") else kind)
 
     def _object(self, part: dict[str, Any], inside: tuple[int, ...]) -> ValueType:
-        fields = {name: self.read(each, inside) for name, each in part.get("properties", {}).items()}
+        fields = {name: self.read(subschema, inside) for name, subschema in part.get("properties", {}).items()}
         if fields:
             fields |= {name: ANY for name in part.get("required", ()) if name not in fields}
         others = part.get("additionalProperties", part.get("unevaluatedProperties", False))
-        is_map = isinstance(others, dict) or any(each in part for each in _FREE_KEYS)
+        is_map = isinstance(others, dict) or any(keyword in part for keyword in _FREE_KEYS)
         if is_map or others:
             return ValueType("map", fields, self.read(others, inside) if is_map else None)
         return ValueType("object", fields)
 
 
+def _implied_kind(part: dict[str, Any]) -> str | None:
+    """Return the type that the keywords of a part without ``type`` are meant for."""
+    if "properties" in part:
+        return "object"
+    return "array" if "items" in part else None
+
+
 def _either(types: Sequence[ValueType]) -> ValueType:
     """Return the type of a value that has any one of these types."""
-    present = [each for each in types if each != _NULL]
-    kinds = {each.kind for each in present}
+    present = [option for option in types if option != _NULL]
+    kinds = {option.kind for option in present}
     if not types or ANY.kind in kinds:
         return ANY
-    if all(each == present[0] for each in present):
+    if all(option == present[0] for option in present):
         return present[0] if present else _NULL
-    if kinds == {"object"} and all(each.fields for each in present):
-        names = dict.fromkeys(name for each in present for name in each.fields)
+    if kinds == {"object"} and all(option.fields for option in present):
+        names = dict.fromkeys(name for option in present for name in option.fields)
         return ValueType("object", {name: _either(_fields_named(name, present)) for name in names})
     if kinds == {"array"}:
-        return ValueType("array", items=_either([each.items or ANY for each in present]))
+        return ValueType("array", items=_either([option.items or ANY for option in present]))
     if kinds == {"integer", "number"}:
         return ValueType("number")
     return ValueType("string") if kinds == {"date", "string"} else JSON
@@ -87,16 +96,16 @@ def _either(types: Sequence[ValueType]) -> ValueType:
 
 def _both(types: Sequence[ValueType]) -> ValueType:
     """Return the type of a value that has all of these types."""
-    known = [each for each in types if each != ANY]
-    if len(known) <= 1 or any(each.kind not in {"object", "map"} for each in known):
-        return next((each for each in known if each.kind != JSON.kind), known[0] if known else ANY)
-    names = dict.fromkeys(name for each in known for name in each.fields)
-    widest = next((each for each in known if each.kind == "map"), known[0])
+    known = [required for required in types if required != ANY]
+    if len(known) <= 1 or any(required.kind not in {"object", "map"} for required in known):
+        return next((required for required in known if required.kind != JSON.kind), known[0] if known else ANY)
+    names = dict.fromkeys(name for required in known for name in required.fields)
+    widest = next((required for required in known if required.kind == "map"), known[0])
     return ValueType(widest.kind, {name: _both(_fields_named(name, known)) for name in names}, widest.items)
 
 
 def _fields_named(name: str, types: Sequence[ValueType]) -> list[ValueType]:
-    return [each.fields[name] for each in types if name in each.fields]
+    return [object_type.fields[name] for object_type in types if name in object_type.fields]
 
 
 def foreign_object(value: object, expected: ValueType | None) -> ValueType | None:
@@ -105,10 +114,10 @@ def foreign_object(value: object, expected: ValueType | None) -> ValueType | Non
         return None
     parts: list[tuple[object, ValueType | None]] = []
     if isinstance(value, list):
-        parts = [(each, expected.items) for each in value]
+        parts = [(element, expected.items) for element in value]
     elif isinstance(value, dict):
         if value and expected.fields and expected.items is None and value.keys().isdisjoint(expected.fields):
             return expected
-        parts = [(each, expected.fields.get(name, expected.items)) for name, each in value.items()]
-    found = (foreign_object(part, kind) for part, kind in parts if isinstance(part, list | dict))
-    return next((each for each in found if each is not None), None)
+        parts = [(member, expected.fields.get(name, expected.items)) for name, member in value.items()]
+    foreign_types = (foreign_object(part, kind) for part, kind in parts if isinstance(part, list | dict))
+    return next((foreign for foreign in foreign_types if foreign is not None), None)

@@ -58,12 +58,14 @@ class Template(msgspec.Struct, frozen=True):
     @property
     def wanted(self) -> tuple[str, ...]:
         """The columns to look for: each placeholder as it is written, then the column at which each path starts."""
-        return (*self.columns, *(steps[0].before for each in self.columns if (steps := _steps(each))))
+        return (*self.columns, *(steps[0].before for column in self.columns if (steps := _steps(column))))
 
     def warning(self, values: Mapping[str, Any]) -> str:
         """Return a row's `prompt_warning`, if it has no text for any placeholder or null for one; otherwise empty."""
-        found = [value_of(column, values) for column in self.columns]
-        return BLANK_PROMPT if all(map(is_blank, found)) else NULL_IN_PROMPT if None in found else ""
+        inserted = [value_of(column, values) for column in self.columns]
+        if all(map(is_blank, inserted)):
+            return BLANK_PROMPT
+        return NULL_IN_PROMPT if None in inserted else ""
 
     def render(self, values: Mapping[str, Any]) -> str:
         """Insert the row's values verbatim. Null is inserted as nothing, and any other non-string as JSON.
@@ -130,11 +132,11 @@ def _steps(placeholder: str) -> tuple[_Step, ...]:
         return ()
     steps: list[_Step] = []
     end = len(placeholder)
-    for found in reversed(list(_STEP.finditer(placeholder, 1))):
-        if found.end() != end:
+    for match in reversed(list(_STEP.finditer(placeholder, 1))):
+        if match.end() != end:
             break
-        end = found.start()
-        steps.insert(0, _Step(placeholder[:end], next(each for each in found.groups() if each is not None)))
+        end = match.start()
+        steps.insert(0, _Step(placeholder[:end], next(group for group in match.groups() if group is not None)))
     return tuple(steps)
 
 

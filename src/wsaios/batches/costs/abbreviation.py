@@ -20,17 +20,17 @@ def abbreviated(value: Any, field: str = "") -> Any:
     """
     value = without_credentials(value) if field == "params" else value
     if isinstance(value, dict):
-        return {name: abbreviated(each, name) for name, each in value.items()}
+        return {name: abbreviated(member, name) for name, member in value.items()}
     if isinstance(value, list):
-        return [abbreviated(each) for each in value]
+        return [abbreviated(element) for element in value]
     return _abbreviated_text(value, field) if isinstance(value, str) else value
 
 
 def _abbreviated_text(value: str, field: str) -> str:
-    if found := _REFERENCE.fullmatch(value):
-        return f"<{found[2]}, {size_of(found[1]):,} bytes>"
-    if found := _DATA_URL.match(value):
-        return f"<{found[1]}, {_decoded_size(value[found.end() :]):,} bytes>"
+    if match := _REFERENCE.fullmatch(value):
+        return f"<{match[2]}, {size_of(match[1]):,} bytes>"
+    if match := _DATA_URL.match(value):
+        return f"<{match[1]}, {_decoded_size(value[match.end() :]):,} bytes>"
     if field in _ENCODED_FIELDS and len(value) > _SHOWN_CHARS and "://" not in value:
         return f"<{_decoded_size(value):,} bytes>"
     return value
@@ -38,7 +38,7 @@ def _abbreviated_text(value: str, field: str) -> str:
 
 def count_attachments(messages: list[dict[str, Any]]) -> int:
     """Return how many parts of the messages are images, documents or recordings."""
-    parts = (part for each in messages if isinstance(each.get("content"), list) for part in each["content"])
+    parts = (part for message in messages if isinstance(message.get("content"), list) for part in message["content"])
     return sum(isinstance(part, dict) and str(part.get("type")) in _ATTACHMENTS for part in parts)
 
 

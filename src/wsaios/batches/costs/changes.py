@@ -101,8 +101,10 @@ def _uses_cache(plan: BatchPlan) -> bool:
 
 def describe_usage(usage: Usage, rows: int, before: int) -> str:
     """Return a summary's line on the usage of a batch, of whose `rows` some had finished `before` this run."""
-    earlier = ", all in earlier runs" if before >= rows else ", earlier runs included" if before else ""
-    return f"usage: {format_usage(usage)}{earlier}"
+    line = f"usage: {format_usage(usage)}"
+    if before >= rows:
+        return f"{line}, all in earlier runs"
+    return f"{line}, earlier runs included" if before else line
 
 
 def describe_no_work(request: BatchRequest, *, at_provider: bool) -> str:
@@ -128,7 +130,9 @@ def earlier_revisions(plan: BatchPlan, meta: Mapping[str, Any]) -> dict[str, str
     before = meta.get("revisions", {})
     is_same = is_same_request(plan, meta)
     return {
-        name: each for name, each in before.items() if not (is_same and has_moved(each, plan.revisions.get(name, "")))
+        name: revision
+        for name, revision in before.items()
+        if not (is_same and has_moved(revision, plan.revisions.get(name, "")))
     }
 
 
@@ -137,31 +141,33 @@ def is_moved(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
     return bool(meta.get("revisions", {}).keys() - earlier_revisions(plan, meta).keys())
 
 
-def may_continue(plan: BatchPlan, found: Batch, *, own_file: bool) -> tuple[bool, str | None]:
+def may_continue(plan: BatchPlan, stored: Batch, *, own_file: bool) -> tuple[bool, str | None]:
     """Return whether the batch with the plan's key is continued, and a note if something has changed since it started.
 
     After a change to a handler's source or a server's address, the batch continues only for its `own_file`. That
     allows fixing a bug and resuming, while a new file never gets old results. The same holds for a batch that an
     earlier release started without columns that are sent now.
     """
-    name = encode(found.id, "batch")
-    before = earlier_revisions(plan, found.meta)
-    if unsent := [each for each in plan.sent_columns if each not in found.meta.get("sent_columns", ())]:
+    name = encode(stored.id, "batch")
+    before = earlier_revisions(plan, stored.meta)
+    if unsent := [column for column in plan.sent_columns if column not in stored.meta.get("sent_columns", ())]:
         what = f"an earlier release started {name} without sending {listed(unsent)}"
         if not own_file:
             return False, f"{what}, so its results are not reused"
         plan.warn(f"{what}, and it stays that way for all its rows; " + how_to_ask_again(plan.request))
-    if CACHED in found.meta and not _uses_cache(plan):
+    if CACHED in stored.meta and not _uses_cache(plan):
         return False, f"{name} used the cache and this run does not, so it is not continued"
-    changed = {each: now for each, now in plan.revisions.items() if before.get(each, now) != now}
+    changed = {handler: now for handler, now in plan.revisions.items() if before.get(handler, now) != now}
     if not changed:
         return True, None
     what = f"{' and '.join(changes(before, changed))} changed after {name} started"
-    is_code = not changed.keys().isdisjoint(functions_of(found.meta))
+    is_code = not changed.keys().isdisjoint(functions_of(stored.meta))
     # The revision of a running scheduler's model also covers its settings, which are otherwise part of the key.
-    of_models = (revision for each in changed if each.startswith(MODEL) for revision in (before[each], changed[each]))
+    of_models = (
+        revision for handler in changed if handler.startswith(MODEL) for revision in (before[handler], changed[handler])
+    )
     is_other_model = any(revision.startswith(DESCRIBED) for revision in of_models)
-    is_other_model |= any(chooses_other_models(before[each], now) for each, now in changed.items())
+    is_other_model |= any(chooses_other_models(before[handler], now) for handler, now in changed.items())
     if not own_file or is_other_model or (is_code and plan.request.overwrite):
         return False, f"{what}, so it is not continued"
     again = option("overwrite", value=True) + " runs them again" if is_code else how_to_ask_again(plan.request)

@@ -69,9 +69,9 @@ def estimate(
     estimator = CostEstimator(_candidate(model), None if cheap is None else _candidate(cheap), now_us)
     facts = _facts(model)
     as_sent = shown_request if facts.max_labels else SentRequests(facts.chat_model).as_sent
-    for each in (model, cheap):
-        if isinstance(each, ServedModel):
-            each.backend.warn_of_shutdowns()
+    for candidate in (model, cheap):
+        if isinstance(candidate, ServedModel):
+            candidate.backend.warn_of_shutdowns()
     for count, row in enumerate(rows, 1):
         try:
             given = model.input_of(row)

@@ -49,13 +49,18 @@ async def project_stored(
     """Return the same from the ledger alone. By default, the rows of the input and the prices are those on record."""
     if type(input_rows := input_rows or batch.meta.get(INPUT_ROWS)) is not int:
         return None
-    spent, rows, length, (_, input_length) = NOTHING, 0, 0.0, _lengths(batch, 1.0)
+    spent = NOTHING
+    rows = 0
+    length = 0.0
+    _, input_length = _lengths(batch, 1.0)
     async for view in _alike(ask, batch):
         used = (await ask(BatchProgressOf(decode(view.id, "batch")))).spent
         # With several models, a reused row may have paid for some of them, which would distort the average.
         if not (view.reused and any(stage.handler.startswith(MODEL) for stage in view.then)):
             paid = min(view.rows - view.reused, used.calls)
-            spent, rows, length = spent + used, rows + paid, length + paid * _lengths(view, input_length)[0]
+            spent += used
+            rows += paid
+            length += paid * _lengths(view, input_length)[0]
         if 2 * rows >= batch.rows:
             break
     if not rows or not (spent.tokens or spent.nanocost):
@@ -66,7 +71,7 @@ async def project_stored(
     if LENGTHS not in batch.meta or abs(ratio - 1) < _SAME_LENGTH:
         ratio = 1.0
     growth = 1 + (ratio - 1) * _input_share(spent, price)
-    cost, usd = (round(each * factor * growth) / BILLION for each in (spent.nanocost, spent.nanodollars))
+    cost, usd = (round(billionths * factor * growth) / BILLION for billionths in (spent.nanocost, spent.nanodollars))
     tokens = round((spent.tokens + (ratio - 1) * spent.input_tokens) * factor)
     return Projection(input_rows, None if spent.unpriced else cost, tokens, rows, usd, round(ratio, 2))
 
@@ -94,7 +99,7 @@ async def _alike(ask: Ask, own: BatchView) -> AsyncIterator[BatchView]:
     """
     yield own
     recent: list[BatchView] = await ask(ListBatches(_RECENT_BATCHES, states=["sealed"]))
-    for other in sorted(recent, key=lambda each: each.meta.get("name") != own.meta.get("name")):
+    for other in sorted(recent, key=lambda view: view.meta.get("name") != own.meta.get("name")):
         if (
             other.finished
             and other.id != own.id

@@ -29,15 +29,15 @@ def answered_rows(plan: BatchPlan, ledger: str | None) -> set[int]:
         if not location.remote and (location.path is None or not location.path.exists()):
             return set()
         store = ledger_of(url, Settings())
-        found = set[int]()
+        numbers = set[int]()
         first = 0
         try:
             scope = ModelScope(DEFAULT_TENANT, fingerprints)
             forecast = Forecast(store.reads(), scope, provider_batch=_uses_provider(plan), out=_out(plan))
             for part in numbered_requests(plan.arguments()):
-                found.update(first + at for at in forecast.answered(part))
+                numbers.update(first + at for at in forecast.answered(part))
                 first += len(part)
-            return found
+            return numbers
         finally:
             store.close()
     except WsaiosError as error:
@@ -47,16 +47,16 @@ def answered_rows(plan: BatchPlan, ledger: str | None) -> set[int]:
 
 async def answered_rows_on(plan: BatchPlan, ask: Callable[[AnsweredRequests], Awaitable[list[int]]]) -> set[int]:
     """Return the same as `answered_rows`, from the scheduler that `ask` sends requests to and with its model."""
-    found = set[int]()
+    numbers = set[int]()
     first = 0
     parts = numbered_requests(plan.arguments())
     callee = plan.request.callee
     own = () if plan.is_described(callee) or callee in plan.on_workers else plan.registry.specs[callee].fingerprints
     while plan.reuses and (part := await asyncio.to_thread(next, parts, None)):
         answered = await ask(AnsweredRequests(callee, part, _uses_provider(plan), _out(plan), fingerprints=own))
-        found.update(first + at for at in answered)
+        numbers.update(first + at for at in answered)
         first += len(part)
-    return found
+    return numbers
 
 
 def _uses_provider(plan: BatchPlan) -> bool:

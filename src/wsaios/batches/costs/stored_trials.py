@@ -45,7 +45,7 @@ async def wrong_rows(ask: Ask, batch: BatchView, after: int, limit: int) -> tupl
     reader = await ResultReader.of_batch(ask, batch)
     if (trial := reader.trial) is None:
         raise NotPossible("grade", batch.id, "a batch without stored expected answers", "upload it with `expect`")
-    found = list[WrongRow]()
+    wrong = list[WrongRow]()
     size_bytes = 0
     columns = [name for name in batch.meta.get("wanted", ()) if name != batch.meta.get("id")]
     async for page in reader.pages(inputs=True, after=after):
@@ -54,9 +54,9 @@ async def wrong_rows(ask: Ask, batch: BatchView, after: int, limit: int) -> tupl
                 expected = as_text(trial.expected(row.number, row.inputs))
                 answer = None if row.error else trial.answer_text(row.value)
                 text = input_text(row.inputs, columns)
-                found.append(WrongRow(row.number, row.outcome.id, row.input_id, text, expected, answer, row.error))
+                wrong.append(WrongRow(row.number, row.outcome.id, row.input_id, text, expected, answer, row.error))
                 size_bytes += len(text) + len(row.outcome.result)
             examined = row.outcome.row
-            if len(found) >= limit or examined >= after + _SCANNED_ROWS or size_bytes > _PAGE_BYTES:
-                return found, examined
-    return found, batch.rows
+            if len(wrong) >= limit or examined >= after + _SCANNED_ROWS or size_bytes > _PAGE_BYTES:
+                return wrong, examined
+    return wrong, batch.rows

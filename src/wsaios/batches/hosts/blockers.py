@@ -48,8 +48,8 @@ async def describe_limits(wiring: Wiring, url: str, specs: Sequence[HandlerSpec]
     names = [f"{kind}:{name}" for spec in specs for kind, name in (("handler", spec.name), ("lane", spec.lane))]
     notes = []
     for on in dict.fromkeys([*names, f"tenant:{batch.tenant}"]):
-        each = f"{on.partition(':')[0]}:{EACH}"
-        limit = known.get(on) or known.get(each)
+        default_scope = f"{on.partition(':')[0]}:{EACH}"
+        limit = known.get(on) or known.get(default_scope)
         declared = own.get(on, Limit(on))
         if limit is not None and (bounds := ", ".join(_bounds(limit, declared))):
             options = joined(" and ", _overridden(limit, declared))
@@ -61,12 +61,14 @@ async def describe_limits(wiring: Wiring, url: str, specs: Sequence[HandlerSpec]
 
 async def _rows(wiring: Wiring, batch: Batch, states: tuple[State, ...], most: int) -> list[str]:
     """Return the ids of the first `most` rows of a batch that are in one of `states`."""
-    found: list[str] = []
-    for part in (IdRange(*each) for each in batch.ranges):
-        if len(found) < most:
-            listed = await wiring.service.inspector.tasks(TaskFilter(tuple(states)), part.first - 1, most - len(found))
-            found += [each.id for each in listed if decode(each.id) <= part.last]
-    return found
+    task_ids: list[str] = []
+    for part in (IdRange(*bounds) for bounds in batch.ranges):
+        if len(task_ids) < most:
+            listed = await wiring.service.inspector.tasks(
+                TaskFilter(tuple(states)), part.first - 1, most - len(task_ids)
+            )
+            task_ids += [task.id for task in listed if decode(task.id) <= part.last]
+    return task_ids
 
 
 def _bounds(limit: Limit, own: Limit) -> Iterator[str]:

@@ -186,15 +186,15 @@ class BatchDriver:
         plan = self._plan
         # The plan's own key comes last, because a host submits under the key that it was last asked for.
         for key in dict.fromkeys((await self._newest_key(), plan.key)):
-            found = await self._host.ask(BatchLookUp(key))
-            if found is None or plan.request.fresh:
+            stored = await self._host.ask(BatchLookUp(key))
+            if stored is None or plan.request.fresh:
                 continue
-            continues, note = may_continue(plan, found.batch, own_file=is_own_file(found.batch))
+            continues, note = may_continue(plan, stored.batch, own_file=is_own_file(stored.batch))
             if note is not None:
                 self._listener.note(note)
             if continues:
                 self._key = key
-                return found
+                return stored
         return None
 
     async def _newest_key(self) -> str:
@@ -203,14 +203,14 @@ class BatchDriver:
         if plan.shared_key is None or plan.request.fresh:
             return plan.key
         recent = await self._host.ask(ListBatches(_RECENT_BATCHES, handler=plan.request.callee, states=["sealed"]))
-        alike = (each.meta for each in recent if each.meta.get("key") == plan.key or is_same_request(plan, each.meta))
+        alike = (view.meta for view in recent if view.meta.get("key") == plan.key or is_same_request(plan, view.meta))
         return str(next(alike, {}).get("key", plan.key))
 
-    async def announce(self, found: FoundBatch | None, earlier: BatchView | None) -> None:
+    async def announce(self, stored: FoundBatch | None, earlier: BatchView | None) -> None:
         """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for."""
         plan = self._plan
-        ended = {} if found is None else found.batch.ended
-        if earlier is None or (found is not None and encode(found.batch.id, "batch") == earlier.id):
+        ended = {} if stored is None else stored.batch.ended
+        if earlier is None or (stored is not None and encode(stored.batch.id, "batch") == earlier.id):
             return
         if (change := describe_change(plan, earlier)) is not None:
             self._listener.note(change)
@@ -224,19 +224,19 @@ class BatchDriver:
                 return
         self._listener.note(describe_cost(plan, reused, max(0, plan.checked.rows - reused - failed)))
 
-    async def start(self, found: FoundBatch | None) -> Batch:
+    async def start(self, stored: FoundBatch | None) -> Batch:
         """Resume the batch that `find` returned, or submit a new one, and return it."""
         plan = self._plan
         accepted = None
-        if found is None:
+        if stored is None:
             if plan.request.resume:
                 self._listener.note("there is nothing to resume; starting the batch")
             self.batch = accepted = await self._submit()
         elif plan.request.retry_failed:
-            replayed = await self._host.ask(ActOn("replay", Scope("batch", found.batch.id), ""))
+            replayed = await self._host.ask(ActOn("replay", Scope("batch", stored.batch.id), ""))
             self._listener.note(f"running {amount(int(replayed), 'failed row')} again")
-        elif found.has_work:
-            self._listener.note(f"resuming {encode(found.batch.id, 'batch')}")
+        elif stored.has_work:
+            self._listener.note(f"resuming {encode(stored.batch.id, 'batch')}")
         options = None if accepted else plan.request.changeable()
         out = plan.meta().get("out", "")
         self.batch = await self._host.ask(BatchResume(self._key, options, out, bool(out) and not plan.request.fresh))
@@ -265,7 +265,9 @@ class BatchDriver:
         if is_finished(batch):
             final = await self._host.final_progress(batch)
             self.spent = final.spent
-            self.provider.batches = [each for each in final.view.provider_batches if each.id]
+            self.provider.batches = [
+                provider_batch for provider_batch in final.view.provider_batches if provider_batch.id
+            ]
             self.cascade.report(final.view)
         else:
             await self._run(batch)

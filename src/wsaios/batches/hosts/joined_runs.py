@@ -111,7 +111,7 @@ class JoinedRuns:
             self._install(need, need.model)
         registry = plan.registry if is_own else self.registry
         digests = digests_of(registry, name, plan.revisions.get(name), salt)
-        if differing := [each for each, digest in need.digests.items() if digests.get(each) != digest]:
+        if differing := [aspect for aspect, digest in need.digests.items() if digests.get(aspect) != digest]:
             return f"its {name} differs in its {' and '.join(differing)}"
         if is_stricter(need.limit, registry.specs[name].limit):
             return f"it has higher limits for {name}; a run that sets no limits of its own would share those"
@@ -138,8 +138,8 @@ class RunDispatcher(Dispatcher):
         super().__init__(service, **options)
         self._joined = runs
         self._refusal = refusal
-        self._routes[requests.JoinRun] = lambda each: runs.join(self, msgspec.json.decode(each.needs, type=Needs))
-        self._routes[requests.FollowBatch] = lambda each: runs.follow_joined(self, each)
+        self._routes[requests.JoinRun] = lambda join: runs.join(self, msgspec.json.decode(join.needs, type=Needs))
+        self._routes[requests.FollowBatch] = lambda follow: runs.follow_joined(self, follow)
 
     async def ask(self, request: requests.Request[requests.A]) -> requests.A:
         """Execute a request and return its answer. Raises `LedgerOwned` for other work than that of a joined run."""

@@ -110,10 +110,10 @@ class OwnerOrJoinedHost(CommandHost):
 
         async def submit_once(host: Host) -> Batch:
             nonlocal is_first
-            found = None if is_first else await host.ask(BatchLookUp(key))
+            stored = None if is_first else await host.ask(BatchLookUp(key))
             is_first = False
-            if found is not None and (before is None or found.batch.id != before.batch.id):
-                return found.batch
+            if stored is not None and (before is None or stored.batch.id != before.batch.id):
+                return stored.batch
             return await host.submit(handler, rows, options, key, meta)
 
         return await self._repeated(submit_once)

@@ -31,12 +31,12 @@ class ProviderProgress:
             self._note(
                 "some rows are already at the provider; waiting for their answers, so that none is paid for twice"
             )
-        self.batches = [each for each in progress.view.provider_batches if each.id]
-        for each in self.batches:
-            state = each.state, 10 * each.done // each.rows
-            if self._seen.get(each.id) != state:
-                self._seen[each.id] = state
-                self._note(f"provider batch {each}")
+        self.batches = [batch for batch in progress.view.provider_batches if batch.id]
+        for batch in self.batches:
+            state = batch.state, 10 * batch.done // batch.rows
+            if self._seen.get(batch.id) != state:
+                self._seen[batch.id] = state
+                self._note(f"provider batch {batch}")
 
     def stop(self, progress: BatchProgress) -> Stop | None:
         """Return the stop for a run that does not wait, once it has nothing else to do."""

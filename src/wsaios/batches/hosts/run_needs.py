@@ -83,8 +83,8 @@ def digests_of(registry: Registry, name: str, revision: str | None, salt: str) -
         if model.price is not None:
             aspects["price"] = model.price
         aspects["key or proxy"] = model.backend.accounts()
-    texts = {each: json.dumps(msgspec.to_builtins(value, enc_hook=repr)) for each, value in aspects.items()}
-    return {each: hmac.digest(salt.encode(), text.encode(), "sha256").hex() for each, text in texts.items()}
+    texts = {aspect: json.dumps(msgspec.to_builtins(value, enc_hook=repr)) for aspect, value in aspects.items()}
+    return {aspect: hmac.digest(salt.encode(), text.encode(), "sha256").hex() for aspect, text in texts.items()}
 
 
 def is_stricter(limit: Limit, in_force: Limit | None) -> bool:

@@ -19,6 +19,10 @@ _MAX_SPARSE_FIELDS: Final = 32
 _VECTOR_LENGTH: Final = 64
 """A list of at least so many floats is kept as an array, which takes a quarter of the memory."""
 _CHUNK_ROWS: Final = 64
+_INT64_LIMIT: Final = 2**63
+_EXACT_FLOAT_LIMIT: Final = 2**53
+_SCALARS: Final = {str: nw.String, float: nw.Float64, bool: nw.Boolean}
+"""Text comes first, so that it is the type of a column of nulls."""
 _DECLARED: Final = {"integer": nw.Int64, "number": nw.Float64, "boolean": nw.Boolean, "date": nw.Date}
 
 
@@ -64,8 +68,8 @@ class ArrowFrame(ColumnFrame):
     def _vectors(self, name: str, values: list[Any]) -> "nw.Series[Any]":
         """Return a column of vectors. Only a few of them are lists of Python floats at a time."""
         parts = (_as_lists(values[at : at + _CHUNK_ROWS]) for at in range(0, len(values), _CHUNK_ROWS))
-        columns = [nw.new_series(name, each, nw.List(nw.Float64), backend=self._frame.implementation) for each in parts]
-        return nw.concat([each.to_frame() for each in columns]).get_column(name)
+        columns = [nw.new_series(name, part, nw.List(nw.Float64), backend=self._frame.implementation) for part in parts]
+        return nw.concat([column.to_frame() for column in columns]).get_column(name)
 
 
 def arrow_frame(data: Any) -> ArrowFrame | None:
@@ -91,12 +95,12 @@ def _unchanged(frame: Any) -> Any:
 
 
 def _record_batch(table: Any) -> Any:
-    columns = [each.combine_chunks() for each in table.columns]
+    columns = [column.combine_chunks() for column in table.columns]
     return sys.modules["pyarrow"].RecordBatch.from_arrays(columns, schema=table.schema)
 
 
 def _as_lists(values: list[Any]) -> list[Any]:
-    return [each.tolist() if type(each) is array else each for each in values]
+    return [cell.tolist() if type(cell) is array else cell for cell in values]
 
 
 def _typed_cells(name: str, values: list[Any], declared: ValueType | None, warn: Warn) -> tuple[list[Any], Any]:
@@ -110,36 +114,47 @@ def _typed_cells(name: str, values: list[Any], declared: ValueType | None, warn:
             return cells, _dtype(declared)
     if (kind := _common_type(values)) is not None:
         return values, kind
-    return [None if each is None else json_text(each) for each in values], nw.String()
+    return [None if cell is None else json_text(cell) for cell in values], nw.String()
 
 
 def _dtype(declared: ValueType) -> Any:
     if declared.items is not None:
         return nw.List(_dtype(declared.items))
     if declared.fields:
-        return nw.Struct({name: _dtype(each) for name, each in declared.fields.items()})
+        return nw.Struct({name: _dtype(field_type) for name, field_type in declared.fields.items()})
     return _DECLARED.get(declared.kind, nw.String)()
 
 
 def _common_type(values: list[Any]) -> Any:
     """Return the type that holds all these JSON values, or None if there is none."""
-    present = [each for each in values if each is not None]
+    present = [value for value in values if value is not None]
     kinds = set(map(type, present))
     if kinds == {list}:
-        inner = _common_type([item for each in present for item in each])
-        return None if inner is None else nw.List(inner)
+        element_type = _common_type([element for elements in present for element in elements])
+        return None if element_type is None else nw.List(element_type)
     if kinds == {dict}:
-        names = {name: None for each in present for name in each}
-        # A struct gives each row the keys of all others, so with free keys it grows with the square of the rows.
-        if len(names) > _MAX_SPARSE_FIELDS and len(names) * len(present) > 2 * sum(map(len, present)):
-            return None
-        fields = {name: _common_type([each.get(name) for each in present]) for name in names}
-        return nw.Struct(fields) if fields and all(each is not None for each in fields.values()) else None
-    if int in kinds:
-        exact = 2**63 if kinds == {int} else 2**53
-        if not kinds <= {int, float} or any(type(each) is int and abs(each) >= exact for each in present):
-            return None
-        return nw.Int64() if kinds == {int} else nw.Float64()
-    return next(
-        (kind() for of, kind in ((str, nw.String), (float, nw.Float64), (bool, nw.Boolean)) if kinds <= {of}), None
-    )
+        return _struct_type(present)
+    if kinds == {int}:
+        return nw.Int64() if _are_below(present, _INT64_LIMIT) else None
+    if kinds == {int, float}:
+        return nw.Float64() if _are_below(present, _EXACT_FLOAT_LIMIT) else None
+    for kind, column_type in _SCALARS.items():
+        if kinds <= {kind}:
+            return column_type()
+    return None
+
+
+def _struct_type(records: list[dict[str, Any]]) -> Any:
+    """Return the struct that holds all these JSON objects, or None if there is none."""
+    names = {name: None for record in records for name in record}
+    # A struct gives each row the keys of all others, so with free keys it grows with the square of the rows.
+    is_mostly_empty = len(names) * len(records) > 2 * sum(map(len, records))
+    if not names or (len(names) > _MAX_SPARSE_FIELDS and is_mostly_empty):
+        return None
+    fields = {name: _common_type([record.get(name) for record in records]) for name in names}
+    return None if any(field_type is None for field_type in fields.values()) else nw.Struct(fields)
+
+
+def _are_below(numbers: list[Any], limit: int) -> bool:
+    """Return whether the integers among these numbers are all smaller in size than `limit`."""
+    return all(abs(number) < limit for number in numbers if type(number) is int)

@@ -123,7 +123,7 @@ class PandasFrame(ColumnFrame):
         missing = cells.isna().tolist()
         if str(cells.dtype).lower() in {"float32", "float[pyarrow]"}:
             # The shortest text of a 32-bit 0.7 is 0.7, while its exact value is 0.699999988079071.
-            values = [float(str(each)) for each in cells.to_numpy(dtype="float32", na_value=0)]
+            values = [float(str(number)) for number in cells.to_numpy(dtype="float32", na_value=0)]
         else:
             values = cells.tolist()
         return [None if absent else value for value, absent in zip(values, missing, strict=True)]
@@ -168,6 +168,6 @@ def _pandas_type(values: list[Any]) -> str | None:
     kinds.discard(type(None))
     if kinds == {bool}:
         return "boolean" if has_none else None
-    if kinds == {int} and all(each is None or -(2**63) <= each < 2**63 for each in values):
+    if kinds == {int} and all(number is None or -(2**63) <= number < 2**63 for number in values):
         return "Int64" if has_none else None
     return None if kinds in ({str}, {float}, {int, float}) else "object"

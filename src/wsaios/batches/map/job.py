@@ -147,7 +147,7 @@ class MapJob:
             raise InvalidInput(option("into"), reason, code="conflict")
         if into in names and (is_repeated or into == "result"):
             results = (row.get(into) for row in self._frame.records([into]))
-            keys = {key for each in results if isinstance(each, dict) for key in each}
+            keys = {key for result in results if isinstance(result, dict) for key in result}
             earlier = {f"{into}_{key}" for key in (*keys, "correct")}
             if into == "result":
                 earlier |= {"error", *keys}  # a call without `into` gives its columns no prefix
@@ -158,9 +158,9 @@ class MapJob:
         """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""
         self._driver = driver = BatchDriver(self.plan, host, self.listener, handler_wait_s=HANDLER_WAIT_S)
         async with alone or nullcontext():
-            found = await driver.find()
-            await driver.announce(found, await self._previous(host))
-            batch = await driver.start(found)
+            stored = await driver.find()
+            await driver.announce(stored, await self._previous(host))
+            batch = await driver.start(stored)
         await driver.follow(batch)
         await self._results.read(self.plan, host.ask, batch.id, self.listener, self._frame)
         if driver.stopped is None:
@@ -172,9 +172,9 @@ class MapJob:
             return None
         name = self.plan.file.path.name
         recent = await host.ask(ListBatches(_RECENT_BATCHES, states=["sealed"]))
-        of_map = (each for each in recent if "key" in each.meta and "out" not in each.meta)
-        alike = (each for each in of_map if each.meta.get("name") == name)
-        return next((each for each in alike if self._is_path or is_related(self.plan, each)), None)
+        of_map = (view for view in recent if "key" in view.meta and "out" not in view.meta)
+        alike = (view for view in of_map if view.meta.get("name") == name)
+        return next((view for view in alike if self._is_path or is_related(self.plan, view)), None)
 
     @property
     def batch(self) -> int | None:

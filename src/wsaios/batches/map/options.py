@@ -81,7 +81,8 @@ def parse(source: str | tuple[str, ...], options: Mapping[str, Any]) -> MapCall:
             continue
         if name in given:
             raise InvalidInput(option(spelled), f"is another name for {given[name]}; give only one", code="conflict")
-        given[name], values[name] = spelled, _convert(name, value, functions)
+        values[name] = _convert(name, value, functions)
+        given[name] = spelled
     if ("handler" in given) == ("model" in given):
         raise InvalidInput(option("model"), "give either model=NAME or handler=FUNCTION", code="conflict")
     return MapCall(request_of(values, Path.cwd()), RunOptions(**check_options(values, RunOptions)), functions, given)
@@ -104,29 +105,47 @@ def _refuse(name: str) -> NoReturn:
 
 def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) -> Any:
     """Return a value with the type that the option is declared with. Add any function to `functions`."""
-    value = os.fspath(value) if isinstance(value, os.PathLike) else value
-    value = value.tolist() if type(value).__module__ == "numpy" else value
-    value = list(value) if isinstance(value, set | frozenset) else value
-    items = list(value) if isinstance(value, list | tuple) else [value]
-    if name == "schema" and not isinstance(value, str):
-        value = answer_schema(value, option(name))
-    elif name == "api_key" and isinstance(value, str):
-        value = GivenKey(value)
-    elif name == "handler":
-        value = _handler_name(value, functions)
-    elif name == "then":
-        value = [_handler_name(each, functions) for each in items]
-    elif name == "params":
-        value = (dict(value) if isinstance(value, Mapping) else parse_params(items)) or None
-    elif name == "mapping" and isinstance(value, Mapping):
-        value = {argument: str(column) for argument, column in value.items()}
-    elif name == "mapping":
-        value = dict(ColumnMapping.parse(text(option(name), each) for each in items).pairs)
-    elif name in {"price", "cheap_price"}:
-        value = parse_price(option(name), value if isinstance(value, str) else items)
-    elif name in {"id_column", "expect"} and type(value) is int:
-        value = str(value)
+    value = _plain(value)
+    match name:
+        case "schema" if not isinstance(value, str):
+            value = answer_schema(value, option(name))
+        case "api_key" if isinstance(value, str):
+            value = GivenKey(value)
+        case "handler":
+            value = _handler_name(value, functions)
+        case "then":
+            value = [_handler_name(handler, functions) for handler in _as_list(value)]
+        case "params":
+            params = dict(value) if isinstance(value, Mapping) else parse_params(_as_list(value))
+            value = params or None
+        case "mapping":
+            value = _columns_by_argument(value)
+        case "price" | "cheap_price":
+            value = parse_price(option(name), value if isinstance(value, str) else _as_list(value))
+        case "id_column" | "expect" if type(value) is int:
+            value = str(value)  # the columns of a frame may be numbered
     return value
+
+
+def _plain(value: Any) -> Any:
+    """Return a path as text, and a set or a NumPy value as the list or number that it holds."""
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    if type(value).__module__ == "numpy":
+        value = value.tolist()
+    return list(value) if isinstance(value, set | frozenset) else value
+
+
+def _as_list(value: Any) -> list[Any]:
+    """Return the values of an option that takes one or several."""
+    return list(value) if isinstance(value, list | tuple) else [value]
+
+
+def _columns_by_argument(mapping: Any) -> dict[str, str]:
+    """Read the option ``mapping``, which is a dict or has the command line's form ``ARGUMENT=COLUMN``."""
+    if isinstance(mapping, Mapping):
+        return {argument: str(column) for argument, column in mapping.items()}
+    return dict(ColumnMapping.parse(text(option("mapping"), pair) for pair in _as_list(mapping)).pairs)
 
 
 def _handler_name(handler: Any, functions: dict[str, Callable[..., Any]]) -> Any:

@@ -82,7 +82,7 @@ class Results:
                 marker[free_name(name, taken, _PREFIX)] = [texts.get(at) for at in range(len(self.values))]
         objects = list(map(field_values, self.values)) if layout.fields else []
         names = free_names(layout.fields, {*taken, result, *marker, error}, _PREFIX)
-        values = {name: [each.get(field) for each in objects] for field, name in names.items()}
+        values = {name: [answer.get(field) for answer in objects] for field, name in names.items()}
         types = declared_types(layout.answer, result, {name: field for field, name in names.items()})
         return {result: self.values, **values, **marker, error: self.errors}, types
 

@@ -73,7 +73,7 @@ class Attachments:
 
     def fingerprint(self) -> list[str]:
         """Return the columns, and a digest of the content of all files that have been checked."""
-        names = "".join(each.name for each in self._files.values())
+        names = "".join(file.name for file in self._files.values())
         return [*self.columns, hashlib.sha256(names.encode()).hexdigest()]
 
     def attach(
@@ -89,7 +89,7 @@ class Attachments:
         parts: list[dict[str, Any]] = []
         for column in self.columns:
             try:
-                parts += (self._part(each, with_name=with_names) for each in self._sources(row, column))
+                parts += (self._part(source, with_name=with_names) for source in self._sources(row, column))
             except InvalidInput as error:
                 raise self._error(row, column, error) from None
         if not parts:
@@ -97,7 +97,7 @@ class Attachments:
                 findings.add("unattached", f"a row without an attachment is sent as text alone, first in {row.place}")
             return arguments
         messages = [*(arguments.get("messages") or [{"role": "user", "content": arguments.get("prompt")}])]
-        last = max((at for at, each in enumerate(messages) if each["role"] == "user"), default=None)
+        last = max((at for at, message in enumerate(messages) if message["role"] == "user"), default=None)
         if last is None:
             raise InputError(self._source, row.place, "the conversation has no message of the user to attach to")
         content = messages[last].get("content") or []
@@ -149,8 +149,8 @@ class Attachments:
         cell = row.values[column]
         if isinstance(cell, str) and cell.startswith("["):
             cell = decoded(cell)
-        found = (self._source_of(each) for each in (cell if isinstance(cell, list | tuple) else [cell]))
-        return [each for each in found if each is not None]
+        sources = (self._source_of(element) for element in (cell if isinstance(cell, list | tuple) else [cell]))
+        return [source for source in sources if source is not None]
 
     def _source_of(self, value: object) -> Source | None:
         if isinstance(value, dict) and value.keys() == {"bytes", "path"}:
@@ -178,17 +178,17 @@ class Attachments:
         """Return the file that a cell names. Raises `InvalidInput` if there is none, or more than one."""
         given = Path(os.path.expanduser(text))  # noqa: PTH111  # `Path.expanduser` raises for an unknown user
         places = list(dict.fromkeys(folder / given for folder in self._folders))
-        found = [each for each in places if os.path.exists(each)]  # noqa: PTH110  # `Path.exists` raises for a long name
+        existing = [place for place in places if os.path.exists(place)]  # noqa: PTH110  # `Path.exists` raises for a long name
         # A table from Windows has backslashes, and Explorer's "Copy as path" adds quotes.
-        if not found and (portable := text.strip('"').replace("\\", "/")) not in {text, ""}:
+        if not existing and (portable := text.strip('"').replace("\\", "/")) not in {text, ""}:
             with suppress(InvalidInput):
                 return self.locate(portable)
-        if not found:
+        if not existing:
             folders = "" if given.is_absolute() else f" in {' or in '.join(dict.fromkeys(map(str, self._folders)))}"
             raise InvalidInput(f"{text!r:.200}", f"does not exist{folders}")
-        if not found[0].samefile(found[-1]):
-            raise InvalidInput(repr(text), f"could be {found[0]} or {found[-1]}; give its full path")
-        return found[0]
+        if not existing[0].samefile(existing[-1]):
+            raise InvalidInput(repr(text), f"could be {existing[0]} or {existing[-1]}; give its full path")
+        return existing[0]
 
     def _part(self, source: Source, *, with_name: bool) -> dict[str, Any]:
         if isinstance(source, str):
@@ -210,11 +210,11 @@ class Attachments:
     def read(self, path: Path) -> bytes:
         """Return the content of a file that `locate` has found. Raises `InvalidInput`."""
         try:
-            found = path.stat()
-            if not stat.S_ISREG(found.st_mode):
-                what = "a folder; give each file a row" if stat.S_ISDIR(found.st_mode) else "not a regular file"
+            status = path.stat()
+            if not stat.S_ISREG(status.st_mode):
+                what = "a folder; give each file a row" if stat.S_ISDIR(status.st_mode) else "not a regular file"
                 raise InvalidInput(str(path), f"is {what}")
-            self.check_size(str(path), found.st_size)
+            self.check_size(str(path), status.st_size)
             return path.read_bytes()
         except OSError as error:
             raise InvalidInput(str(path), f"cannot be read: {error.strerror or error}") from None
@@ -240,7 +240,7 @@ def with_image_bytes(cell: Any) -> Any:
         ValueError: the pixels of an image are numbers without a fixed range.
     """
     if isinstance(cell, list | tuple):
-        return [with_image_bytes(each) for each in cell]
+        return [with_image_bytes(element) for element in cell]
     # Pillow is no dependency, but it is loaded if the cell is one of its images.
     if (pillow := sys.modules.get("PIL.Image")) is None or not isinstance(cell, pillow.Image):
         return cell
@@ -285,7 +285,7 @@ def _inline_content(text: str) -> bytes | None:
 
 def _without_content(cell: object) -> object:
     if isinstance(cell, list | tuple):
-        return [_without_content(each) for each in cell]
+        return [_without_content(element) for element in cell]
     if isinstance(cell, dict):
         return cell | {"bytes": None}
     is_content = (

@@ -25,9 +25,13 @@ def give_key(key: GivenKey, first: str | None, models: Models) -> None:
     model = next(iter(models.served.values()), None) if first is None else models.served.get(first)
     if model is None or not model.backend.remote:
         raise no_effect("api_key", "applies only to a model on a server")
-    servers = {each.base_url for each in model.backend.endpoints if not (each.api_key_env or each.api_key_file)}
+    servers = {
+        endpoint.base_url for endpoint in model.backend.endpoints if not (endpoint.api_key_env or endpoint.api_key_file)
+    }
     if not servers:
         raise no_effect("api_key", f"the model {model.name} is declared with a key of its own")
     for other in models.served.values():
-        if other is model or (other.backend.remote and {each.base_url for each in other.backend.endpoints} <= servers):
+        if other is model or (
+            other.backend.remote and {endpoint.base_url for endpoint in other.backend.endpoints} <= servers
+        ):
             other.backend.key_function = key

@@ -43,7 +43,7 @@ from wsaios.scheduler.service.learning.service import require_classifier
 
 def registry_with_models(request: BatchRequest, folder: Path, given: Supplied) -> Registry:
     """Find the models that the request names, and the handlers of plugins."""
-    names = [each.removeprefix(MODEL) for each in request.then if each.startswith(MODEL)]
+    names = [stage.removeprefix(MODEL) for stage in request.then if stage.startswith(MODEL)]
     config = given.config or _config(request, folder, given)
     plugins = given.plugins(config)
     config = replace(config, models=config.models | plugins.models)
@@ -169,7 +169,7 @@ def add_callee(
             function = given.functions[name] if name in given.functions else find(name, folder)
             handler = registry.add_handler(name, function, options, lane=lane, batch_size=size)
         fields = arguments_taken(handler.function, None, batched=True) if handler.batched else ()
-        required = frozenset((*handler.required, *(each.name for each in fields if each.required)))
+        required = frozenset((*handler.required, *(field.name for field in fields if field.required)))
         return handler, required, handler.accepts
     if (served := models.served.get(request.model)) is not None:
         if _remote_lane(request, models):

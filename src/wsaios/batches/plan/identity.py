@@ -33,14 +33,14 @@ SHARED_KEY: Final = "shared_key"
 
 def revisions_of(handlers: Handlers) -> dict[str, str]:
     """Return the revision of each handler's source, or of its model's address or weights, by name."""
-    found: dict[str, str | None] = {}
+    revisions: dict[str, str | None] = {}
     for handler in handlers:
         if isinstance(handler.function, ServedModel):
-            found[handler.name] = model_revision(handler.function)
-            found |= serving_revisions(handler.name, serving_of(handler.function))
+            revisions[handler.name] = model_revision(handler.function)
+            revisions |= serving_revisions(handler.name, serving_of(handler.function))
         elif not handler.name.startswith(MODEL):
-            found[handler.name] = source_revision(handler.name, handler.function)
-    return {name: revision for name, revision in found.items() if revision is not None}
+            revisions[handler.name] = source_revision(handler.name, handler.function)
+    return {name: revision for name, revision in revisions.items() if revision is not None}
 
 
 def described_revisions(registry: Registry, given: Mapping[str, str]) -> dict[str, str] | None:
@@ -50,13 +50,15 @@ def described_revisions(registry: Registry, given: Mapping[str, str]) -> dict[st
     """
     if not any(name.startswith(MODEL) for name in registry.specs):
         return None
-    found = {name: given.get(name) or DESCRIBED + describe(registry, name).revision for name in registry.specs}
-    return None if DESCRIBED in found.values() else found
+    revisions = {name: given.get(name) or DESCRIBED + describe(registry, name).revision for name in registry.specs}
+    return None if DESCRIBED in revisions.values() else revisions
 
 
 def schema_order(prompts: Prompts | None, models: Models) -> dict[str, str]:
     """Return revisions for the order in which models write their schemas' fields, which the batch's key ignores."""
-    orders = {f"the schema's fields of {MODEL}{name}": field_order(each.config) for name, each in models.served.items()}
+    orders = {
+        f"the schema's fields of {MODEL}{name}": field_order(model.config) for name, model in models.served.items()
+    }
     if prompts is not None and prompts.labels is None and (schema := prompts.shared.get("schema")) is not None:
         orders[SCHEMA_FIELDS] = fingerprint(msgspec.json.encode(schema).decode())
     return {name: f"order:{order}" for name, order in orders.items() if order is not None}

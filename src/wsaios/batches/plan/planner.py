@@ -158,7 +158,9 @@ class BatchPlan(msgspec.Struct, frozen=True):
         lanes = remote_lanes(self.models.config.lanes)
         on_workers = self.on_workers
         handlers = {lane: [name for name, own in on_workers.items() if own == lane] for lane in on_workers.values()}
-        return {name: with_own_actors(lanes[name], each, self.request.batch_size) for name, each in handlers.items()}
+        return {
+            name: with_own_actors(lanes[name], handler, self.request.batch_size) for name, handler in handlers.items()
+        }
 
     @property
     def on_workers(self) -> dict[str, str]:
@@ -234,10 +236,10 @@ class BatchPlan(msgspec.Struct, frozen=True):
     def _method(self) -> dict[str, Any]:
         """Return what the rows ask that `definition` does not say. A running scheduler's settings are left out."""
         request = self.request
-        found: dict[str, Any] = {"prompt": request.prompt if request.attach else None}
+        method: dict[str, Any] = {"prompt": request.prompt if request.attach else None}
         if (model := self.models.served.get(request.model or "")) and not self.is_described(request.callee):
-            found |= {"system": model.config.system, "params": without_credentials(model.config.params)}
-        return {name: value for name, value in found.items() if value}
+            method |= {"system": model.config.system, "params": without_credentials(model.config.params)}
+        return {name: value for name, value in method.items() if value}
 
     def arguments(self) -> Iterator[Mapping[str, object]]:
         """Yield the arguments of every row that makes a call, in order.

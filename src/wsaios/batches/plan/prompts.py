@@ -59,7 +59,9 @@ def prompts_of(
         return None if template is None else Prompts(embeds=True, template=template)
     if attaches and model.backend.text_only:
         raise no_effect("attach", "a local Hugging Face model reads only text; use a model on a server")
-    max_labels = {each.name: each.backend.max_labels for each in (model, cheap) if each and each.backend.max_labels}
+    max_labels = {
+        served.name: served.backend.max_labels for served in (model, cheap) if served and served.backend.max_labels
+    }
     if attaches and max_labels:
         raise refusal(option("attach"), min(max_labels), "reads only text")
     model.backend.check_params(option("params"), shared.get("params", {}))

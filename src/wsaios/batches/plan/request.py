@@ -57,7 +57,7 @@ def _url(field: str, value: object) -> str:
 
 
 def _names(field: str, value: object) -> tuple[str, ...]:
-    return tuple(text(field, each) for each in (value if isinstance(value, list | tuple) else [value]))
+    return tuple(text(field, name) for name in (value if isinstance(value, list | tuple) else [value]))
 
 
 def _timeout(field: str, value: object) -> float:
@@ -131,7 +131,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     @property
     def way(self) -> list[dict[str, object]] | None:
         """The later stages in the form that the ledger stores, or None if there are none."""
-        way = [{"handler": each, "buffer": self.buffer, "overflow": self.overflow} for each in self.then]
+        way = [{"handler": handler, "buffer": self.buffer, "overflow": self.overflow} for handler in self.then]
         return way or None
 
     def given(self, names: Iterable[str]) -> dict[str, Any]:
@@ -140,7 +140,11 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 
     def identity(self, kind: type[BatchOptions]) -> dict[str, Any]:
         """Return the options of `kind` that make the batch another one, and that its key takes as they are."""
-        names = {name for name, each in declared(kind).items() if each.rule.identity} - _SHAPE_ROWS - _OWN_PLACE_IN_KEY
+        names = (
+            {name for name, declaration in declared(kind).items() if declaration.rule.identity}
+            - _SHAPE_ROWS
+            - _OWN_PLACE_IN_KEY
+        )
         defaults = {} if self.cheap_model is None else {"agreement": AGREEMENT, "confidence": CONFIDENCE}
         return defaults | {name: value for name, value in self.given(sorted(names)).items() if value is not False}
 

@@ -52,7 +52,7 @@ class InputRows(Source):
         names = self._rows.names
         needed = [name for name in names if folded(name) in forms]
         # If a column is missing, the error lists those that exist.
-        complete = all(any(folded(each).startswith(folded(name)) for name in needed) for each in wanted)
+        complete = all(any(folded(column).startswith(folded(name)) for name in needed) for column in wanted)
         self.is_whole = not (only_wanted and wanted and complete)
         records = self._rows.records(names if self.is_whole else needed)
         left_out = {}
@@ -62,7 +62,8 @@ class InputRows(Source):
         except _UNENCODABLE:
             left_out = self._drop_unencodable(records, needed)
             lines = _encoder.encode_lines(records)
-        self.content, self.size_bytes = Content(io.BytesIO(lines), self.name), len(lines)
+        self.content = Content(io.BytesIO(lines), self.name)
+        self.size_bytes = len(lines)
         table = _RowsTable(
             self, msgspec.structs.replace(options, format="jsonl", encoding="utf-8"), wanted, text_column
         )

@@ -43,7 +43,7 @@ def parse_params(items: Iterable[str]) -> dict[str, Any]:
 
 def parse_price(field: str, given: str | Sequence[Any]) -> Price:
     """Return the price in a text such as ``0.15,0.60,USD``, or in a sequence of its parts. Raises `InvalidInput`."""
-    parts = [each.strip() for each in given.split(",")] if isinstance(given, str) else list(given)
+    parts = [part.strip() for part in given.split(",")] if isinstance(given, str) else list(given)
     has_currency = bool(parts) and isinstance(parts[-1], str) and _CURRENCY.fullmatch(parts[-1])
     values: dict[str, object] = {"currency": parts.pop().upper()} if has_currency else {}
     try:

@@ -22,7 +22,9 @@ def planned_for(plan: BatchPlan, info: HandlerInfo) -> BatchPlan:
     if request.batch_size is not None and not batched:
         reason = f"the workers' {request.callee} is not batched; give them " + option("batch_size") + " too"
         raise InvalidInput(option("batch_size"), reason, code="no_effect")
-    functions = {each.name: each.function for each in plan.registry.handlers if not each.name.startswith(MODEL)}
+    functions = {
+        handler.name: handler.function for handler in plan.registry.handlers if not handler.name.startswith(MODEL)
+    }
     functions[request.callee] = function_stand_in(info, batched=batched)
     request = replace(request, batch_size=1 if batched else None, keep_columns=False)
     supplied = Supplied(rows=plan.file, functions=functions, config=plan.models.config)

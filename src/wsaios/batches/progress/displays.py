@@ -245,7 +245,7 @@ def progress_counts(phase: str, done: int, total: int, failed: int, estimator: R
 
 def _usage_text(usage: Usage) -> str:
     """Format tokens and cost briefly."""
-    size, suffix = next((each for each in _TOKEN_UNITS if usage.tokens >= each[0]), (1, ""))
+    size, suffix = next((unit for unit in _TOKEN_UNITS if usage.tokens >= unit[0]), (1, ""))
     tokens = f"{usage.tokens / size:.1f}{suffix}" if suffix else f"{usage.tokens:,}"
     cost = format_money(usage.cost, usage.cost_usd)
     return f", {tokens} tokens" + (f", cost {cost}" if usage.calls > usage.unpriced else "")

@@ -28,7 +28,9 @@ class NotebookProgress:
         """Start a new phase, unless it is too brief to show. The bar of the rows stays while results are read."""
         self._draw()
         shown = phase == "run" or not (is_brief(phase, total) or phase == "write")
-        self._phase, self._total, self._estimator = phase if shown else "", total, RateEstimator(total)
+        self._phase = phase if shown else ""
+        self._total = total
+        self._estimator = RateEstimator(total)
 
     def advance(self, done: int, failed: int = 0) -> None:
         """Redraw the bar four times a second at most."""

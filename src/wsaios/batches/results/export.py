@@ -187,9 +187,9 @@ class BatchExport:
 
 async def _input_names(ask: Ask, batch: BatchView) -> list[str]:
     """Return the names of all rows' inputs, in order of first appearance."""
-    found: dict[str, None] = {}
+    names: dict[str, None] = {}
     async for page in ResultReader(ask, decode(batch.id, "batch")).pages(inputs=True):
         for row in page:
-            found.update(dict.fromkeys(row.inputs))
+            names.update(dict.fromkeys(row.inputs))
     # Like a results file, the export has an id column named `id` only once.
-    return [name for name in found if not name == batch.meta.get(ID_COLUMN) == "id"]
+    return [name for name in names if not name == batch.meta.get(ID_COLUMN) == "id"]

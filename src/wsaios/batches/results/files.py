@@ -189,8 +189,8 @@ class ResultFiles:
         for path, lines, table in outputs:
             lines.flush()
             if self._write_table is not None:
-                found = self._write_table(table, temp_path(path))
-                warnings += [f"{path.name}: {warning}" for warning in found]
+                file_warnings = self._write_table(table, temp_path(path))
+                warnings += [f"{path.name}: {warning}" for warning in file_warnings]
             files.sync(temp_path(path))
         return warnings
 

@@ -34,17 +34,17 @@ class KeptColumns:
         """
         self._table = table
         self._count = checked.rows
-        found = dict.fromkeys(table.always_kept)
+        columns = dict.fromkeys(table.always_kept)
         for row in table.verified_rows(self._count) if keep_all else ():
             if "result" in row.values:
                 flag = option("keep_columns")
                 reason = flag + " cannot keep the column 'result', because the results have one of that name"
                 raise InputError(table.name, row.place, reason + "; rename the column, or omit " + flag)
-            found.update(dict.fromkeys(row.values))
+            columns.update(dict.fromkeys(row.values))
         if selection.id_column == "id":
-            found.pop("id", None)
+            columns.pop("id", None)
         # Refusing a column `id` would send the user to `id_column`, which makes another batch and runs every row again.
-        self._names = free_names(found, RESULT_COLUMNS, INPUT_PREFIX)
+        self._names = free_names(columns, RESULT_COLUMNS, INPUT_PREFIX)
         self.names = tuple(self._names.values())
         is_typed = table.has_types and Path(out).suffix.lower()[1:] in TYPED_KINDS
         self.originals = Originals(table, self._names, free_name("row", self.names, "$")) if is_typed else None

@@ -140,17 +140,17 @@ class ResultReader:
         page: list[RowResult] = await self._ask(request)
         return page
 
-    def _row(self, found: RowResult, given: Input) -> ResultRow:
+    def _row(self, outcome: RowResult, given: Input) -> ResultRow:
         tally = self.tally
         trial = self.trial
         correct = None
-        number = found.row if self._numbers is None else self._numbers[found.row - 1]
-        if warning := (self._warnings and self._warnings.get(number)) or found.prompt_warning:
+        number = outcome.row if self._numbers is None else self._numbers[outcome.row - 1]
+        if warning := (self._warnings and self._warnings.get(number)) or outcome.prompt_warning:
             tally.warnings[warning] += 1
-        tally.truncated += found.truncated
-        if (tally.labels is not None or trial is not None) and found.state not in WITHOUT_OUTCOME:
-            value = _decode(found.result) if found.result else None
+        tally.truncated += outcome.truncated
+        if (tally.labels is not None or trial is not None) and outcome.state not in WITHOUT_OUTCOME:
+            value = _decode(outcome.result) if outcome.result else None
             tally.add_label(value)
             if trial is not None:
-                correct = trial.add(number, value, given[1], failed=found.state != SUCCEEDED, model=found.model)
-        return ResultRow(number, found, warning, correct, *given)
+                correct = trial.add(number, value, given[1], failed=outcome.state != SUCCEEDED, model=outcome.model)
+        return ResultRow(number, outcome, warning, correct, *given)

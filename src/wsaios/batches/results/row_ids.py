@@ -40,8 +40,8 @@ class OriginalInput:
 
     def columns(self) -> list[str]:
         """Return the columns in order of first appearance, without one named ``id`` that is the id column."""
-        found = {name: None for _, values in self.rows() for name in values}
-        return [name for name in found if not name == self.id_column == "id"]
+        names = {name: None for _, values in self.rows() for name in values}
+        return [name for name in names if not name == self.id_column == "id"]
 
     def originals(self, names: Mapping[str, str], row_key: str) -> Originals | None:
         """Return the columns with their own types, or None if the file's format has only those of JSON."""
@@ -60,8 +60,8 @@ class OriginalInput:
 
 async def stored_ids(ask: Ask, batch: int, rows: Collection[int]) -> dict[int, RowId]:
     """Return the ids of these rows (counted from 1) of a batch that stores its columns."""
-    found = [each for row in rows for each in await ask(BatchRowsOf(batch, row - 1, 1))]
-    return {each.row: each.input_id for each in found if each.input_id is not None}
+    results = [result for row in rows for result in await ask(BatchRowsOf(batch, row - 1, 1))]
+    return {result.row: result.input_id for result in results if result.input_id is not None}
 
 
 def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:
@@ -72,5 +72,5 @@ def ids_of(meta: Mapping[str, Any], rows: Collection[int]) -> dict[int, RowId]:
     """
     if not isinstance(meta.get("id"), str) or not isinstance(meta.get("input"), str) or not rows:
         return {number: number for number in rows}
-    found = zip(meta.get(SAMPLE) or count(1), OriginalInput(meta, max(rows)).rows(), strict=False)
-    return {number: each for number, (each, _) in found if number in rows}
+    numbered_rows = zip(meta.get(SAMPLE) or count(1), OriginalInput(meta, max(rows)).rows(), strict=False)
+    return {number: row_id for number, (row_id, _) in numbered_rows if number in rows}

@@ -23,9 +23,9 @@ class Tally:
     def add_label(self, result: object) -> None:
         """Count a row's result, which may be a list, and may have logprobs."""
         label = result["content"] if is_message(result) else result
-        for each in label if isinstance(label, list) else [label]:
-            if self.labels is not None and isinstance(each, str) and each in self.labels:
-                self.labels[each] += 1
+        for name in label if isinstance(label, list) else [label]:
+            if self.labels is not None and isinstance(name, str) and name in self.labels:
+                self.labels[name] += 1
 
 
 def label_lines(counts: Mapping[str, int] | None) -> Iterator[str]:

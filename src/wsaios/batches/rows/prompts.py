@@ -150,8 +150,8 @@ class Prompts(msgspec.Struct, frozen=True):
         text = values.get(main)
         column = "messages"
         if not self.embeds and not text and not values.get(column):
-            found = {name: each for each, name in wanted_names(values, _CONVERSATIONS).items()}
-            names = (found.get(name, name) for name in _CONVERSATIONS)
+            spellings = {name: column for column, name in wanted_names(values, _CONVERSATIONS).items()}
+            names = (spellings.get(name, name) for name in _CONVERSATIONS)
             column = next((name for name in names if values.get(name)), column)
             # Beside a prompt, another column of such a name may hold anything.
             if main in values and not isinstance(decoded(values.get(column)), list):
@@ -236,7 +236,7 @@ def _request_columns(columns: tuple[str, ...]) -> tuple[tuple[str, str], ...]:
     """Return each field of a request that a column is named like, and that column."""
     fields = (*_SENT, *_NOT_SENT)
     spelled = wanted_names(columns, fields)
-    return tuple((spelled.get(each, each), each) for each in columns if spelled.get(each, each) in fields)
+    return tuple((spelled.get(column, column), column) for column in columns if spelled.get(column, column) in fields)
 
 
 def _task_arguments(values: dict[str, Any], *, embeds: bool) -> dict[str, Any]:

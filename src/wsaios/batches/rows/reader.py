@@ -245,8 +245,8 @@ def _check_size(payload: bytearray, row: Row, selection: RowSelection) -> None:
 
 def _check_placeholders(placeholders: list[str], row: Row, source: str) -> None:
     try:
-        for each in placeholders:
-            value_of(each, row.values)
+        for placeholder in placeholders:
+            value_of(placeholder, row.values)
     except InvalidInput as error:
         raise template_error(error, row, source) from None
 

@@ -35,11 +35,11 @@ class IdHashes:
 
     def suspects(self) -> set[int]:
         """Return the hashes that occur more than once, up to about 100,000. If there are none, all ids differ."""
-        found: set[int] = set()
+        repeated: set[int] = set()
         for bucket in self._buckets:
-            if len(set(bucket)) < len(bucket) and len(found) < _MAX_SUSPECTS:
-                found.update(digest for digest, times in Counter(bucket).items() if times > 1)
-        return found
+            if len(set(bucket)) < len(bucket) and len(repeated) < _MAX_SUSPECTS:
+                repeated.update(digest for digest, times in Counter(bucket).items() if times > 1)
+        return repeated
 
 
 def repeat_among(ids: Iterable[tuple[int, str | int]], suspects: set[int]) -> Repeat | None:

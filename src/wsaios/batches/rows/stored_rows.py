@@ -33,7 +33,7 @@ def definition_options(selection: RowSelection, stages: Sequence[str] = ()) -> d
     return options
 
 
-def stored_rows(found: Iterable[InputEntry], selection: RowSelection) -> Iterator[Mapping[str, Any]]:
+def stored_rows(entries: Iterable[InputEntry], selection: RowSelection) -> Iterator[Mapping[str, Any]]:
     """Yield the rows to submit with `definition_options`: all columns, and how the arguments follow from them.
 
     A row that is too large for a task keeps only its id and the columns that later stages need.
@@ -45,7 +45,7 @@ def stored_rows(found: Iterable[InputEntry], selection: RowSelection) -> Iterato
         selection.id_column,
         *(name for text in selection.then_prompts.values() for name in template_of(text).wanted),
     }
-    for entry in found:
+    for entry in entries:
         columns = entry.columns
         arguments = entry.arguments
         if entry.failure:

@@ -50,11 +50,11 @@ class TypedCells:
         """
         arguments = list(arguments)
         self._columns = [
-            (each.name, parsers, each.required, NoneType in members(each.annotation))
-            for each in arguments
-            if (parsers := _parsers(each.annotation))
+            (argument.name, parsers, argument.required, NoneType in members(argument.annotation))
+            for argument in arguments
+            if (parsers := _parsers(argument.annotation))
         ]
-        texts = (each.name for each in arguments if members(each.annotation) in ((str,), (str, NoneType)))
+        texts = (argument.name for argument in arguments if members(argument.annotation) in ((str,), (str, NoneType)))
         self._texts = list(texts) if spreadsheet else []
         self._row = converter_of(row) if arguments else None
 
@@ -69,29 +69,29 @@ class TypedCells:
         Raises:
             InvalidInput: a cell does not fit; the field is the name of the argument, or empty for the whole row.
         """
-        found = cells | {name: str(cells[name]) for name in self._texts if cells.get(name) is not None}
+        converted = cells | {name: str(cells[name]) for name in self._texts if cells.get(name) is not None}
         for name, parsers, required, optional in self._columns:
-            if name not in found:
+            if name not in converted:
                 continue
-            cell = found[name]
+            cell = converted[name]
             try:
-                found[name] = _first_fit(parsers, cell, decimal_comma)
+                converted[name] = _first_fit(parsers, cell, decimal_comma)
             except _Unfit as unfit:
                 if not (cell is None or (isinstance(cell, str) and cell.strip().lower() in _MISSING)):
                     raise InvalidInput(name, f"{cell!r:.80} {unfit}") from None
                 if optional and (required or cell is None):
-                    found[name] = None
+                    converted[name] = None
                 elif not required:
-                    del found[name]
+                    del converted[name]
                 else:
                     advice = f"fill it in, or give the argument {name!r} a default or allow None"
                     raise InvalidInput(name, f"the cell has no value; {advice}") from None
         if self._row is not None:
             try:
-                _checked(_structure, self._row, found, decimal_comma)
+                _checked(_structure, self._row, converted, decimal_comma)
             except _Unfit as unfit:
                 raise InvalidInput("", f"the row {unfit}") from None
-        return found
+        return converted
 
 
 def _first_fit(parsers: list[Parse], cell: Any, decimal_comma: bool) -> Any:
@@ -105,22 +105,24 @@ def _first_fit(parsers: list[Parse], cell: Any, decimal_comma: bool) -> Any:
 
 def _parsers(annotation: Any) -> list[Parse]:
     """Return a parser for each alternative of the type; none if cells are to stay as they are."""
-    options = [each for each in members(annotation) if each is not NoneType]
-    if str in options or any(converter_of(each) is None for each in options):
+    options = [member for member in members(annotation) if member is not NoneType]
+    if str in options or any(converter_of(member) is None for member in options):
         return []
     if len(options) == 1 and options[0] is annotation and annotation in (int, float, bool):
         return [_SCALARS[annotation]]
-    return [partial(_checked, _parser(each), converter_of(annotation)) for each in options]
+    return [partial(_checked, _parser(member), converter_of(annotation)) for member in options]
 
 
 def _parser(kind: Any) -> Parse:
     if get_origin(kind) is Literal:
-        return partial(_choice, {str(each): getattr(each, "value", each) for each in get_args(kind)}, {})
+        return partial(_choice, {str(choice): getattr(choice, "value", choice) for choice in get_args(kind)}, {})
     if not isinstance(kind, type):
         return _structure
     if issubclass(kind, enum.Enum):
-        names = {spelling: each.value for each in kind for spelling in (each.name, f"{kind.__name__}.{each.name}")}
-        return partial(_choice, {str(each.value): each.value for each in kind}, names)
+        names = {
+            spelling: member.value for member in kind for spelling in (member.name, f"{kind.__name__}.{member.name}")
+        }
+        return partial(_choice, {str(member.value): member.value for member in kind}, names)
     if issubclass(kind, datetime):
         return _datetime
     return _SCALARS.get(scalar_type(kind) or kind) or (_text if kind.__name__ in _TEXTS else _structure)
@@ -166,21 +168,21 @@ def _float(cell: Any, decimal_comma: bool) -> float:
 
 
 def _bool(cell: Any, _: bool) -> bool:
-    found = _BOOLEANS.get(str(cell).lower())
-    if found is None:
+    boolean = _BOOLEANS.get(str(cell).lower())
+    if boolean is None:
         raise _Unfit("is not true or false")
-    return found
+    return boolean
 
 
 def _moment(cell: Any, what: str) -> datetime:
     text = str(cell)
     if len(date_parts(text).get("year", "")) == 2:  # noqa: PLR2004  # 85 may be 1985 or 2085
         raise _Unfit(f"has a year of two digits; write {what}")
-    found = parse_datetime(text, partial(_is_day_first, what))
-    if found is None:
+    moment = parse_datetime(text, partial(_is_day_first, what))
+    if moment is None:
         advice = '; in pandas, write JSON with date_format="iso"' if type(cell) is int else ""
         raise _Unfit(f"is not {what}{advice}")
-    return found
+    return moment
 
 
 def _is_day_first(what: str, first: int, second: int) -> bool:

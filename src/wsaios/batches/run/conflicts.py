@@ -53,7 +53,7 @@ class OutputGuard:
         self._wrote_files = wrote_files
         self._answered = answered
         self._out = str(plan.paths.results)
-        self._for_out = [each for each in batches if each.meta.get("out") == self._out]
+        self._for_out = [view for view in batches if view.meta.get("out") == self._out]
         self._last = LastRun("", may_replace=False)
         self.earlier: BatchView | None = None
 
@@ -66,19 +66,19 @@ class OutputGuard:
             is_update = older and newest.definition.reuse
             may_replace = not is_update or await self._records.has_written(decode(newest.id, "batch"))
             self._last = LastRun(newest.id, may_replace)
-        self.earlier = next((each for each in self._batches if each.id == self._last.batch), None)
+        self.earlier = next((view for view in self._batches if view.id == self._last.batch), None)
 
     def is_repeated(self, batch: Batch) -> bool:
         """Return whether the batch was submitted for these files, and no other has been run for them since."""
         return batch.meta.get("out") == self._out and encode(batch.id, "batch") == self._last.batch
 
-    async def check_start(self, found: Batch | None) -> None:
-        """Raise `InvalidInput` if the run needs `overwrite`. `found` is the batch that it would continue."""
+    async def check_start(self, stored: Batch | None) -> None:
+        """Raise `InvalidInput` if the run needs `overwrite`. `stored` is the batch that it would continue."""
         if self._plan.request.overwrites:
             return
-        async with self._telling_cost(found):
-            await self._check_files(found, compare=True)
-            if found is None:
+        async with self._telling_cost(stored):
+            await self._check_files(stored, compare=True)
+            if stored is None:
                 self._check_functions()
 
     async def started(self, batch: Batch) -> None:
@@ -109,18 +109,18 @@ class OutputGuard:
         files = [(path, temp_path(path)) for path in (plan.paths.results, plan.paths.errors)]
         written = Written(name, str(plan.file.path), batch.rows)
         last = LastRun(name, self.is_repeated(batch))
-        await self._records.remember([each for each in files if each[1].exists()], written, last)
+        await self._records.remember([pair for pair in files if pair[1].exists()], written, last)
 
     @asynccontextmanager
-    async def _telling_cost(self, found: Batch | None) -> AsyncIterator[None]:
-        """Add to a refusal whether the ledger has answers for the run. `found` is the batch that it would continue."""
+    async def _telling_cost(self, stored: Batch | None) -> AsyncIterator[None]:
+        """Add to a refusal whether the ledger has answers for the run. `stored` is the batch that it would continue."""
         try:
             yield
         except InvalidInput as error:
             cost = ""
             with suppress(WrongVersion):  # a scheduler of an earlier release cannot count them
                 if self._plan.reuses:
-                    has_answers = (found is not None and found.ended.get(State.SUCCEEDED)) or await self._answered()
+                    has_answers = (stored is not None and stored.ended.get(State.SUCCEEDED)) or await self._answered()
                     cost = "; answers are reused either way" if has_answers else _NO_ANSWERS
             raise error.followed_by(cost) from None
 
@@ -150,7 +150,7 @@ class OutputGuard:
         """Refuse to replace results with those of fewer rows, unless they are only those of a sample."""
         plan = self._plan
         cut = "limit" if self._plan.table.only is None else "sample"
-        of_sample = any(each.id == written.batch and SAMPLE in each.meta for each in self._batches)
+        of_sample = any(view.id == written.batch and SAMPLE in view.meta for view in self._batches)
         if getattr(plan.request, cut) == plan.checked.rows < written.rows and not of_sample:
             shrinks = option(cut, plan.checked.rows) + " shrinks it"
             refuse(plan, f"{path} has the results of {amount(written.rows, 'row')}, and " + shrinks)
@@ -163,15 +163,15 @@ class OutputGuard:
             written = await self._records.writer_elsewhere(path)
         if written is not None and (written.batch or path == self._plan.paths.errors):
             return written
-        writers = [each for each in self._for_out if each.finished]
+        writers = [view for view in self._for_out if view.finished]
         if written is not None and writers:
             return _written_by(writers[0])
         if not compare:
             return None
-        writers += [each for each in self._batches if each.id == own or self._is_my_input(each.meta.get("input"))]
-        for batch in list({each.id: each for each in writers if each.finished}.values())[:_MAX_COMPARED]:
+        writers += [view for view in self._batches if view.id == own or self._is_my_input(view.meta.get("input"))]
+        for batch in list({view.id: view for view in writers if view.finished}.values())[:_MAX_COMPARED]:
             if await self._wrote_files(batch):
-                await self._records.remember([(each, each) for each in self._plan.paths.existing()], _written_by(batch))
+                await self._records.remember([(file, file) for file in self._plan.paths.existing()], _written_by(batch))
                 return _written_by(batch)
         return None
 
@@ -180,7 +180,9 @@ class OutputGuard:
         plan = self._plan
         earlier = self.earlier
         if plan.reuses and earlier is not None and ROW_CONTENT.issuperset(differences(plan.meta(), earlier.meta)):
-            models = {name: each for name, each in plan.revisions.items() if name not in functions_of(earlier.meta)}
+            models = {
+                name: revision for name, revision in plan.revisions.items() if name not in functions_of(earlier.meta)
+            }
             if earlier.meta.get("key") != plan.key and not changes(earlier.meta.get("revisions", {}), models):
                 return  # the same command of a model's batch, on changed rows
         for batch in self._for_out if earlier is None else [earlier, *self._for_out]:

@@ -131,11 +131,11 @@ class BatchRun:
                 plan, self._records, batches, self._wrote_files, partial(answered_rows_on, plan, host.ask)
             )
             await guard.load()
-            found = await self._find(guard)
-            await guard.check_start(None if found is None else found.batch)
-            of_my_input = (each for each in batches if each.meta.get("input") == str(plan.file.path))
-            await self._announce(found, guard.earlier or (None if found else next(of_my_input, None)))
-            batch = await driver.start(found)
+            stored = await self._find(guard)
+            await guard.check_start(None if stored is None else stored.batch)
+            of_my_input = (view for view in batches if view.meta.get("input") == str(plan.file.path))
+            await self._announce(stored, guard.earlier or (None if stored else next(of_my_input, None)))
+            batch = await driver.start(stored)
             await guard.started(batch)
             if guard.earlier is not None and guard.earlier.id != encode(batch.id, "batch"):
                 await self._say_how_to_export(guard.earlier)
@@ -149,35 +149,35 @@ class BatchRun:
 
     async def _batches(self) -> list[BatchView]:
         """Return the newest batches that ``batch run`` has submitted, newest first."""
-        found: list[BatchView] = []
+        views: list[BatchView] = []
         for _ in range(MAX_BATCHES // _PAGE):
-            before = decode(found[-1].id, "batch") if found else 0
+            before = decode(views[-1].id, "batch") if views else 0
             page = await self._scheduler.ask(ListBatches(_PAGE, before, states=["sealed"]))
-            found += page
+            views += page
             if len(page) < _PAGE:
                 break
-        return [each for each in found if "out" in each.meta]
+        return [view for view in views if "out" in view.meta]
 
     async def _find(self, guard: OutputGuard) -> FoundBatch | None:
         """Return the batch to continue. One that mixes two servers or versions of code serves only its own file."""
-        found = await self._driver.find(guard.is_repeated)
-        if found is None:
+        stored = await self._driver.find(guard.is_repeated)
+        if stored is None:
             return None
-        batch = found.batch
+        batch = stored.batch
         if not guard.is_repeated(batch) and await self._records.is_mixed(batch.id):
             name = encode(batch.id, "batch")
             self._listener.note(f"{name} was resumed with another address or other code, so it is not continued")
             return None
-        runs_rows = found.has_work or self._plan.request.retry_failed
+        runs_rows = stored.has_work or self._plan.request.retry_failed
         if runs_rows and changes(earlier_revisions(self._plan, batch.meta), self._plan.revisions):
             await self._records.mark_mixed(batch.id)
-        return found
+        return stored
 
-    async def _announce(self, found: FoundBatch | None, earlier: BatchView | None) -> None:
+    async def _announce(self, stored: FoundBatch | None, earlier: BatchView | None) -> None:
         """Say what has changed. A batch records only the address and code that it started with, not later ones."""
         if earlier is not None and await self._records.is_mixed(decode(earlier.id, "batch")):
             earlier = replace(earlier, meta={**earlier.meta, "revisions": {}})
-        await self._driver.announce(found, earlier)
+        await self._driver.announce(stored, earlier)
 
     async def _say_how_to_export(self, earlier: BatchView) -> None:
         state = ", paused" if (await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))).paused else ""
@@ -219,7 +219,9 @@ class BatchRun:
             self._plan, driver.batch, driver.before, completed=self._completed, seconds=seconds, ledger=self._url
         )
         summary = replace(
-            summary, provider_batches=tuple(each.id for each in driver.provider.batches), cascade=driver.cascade.view
+            summary,
+            provider_batches=tuple(provider_batch.id for provider_batch in driver.provider.batches),
+            cascade=driver.cascade.view,
         )
         summary = replace(summary, out=str(self._paths.results), errors=summary.errors and str(self._paths.errors))
         if not self._scheduler.runs_here:

@@ -55,7 +55,9 @@ class WrittenFiles:
             value = await self._get(await asyncio.to_thread(_key, path, path))
         except OSError as error:
             raise InvalidInput(option("out"), f"{path} cannot be read: {error.strerror or error}") from error
-        return None if value is None else Written() if value == _YES else msgspec.json.decode(value, type=Written)
+        if value is None:
+            return None
+        return Written() if value == _YES else msgspec.json.decode(value, type=Written)
 
     async def writer_elsewhere(self, path: Path) -> Written | None:
         """Return who wrote an unedited file in the folder from which it and the input were moved or copied."""

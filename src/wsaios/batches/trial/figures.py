@@ -46,7 +46,7 @@ def label_figures(table: ConfusionTable, labels: Sequence[str]) -> tuple[LabelFi
         f1 = 2 * right / (wanted + answered) if wanted + answered else None
         return LabelFigures(label, wanted, right, *share_of(right, wanted), answered, *share_of(right, answered), f1)
 
-    return tuple(sorted(map(figures, labels), key=lambda each: (each.f1 is None, each.f1, -each.rows)))
+    return tuple(sorted(map(figures, labels), key=lambda label: (label.f1 is None, label.f1, -label.rows)))
 
 
 def with_label_figures(accuracy: Accuracy, table: ConfusionTable, labels: Sequence[str]) -> Accuracy:
@@ -56,9 +56,10 @@ def with_label_figures(accuracy: Accuracy, table: ConfusionTable, labels: Sequen
     for (right, answer), count in table.items():
         expected[right] += count
         given[answer] += count
-    chance = sum(count * given[each] for each, count in expected.items()) / accuracy.rows**2
-    ((commonest, rows),), figures = expected.most_common(1), label_figures(table, labels)
-    scores = [each.f1 for each in figures if each.f1 is not None]
+    chance = sum(count * given[label] for label, count in expected.items()) / accuracy.rows**2
+    commonest, rows = expected.most_common(1)[0]
+    figures = label_figures(table, labels)
+    scores = [label.f1 for label in figures if label.f1 is not None]
     return replace(
         accuracy,
         labels=figures,

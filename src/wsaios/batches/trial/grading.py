@@ -64,7 +64,7 @@ class Grader(msgspec.Struct, frozen=True):
         # A column of numbered labels with empty cells is often stored as 1.0, 2.0 and so on.
         is_list = self.several and isinstance(cell, str) and "," in cell
         number = None if is_list else self._number(cell)
-        return next((each for each in self.labels if number is not None and self._number(each) == number), None)
+        return next((label for label in self.labels if number is not None and self._number(label) == number), None)
 
     def items(self, value: object) -> Labels:
         """Return an answer or an expected one as texts: its labels in their own order, or else itself."""
@@ -99,7 +99,7 @@ class Grader(msgspec.Struct, frozen=True):
         if answer is None or expected is None:
             return answer is expected
         # pandas stores a date as its midnight.
-        given, right = (as_text(each).removesuffix("T00:00:00") for each in (answer, expected))
+        given, right = (as_text(side).removesuffix("T00:00:00") for side in (answer, expected))
         return find_label(given, [right]) is not None
 
     def _has_same_parts(self, answer: list[Any] | dict[str, Any], expected: object) -> bool:
@@ -152,7 +152,7 @@ class Score:
         )
         if not (rows := correct + self._wrong.total()):
             return None
-        found = Accuracy(
+        overall = Accuracy(
             rows,
             correct,
             correct / rows,
@@ -163,7 +163,7 @@ class Score:
             without_field=self.without_field,
         )
         labels = self._grader.labels
-        return with_label_figures(found, self._right + self._wrong, labels) if labels else found
+        return with_label_figures(overall, self._right + self._wrong, labels) if labels else overall
 
     def _rows_of(self, model: str) -> ModelRows:
         right, wrong, ungraded = (self._outcomes[model, outcome] for outcome in (True, False, None))

@@ -81,42 +81,60 @@ def trial_lines(
     """Yield the summary's lines on a trial. With `whole`, they have all labels and the confusion table."""
     if examples:
         yield "some answers:"
-        yield from (f"  row {each.row}: {each.input} -> {each.answer}" for each in examples)
+        yield from (f"  row {example.row}: {example.input} -> {example.answer}" for example in examples)
     if accuracy is not None:
-        graded = f"{accuracy.correct:,} of the {amount(accuracy.rows, 'row')} with an expected answer"
-        yield f"accuracy: {accuracy.share:.1%} (95% interval: {accuracy.low:.1%} to {accuracy.high:.1%}), {graded}"
-        for each in accuracy.confusions:
-            outcome = "failed" if each.answer is None else f"got {_shortened(each.answer) or 'nothing'}"
-            yield f"  {amount(each.rows, 'row')}: expected {_shortened(each.expected) or 'nothing'}, {outcome}"
+        yield from _accuracy_lines(accuracy)
         if accuracy.labels:
-            yield overall_line(accuracy)
-            yield from (f"  {line}" for line in aligned(label_table(accuracy)[: None if whole else SHOWN_LABELS + 1]))
-            if whole:
-                yield "confusion table:"
-                yield from (f"  {line}" for line in aligned(confusion_table(accuracy)))
-            elif (more := len(accuracy.labels) - SHOWN_LABELS) > 0:
-                yield f"  and {amount(more, 'further label')}; the worst are shown"
+            yield from _label_lines(accuracy, whole=whole)
         yield from _scope_lines(accuracy)
     if projection is not None:
-        used = amount(projection.tokens, "token")
-        if projection.cost is None:
-            used += ", at an unknown price"
-        else:
-            used = f"{format_money(projection.cost, projection.cost_usd)} for {used}"
-        basis = f"at the average of {amount(projection.measured_rows, 'paid row')}"
-        if projection.length_ratio != 1:
-            basis += f", corrected because the whole input's prompts are {projection.length_ratio:g} times as long"
-        yield f"projected cost of all {projection.rows:,} rows: about {used} ({basis})"
+        yield _projection_line(projection)
+
+
+def _accuracy_lines(accuracy: Accuracy) -> Iterator[str]:
+    """Yield the share of correct rows, and the commonest mistakes."""
+    graded = f"{accuracy.correct:,} of the {amount(accuracy.rows, 'row')} with an expected answer"
+    yield f"accuracy: {accuracy.share:.1%} (95% interval: {accuracy.low:.1%} to {accuracy.high:.1%}), {graded}"
+    for confusion in accuracy.confusions:
+        expected = _shortened(confusion.expected) or "nothing"
+        outcome = "failed" if confusion.answer is None else f"got {_shortened(confusion.answer) or 'nothing'}"
+        yield f"  {amount(confusion.rows, 'row')}: expected {expected}, {outcome}"
+
+
+def _label_lines(accuracy: Accuracy, *, whole: bool) -> Iterator[str]:
+    """Yield the figures of the worst labels, or with `whole` those of all labels and the confusion table."""
+    yield overall_line(accuracy)
+    header, *labels = label_table(accuracy)
+    shown = labels if whole else labels[:SHOWN_LABELS]
+    yield from (f"  {line}" for line in aligned([header, *shown]))
+    if hidden := len(labels) - len(shown):
+        yield f"  and {amount(hidden, 'further label')}; the worst are shown"
+    if whole:
+        yield "confusion table:"
+        yield from (f"  {line}" for line in aligned(confusion_table(accuracy)))
+
+
+def _projection_line(projection: Projection) -> str:
+    tokens = amount(projection.tokens, "token")
+    if projection.cost is None:
+        used = f"{tokens}, at an unknown price"
+    else:
+        used = f"{format_money(projection.cost, projection.cost_usd)} for {tokens}"
+    basis = f"at the average of {amount(projection.measured_rows, 'paid row')}"
+    if projection.length_ratio != 1:
+        basis += f", corrected because the whole input's prompts are {projection.length_ratio:g} times as long"
+    return f"projected cost of all {projection.rows:,} rows: about {used} ({basis})"
 
 
 def _scope_lines(accuracy: Accuracy) -> Iterator[str]:
     """Say which rows the figures describe."""
-    for each in accuracy.models:
-        if each.graded:
-            yield f"{each.model} answered {each.graded:,} of the graded rows, and {each.correct:,} of those are correct"
+    for model in accuracy.models:
+        if model.graded:
+            answered = f"{model.model} answered {model.graded:,} of the graded rows"
+            yield f"{answered}, and {model.correct:,} of those are correct"
         else:
-            rest = f"so the accuracy says nothing about its {amount(each.rows, 'answer')}"
-            yield f"{each.model} answered none of the graded rows, {rest}"
+            rest = f"so the accuracy says nothing about its {amount(model.rows, 'answer')}"
+            yield f"{model.model} answered none of the graded rows, {rest}"
     if accuracy.ungraded:
         yield f"these figures say nothing about the {amount(accuracy.ungraded, 'row')} without an expected answer"
 
@@ -131,17 +149,17 @@ def overall_line(accuracy: Accuracy) -> str:
 def label_table(accuracy: Accuracy) -> list[list[str]]:
     """Return a header, and the cells of each label."""
     lines = [["label", "rows", "precision (95% interval)", "recall (95% interval)", "F1"]]
-    for each in accuracy.labels:
-        precision = _interval(each.precision, each.precision_low, each.precision_high)
-        lines.append([_shortened(each.label), f"{each.rows:,}", precision, recall_text(each), _score(each.f1)])
+    for label in accuracy.labels:
+        precision = _interval(label.precision, label.precision_low, label.precision_high)
+        lines.append([_shortened(label.label), f"{label.rows:,}", precision, recall_text(label), _score(label.f1)])
     return lines
 
 
 def confusion_table(score: Accuracy) -> list[list[str]]:
     """Return a line for each expected answer and a column for each given one, or if those are many, list the cells."""
     cells = {
-        (each.expected or "(none)", "(failed)" if each.answer is None else each.answer or "(none)"): f"{each.rows:,}"
-        for each in score.table
+        (cell.expected or "(none)", "(failed)" if cell.answer is None else cell.answer or "(none)"): f"{cell.rows:,}"
+        for cell in score.table
     }
     expected = dict.fromkeys(right for right, _ in cells)
     given = expected | dict.fromkeys(answer for _, answer in cells)
@@ -151,9 +169,9 @@ def confusion_table(score: Accuracy) -> list[list[str]]:
     return [["expected \\ answer", *given], *lines]
 
 
-def recall_text(found: LabelRecall) -> str:
+def recall_text(label: LabelRecall) -> str:
     """Return a label's recall with its interval."""
-    return _interval(found.recall, found.recall_low, found.recall_high)
+    return _interval(label.recall, label.recall_low, label.recall_high)
 
 
 def aligned(table: Sequence[Sequence[str]]) -> list[str]:

@@ -50,12 +50,12 @@ class Trial(msgspec.Struct, frozen=True):
 
     def meta(self, numbers: Sequence[int]) -> dict[str, object]:
         """Return what a batch of these rows records, so that it can be graded and its cost projected later."""
-        found: dict[str, object] = {}
+        meta: dict[str, object] = {}
         if self.column is not None:
-            found[EXPECT] = msgspec.to_builtins(_Expected(self.column, self.grader))
+            meta[EXPECT] = msgspec.to_builtins(_Expected(self.column, self.grader))
         if self.lengths:
-            found[LENGTHS] = [fmean(self.lengths[number - 1] for number in numbers), fmean(self.lengths)]
-        return found
+            meta[LENGTHS] = [fmean(self.lengths[number - 1] for number in numbers), fmean(self.lengths)]
+        return meta
 
 
 class _Expected(msgspec.Struct, frozen=True):
@@ -66,10 +66,10 @@ class _Expected(msgspec.Struct, frozen=True):
 def trial_in(meta: Mapping[str, object], rows: int) -> Trial | None:
     """Return the trial of a batch that has recorded a column of expected answers. The answers are in its inputs."""
     try:
-        found = msgspec.convert(meta.get(EXPECT), _Expected)
+        expected = msgspec.convert(meta.get(EXPECT), _Expected)
     except msgspec.ValidationError:  # it is absent, or the submitter has used the key for something else
         return None
-    return Trial(rows, sample_in(meta, rows), {}, found.grader, found.column)
+    return Trial(rows, sample_in(meta, rows), {}, expected.grader, expected.column)
 
 
 def name_in(values: Mapping[str, object], column: str) -> str:
@@ -84,10 +84,10 @@ def draw(rows: int, size: int | None, preferred: Collection[int] = ()) -> list[i
 
 def sample_in(meta: Mapping[str, object], rows: int) -> list[int] | None:
     """Return the input's row number for each of a batch's `rows`, if the batch is a sample."""
-    found = meta.get(SAMPLE)
+    numbers = meta.get(SAMPLE)
     # A program that submits a batch may use the key for something else.
-    is_sample = isinstance(found, list) and len(found) == rows and all(type(each) is int for each in found)
-    return found if is_sample and isinstance(found, list) else None
+    is_sample = isinstance(numbers, list) and len(numbers) == rows and all(type(number) is int for number in numbers)
+    return numbers if is_sample and isinstance(numbers, list) else None
 
 
 def check_sample(size: int | None, cheap_model: str | None) -> None:
