@@ -106,17 +106,17 @@ class AccessConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def limits(self) -> tuple[Limit, ...]:
         """Return the scheduler's limits that enforce the quotas on running work."""
-        found = []
+        limits = []
         for tenant, quota in self.quotas.items():
             given = {TASKS: quota.running, "cpu": quota.cpu, "memory_mb": quota.memory_mb}
             running = {unit: float(most) for unit, most in given.items() if most is not None}
-            found.append(Limit(f"tenant:{tenant}", running))
-        return tuple(limit for limit in found if limit.bounds)
+            limits.append(Limit(f"tenant:{tenant}", running))
+        return tuple(limit for limit in limits if limit.bounds)
 
     def caps(self) -> dict[str, Cap | None]:
         """Return the scheduler's caps that enforce the quotas on tokens and cost; empty if there are none."""
-        found = {name: Cap.of(each.tokens, each.cost, each.period or "month") for name, each in self.quotas.items()}
-        return found if any(found.values()) else {}
+        caps = {name: Cap.of(quota.tokens, quota.cost, quota.period or "month") for name, quota in self.quotas.items()}
+        return caps if any(caps.values()) else {}
 
 
 def access_config(path: str, table: object) -> AccessConfig:
@@ -147,7 +147,7 @@ def access_config(path: str, table: object) -> AccessConfig:
 def request_rate(field: str, text: str) -> Rate:
     """Parse a request limit, such as ``100/s`` or ``5000/10m``, or raise `InvalidInput`."""
     rate = rate_of(field, text)
-    if rate.burst is not None or not all(each >= 1 and each.is_integer() for each in (rate.amount, rate.per_s)):
+    if rate.burst is not None or not all(number >= 1 and number.is_integer() for number in (rate.amount, rate.per_s)):
         raise InvalidInput(field, f"must be whole requests in whole seconds, such as 100/s or 5000/10m, not {text!r}")
     return rate
 

@@ -92,9 +92,12 @@ def parse_address(url: str, schemes: tuple[str, ...] = REDIS + AMQP) -> Address:
     """Parse an address. Raises `ValueError`, whose text continues a sentence about the address."""
     nodes = _split(url, schemes)
     first = nodes[0]
-    known = (
-        _AMQP_OPTIONS if first.scheme in AMQP else _SENTINEL_OPTIONS if first.scheme == "sentinel" else _REDIS_OPTIONS
-    )
+    if first.scheme in AMQP:
+        known = _AMQP_OPTIONS
+    elif first.scheme == "sentinel":
+        known = _SENTINEL_OPTIONS
+    else:
+        known = _REDIS_OPTIONS
     options = {name: _parse_option(name, text, known) for node in nodes for name, text in parse_qsl(node.query)}
     tls = _uses_tls(first.scheme, options)
     if first.scheme in AMQP:
@@ -120,7 +123,7 @@ def _split(url: str, schemes: tuple[str, ...]) -> list[SplitResult]:
     texts = url.rstrip(";").split(";") if url.startswith("sentinel://") else [url]
     try:
         nodes = [urlsplit(text) for text in texts]
-        if {node.scheme for node in nodes} in [{each} for each in schemes] and all(map(_is_complete, nodes, texts)):
+        if {node.scheme for node in nodes} in [{scheme} for scheme in schemes] and all(map(_is_complete, nodes, texts)):
             return nodes
     except ValueError:
         pass

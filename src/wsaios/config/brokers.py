@@ -28,11 +28,11 @@ def address_of(path: str, url: str, variable: str | None, schemes: tuple[str, ..
     if variable is None:
         _check_files(path, _check(path, url, schemes))
         return url
-    found = os.environ.get(variable, "").strip()
-    if not found:
+    address = os.environ.get(variable, "").strip()
+    if not address:
         raise InvalidInput(f"{path}_env", f"the environment variable {variable} is not set")
-    _check_files(f"{path}_env", _check(f"{path}_env", found, schemes, f"the environment variable {variable} "))
-    return found
+    _check_files(f"{path}_env", _check(f"{path}_env", address, schemes, f"the environment variable {variable} "))
+    return address
 
 
 def _check(path: str, url: str, schemes: tuple[str, ...], subject: str = "") -> Address:

@@ -58,14 +58,14 @@ def celery_config(path: str, section: object) -> dict[str, CeleryApp]:
 
 def with_app_lanes(lanes: Mapping[str, LaneConfig], apps: Mapping[str, CeleryApp]) -> dict[str, LaneConfig]:
     """Return `lanes` and a lane for each application. Raises `InvalidInput` if a lane or task name is in use."""
-    found = dict(lanes)
+    all_lanes = dict(lanes)
     routed = routes_of(lanes)
     for name, app in apps.items():
         place = key_path("celery", name)
-        if name in found or name in _BUILT_IN_LANES:
+        if name in all_lanes or name in _BUILT_IN_LANES:
             raise InvalidInput(place, "a lane already has this name; choose another")
         for task in app.tasks:
             if routed.setdefault(check_name(f"{place}.tasks", task), name) != name:
                 raise InvalidInput(f"{place}.tasks", f"{task!r} is already in lane {routed[task]!r}")
-        found[name] = LocalLane(app.slots, kind="async", handlers=app.tasks)
-    return found
+        all_lanes[name] = LocalLane(app.slots, kind="async", handlers=app.tasks)
+    return all_lanes

@@ -62,10 +62,10 @@ def diff_lines(before: Document, after: Document) -> list[str]:
 
 def _values(path: str, value: object) -> Iterator[tuple[str, str]]:
     if isinstance(value, Mapping) and value:
-        for key, each in value.items():
-            yield from _values(key_path(path, key), each)
-    elif isinstance(value, list) and value and all(isinstance(each, Mapping) for each in value):
-        for index, each in enumerate(value):
-            yield from _values(f"{path}[{index}]", each)
+        for key, member in value.items():
+            yield from _values(key_path(path, key), member)
+    elif isinstance(value, list) and value and all(isinstance(member, Mapping) for member in value):
+        for index, member in enumerate(value):
+            yield from _values(f"{path}[{index}]", member)
     else:
         yield path, msgspec.json.encode(value).decode()

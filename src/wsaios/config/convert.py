@@ -76,12 +76,18 @@ def _nested(path: str, value: object, annotation: Any, parse: Parser | None) -> 
     """Convert the tables in a field's value. Any other value is left for msgspec to check."""
     origin = get_origin(annotation)
     members = get_args(annotation)
-    kinds = [each for each in (annotation, *members) if isinstance(each, type) and issubclass(each, msgspec.Struct)]
+    kinds = [
+        candidate
+        for candidate in (annotation, *members)
+        if isinstance(candidate, type) and issubclass(candidate, msgspec.Struct)
+    ]
     if not kinds or (value is None and type(None) in members):
         return value
     parse = parse or partial(convert, kind=kinds[0])
     if origin is dict:
-        return {key: parse(key_path(path, key), each) for key, each in check_table(path, value).items()}
+        return {key: parse(key_path(path, key), table) for key, table in check_table(path, value).items()}
     if origin is not tuple:
         return parse(path, value)
-    return [parse(f"{path}[{at}]", each) for at, each in enumerate(value)] if isinstance(value, list | tuple) else value
+    return (
+        [parse(f"{path}[{at}]", table) for at, table in enumerate(value)] if isinstance(value, list | tuple) else value
+    )

@@ -63,7 +63,7 @@ class Config(msgspec.Struct, frozen=True):
     @property
     def own_prices(self) -> list[Price | None]:
         """The prices of ``[prices]`` and of the models."""
-        return [*self.prices.values(), *(each.price for each in self.models.values())]
+        return [*self.prices.values(), *(model.price for model in self.models.values())]
 
     @property
     def file(self) -> Path:

@@ -50,8 +50,8 @@ def _pairs(rows: list[list[str]]) -> list[tuple[str, str]]:
         is_only_label = at == 0 and label == 0 and not any(names[1:])
         if is_only_label or "description" in (names[1:] if label is None else names):
             description = names.index("description") if "description" in names else len(names)
-            cells = [dict(enumerate(each)) for each in rows[at + 1 :]]
-            return [(each.get(label or 0, ""), each.get(description, "")) for each in cells]
+            cells = [dict(enumerate(row)) for row in rows[at + 1 :]]
+            return [(row.get(label or 0, ""), row.get(description, "")) for row in cells]
     return [(label, ", ".join(filter(None, rest))) for label, *rest in rows]
 
 
@@ -59,13 +59,14 @@ def _text_rows(lines: list[str]) -> list[list[str]]:
     if lines and (lines[0] in {"[", "{"} or lines[0].startswith(('["', '{"'))):
         raise InvalidInput("", "this looks like JSON; write one label on each line")
     rows = []
-    lines_with = cache(lambda separator: sum(separator in each for each in lines))
+    lines_with = cache(lambda separator: sum(separator in line for line in lines))
     for line in lines:
         if quoted := _QUOTED.fullmatch(line):
             label = quoted[1].replace('""', '"')
             description = quoted[2] or ""
         else:
-            label, description, *_ = *_SEPARATOR.split(line, 1), ""
+            label, *rest = _SEPARATOR.split(line, 1)
+            description = rest[0] if rest else ""
             # A comma or a dash that most lines have may start a description.
             other = None if description else _OTHER_SEPARATORS.search(line)
             if len(lines) == 1 or line.startswith('"') or (other and 2 * lines_with(other[0]) > len(lines)):
@@ -79,7 +80,7 @@ def _csv_rows(lines: list[str]) -> list[list[str]]:
     if lines and lines[0].lower().startswith("sep="):
         lines = lines[1:]
     # The separator is the one that most often comes first in a line, outside quotes.
-    first = [found[0] for line in lines if (found := re.search(r"[,;\t]", re.sub(r'"[^"]*"', "", line)))]
+    first = [match[0] for line in lines if (match := re.search(r"[,;\t]", re.sub(r'"[^"]*"', "", line)))]
     delimiter = max(",;\t", key=first.count)
     rows = csv.reader((line + "\n" for line in lines), delimiter=delimiter, skipinitialspace=True, strict=True)
     return [[cell.strip() for cell in row] for row in rows]

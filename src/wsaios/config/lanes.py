@@ -74,10 +74,10 @@ class RemoteLane(msgspec.Struct, frozen=True):
         if self.ray is not None:
             # Anyone who can reach an actor can already run any code on the cluster.
             return b""
-        found = os.environ.get(self.secret_env or SECRET_VARIABLE, "")
-        if self.secret_env and not found:
+        secret = os.environ.get(self.secret_env or SECRET_VARIABLE, "")
+        if self.secret_env and not secret:
             raise InvalidInput("secret_env", f"the environment variable {self.secret_env} is not set")
-        return os.fsencode(found)
+        return os.fsencode(secret)
 
 
 LaneConfig = LocalLane | RemoteLane
@@ -116,14 +116,14 @@ def local_lanes(lanes: Mapping[str, LaneConfig], given: Sequence[LaneSpec] = ())
     Raises:
         InvalidInput: a lane that is given in code is remote in the file.
     """
-    found = {lane.name: lane for lane in given}
+    specs = {lane.name: lane for lane in given}
     for name, lane in lanes.items():
         if isinstance(lane, LocalLane):
-            before = found.get(name, LaneSpec(name, lane.slots))
-            found[name] = replace(before, slots=lane.slots, kind=lane.kind or before.kind)
-        elif name in found:
+            before = specs.get(name, LaneSpec(name, lane.slots))
+            specs[name] = replace(before, slots=lane.slots, kind=lane.kind or before.kind)
+        elif name in specs:
             raise InvalidInput(f"lanes[{name!r}]", "it is remote in the configuration file; remove it from the code")
-    return tuple(found.values())
+    return tuple(specs.values())
 
 
 def routes_of(lanes: Mapping[str, LaneConfig]) -> dict[str, str]:

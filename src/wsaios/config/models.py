@@ -179,7 +179,7 @@ def model_config(path: str, table: object) -> ModelConfig:
     _check_server(path, config)
     if config.endpoints and config.base_url is not None:
         raise InvalidInput(key_path(path, "base_url"), "give either base_url or endpoints")
-    if config.endpoints and not any(each.weight for each in config.endpoints):
+    if config.endpoints and not any(endpoint.weight for endpoint in config.endpoints):
         raise InvalidInput(key_path(path, "endpoints"), "at least one must have a weight above 0")
     if config.api == "embeddings" and config.system is not None:
         raise InvalidInput(key_path(path, "system"), "an embedding model takes no system text")
@@ -207,8 +207,12 @@ def with_backend(name: str, table: Mapping[str, Any]) -> Mapping[str, Any]:
         return table
     endpoints = table.get("endpoints")
     endpoints = endpoints if isinstance(endpoints, list | tuple) else ()
-    names = [table.get("model"), *(each.get("model") for each in endpoints if isinstance(each, Mapping)), name]
-    backend = next(filter(None, (backend_in(str(each)) for each in names)), None)
+    names = [
+        table.get("model"),
+        *(endpoint.get("model") for endpoint in endpoints if isinstance(endpoint, Mapping)),
+        name,
+    ]
+    backend = next(filter(None, (backend_in(str(model_name)) for model_name in names)), None)
     if backend is None:
         return table
 
@@ -217,7 +221,7 @@ def with_backend(name: str, table: Mapping[str, Any]) -> Mapping[str, Any]:
         return {**settings, "model": name_on_server(model, backend)} if isinstance(model, str) else settings
 
     plain = {**without_prefix(table), "backend": backend}
-    return plain | {"endpoints": [without_prefix(each) for each in endpoints]} if endpoints else plain
+    return plain | {"endpoints": [without_prefix(endpoint) for endpoint in endpoints]} if endpoints else plain
 
 
 def check_key_files(models: Mapping[str, ModelConfig], own: Mapping[str, Any]) -> None:
@@ -227,8 +231,8 @@ def check_key_files(models: Mapping[str, ModelConfig], own: Mapping[str, Any]) -
     """
     for name, model in models.items():
         table = own.get(name, {})
-        allowed = {None, *(each.get("api_key_file") for each in (table, *table.get("endpoints", ())))}
-        if not {model.api_key_file, *(each.api_key_file for each in model.endpoints)} <= allowed:
+        allowed = {None, *(settings.get("api_key_file") for settings in (table, *table.get("endpoints", ())))}
+        if not {model.api_key_file, *(endpoint.api_key_file for endpoint in model.endpoints)} <= allowed:
             reason = "cannot be set over the network; put it into each node's own configuration file"
             raise InvalidInput(key_path(key_path("models", name), "api_key_file"), reason)
 
@@ -297,7 +301,7 @@ def _check_backend(path: str, config: ModelConfig, given: Mapping[str, object]) 
             f'must be "openai", "anthropic", "system-one", "transformers" or "{_OWN_CLASS}", not {config.backend!r:.80}'
         )
         raise InvalidInput(key_path(path, "backend"), reason)
-    if kind != OPENAI and kind in ON_SERVER and any(each.online_model for each in config.endpoints):
+    if kind != OPENAI and kind in ON_SERVER and any(endpoint.online_model for endpoint in config.endpoints):
         raise InvalidInput(key_path(path, "endpoints"), "online_model applies only to the openai backend")
     if kind == ANTHROPIC and config.api not in {None, "chat"}:
         raise InvalidInput(key_path(path, "api"), 'must be "chat", because Anthropic has no other API')

@@ -51,11 +51,13 @@ class Price(msgspec.Struct, frozen=True):
 
 def check_one_currency(field: str, prices: Iterable[Price | None]) -> None:
     """Raise `InvalidInput` if the prices declare different currencies."""
-    found = sorted({each.currency for each in prices if each is not None and each.currency and not each.free})
-    if len(found) > 1:
-        raise InvalidInput(field, f"costs are added up, so all prices need one currency, not {' and '.join(found)}")
+    currencies = sorted({price.currency for price in prices if price is not None and price.currency and not price.free})
+    if len(currencies) > 1:
+        raise InvalidInput(
+            field, f"costs are added up, so all prices need one currency, not {' and '.join(currencies)}"
+        )
 
 
 def all_in_dollars(prices: Iterable[Price | PriceList | None]) -> bool:
     """Return whether costs at these prices may be added to costs in US dollars."""
-    return all(each is None or each.free or each.currency == USD for each in prices)
+    return all(price is None or price.free or price.currency == USD for price in prices)

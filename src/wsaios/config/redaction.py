@@ -24,9 +24,9 @@ _PUBLIC: Final = frozenset({"rules", "schema", "limits"})
 def redacted(value: Any, keys: tuple[str, ...] = ()) -> Any:
     """Return a copy in which `REDACTED` replaces each secret. `keys` lead from the top of the file to `value`."""
     if isinstance(value, dict):
-        return {key: redacted(each, (*keys, key)) for key, each in value.items()}
+        return {key: redacted(member, (*keys, key)) for key, member in value.items()}
     if isinstance(value, list):
-        return [redacted(each, keys) for each in value]
+        return [redacted(member, keys) for member in value]
     if not isinstance(value, str):
         return value
     text = _USER.sub(f"{REDACTED}@", value)
@@ -48,10 +48,12 @@ def restored(value: Any, own: Any, keys: tuple[str, ...] = (), path: str = "") -
     """
     if isinstance(value, dict):
         table = own if isinstance(own, dict) else {}
-        return {key: restored(each, table.get(key), (*keys, key), key_path(path, key)) for key, each in value.items()}
+        return {
+            key: restored(member, table.get(key), (*keys, key), key_path(path, key)) for key, member in value.items()
+        }
     if isinstance(value, list):
         items = dict(enumerate(own if isinstance(own, list) else ()))
-        return [restored(each, items.get(index), keys, f"{path}[{index}]") for index, each in enumerate(value)]
+        return [restored(member, items.get(index), keys, f"{path}[{index}]") for index, member in enumerate(value)]
     if not (isinstance(value, str) and REDACTED in value):
         return value
     if redacted(own, keys) != value:

@@ -22,20 +22,20 @@ _by_source: Final[dict[object, frozenset[str]]] = {}
 
 def add_secrets(values: Iterable[str], source: object = None) -> None:
     """Record secrets. If they have a `source`, such as a key that is renewed, they replace its earlier ones."""
-    stripped = (each.strip() for each in values)
-    long = [each for each in stripped if len(each) >= (_LEAST_LETTERS if each.isalpha() else _LEAST_CHARS)]
-    forms = frozenset(form for each in long for form in (each, quote(each, safe="", errors="replace")))
+    stripped = (value.strip() for value in values)
+    long = [secret for secret in stripped if len(secret) >= (_LEAST_LETTERS if secret.isalpha() else _LEAST_CHARS)]
+    forms = frozenset(form for secret in long for form in (secret, quote(secret, safe="", errors="replace")))
     _by_source[source] = forms if source else forms.union(_by_source.get(None, ()))
 
 
 def add_settings(value: Any, keys: tuple[str, ...] = ()) -> None:
     """Record the secrets in settings, and in the variables that they name. `keys` lead from the top of the file."""
     if isinstance(value, dict):
-        for key, each in value.items():
-            add_settings(each, (*keys, str(key)))
+        for key, member in value.items():
+            add_settings(member, (*keys, str(key)))
     elif isinstance(value, list | tuple):
-        for each in value:
-            add_settings(each, keys)
+        for member in value:
+            add_settings(member, keys)
     elif isinstance(value, str) and any(key.endswith("_env") and key != "runtime_env" for key in keys):
         _variables.add(value)
         _add_value(os.environ.get(value, ""), is_secret=True)
@@ -51,14 +51,14 @@ def add_environment() -> None:
 
 def without_secrets(text: str) -> str:
     """Return a text in which `REDACTED` replaces each recorded secret."""
-    found = [each for secrets in tuple(_by_source.values()) for each in secrets if each in text]
-    for secret in sorted(found, key=len, reverse=True):
+    present = [secret for secrets in tuple(_by_source.values()) for secret in secrets if secret in text]
+    for secret in sorted(present, key=len, reverse=True):
         text = text.replace(secret, REDACTED)
     return text
 
 
 def _add_value(value: str, *, is_secret: bool) -> None:
     """Record the credentials in a URL. Of any other secret, record each word too, as in ``Bearer TOKEN``."""
-    found = [form for match in _IN_URL.findall(value) for each in match for form in (each, unquote(each))]
-    if found or is_secret:
-        add_secrets(found or [value, *value.split()])
+    credentials = [form for match in _IN_URL.findall(value) for group in match for form in (group, unquote(group))]
+    if credentials or is_secret:
+        add_secrets(credentials or [value, *value.split()])

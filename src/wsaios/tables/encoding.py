@@ -82,7 +82,9 @@ def likely_encoding(data: bytes) -> str | None:
     if _KOREAN.search(korean := data.decode("euc_kr", "replace")) and not re.search("[一-鿿\ufffd]", korean[:-1]):
         return "cp949"
     chinese = _NON_ASCII.findall(data.decode("gb18030", "replace").removesuffix("\ufffd"))
-    common = sum(bool(_COMMON_CHINESE.fullmatch(each.encode("gb18030"))) for each in chinese if each != "\ufffd")
+    common = sum(
+        bool(_COMMON_CHINESE.fullmatch(character.encode("gb18030"))) for character in chinese if character != "\ufffd"
+    )
     # Two accented capitals inside a word, as in DESCRIÇÃO, are also one common Chinese character.
     common -= len(_PAIR_IN_WORD.findall(data))
     if chinese and common >= _MIN_SHARE * len(chinese):

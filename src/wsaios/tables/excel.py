@@ -81,7 +81,7 @@ def sheet_rows(
         raise _too_large(source, max_bytes)
     names = names + [""] * (width - len(names))
     data = lines[index + 1 :]
-    header = Header(Record(line, names), source, wanted, findings, filled_unnamed(names, (each for _, each in data)))
+    header = Header(Record(line, names), source, wanted, findings, filled_unnamed(names, (cells for _, cells in data)))
     used = {at + 1 for name, at in zip(header.names, header.indexes, strict=True) if not wanted or name in wanted}
     for _, cells in data:
         cells.extend([""] * (width - len(cells)))
@@ -154,7 +154,7 @@ def _read(
     max_bytes: int | None,
 ) -> tuple[str, list[_Line]]:
     with zipfile.ZipFile(stream) as archive:
-        if sum(each.file_size for each in archive.infolist()) > MAX_UNPACKED_BYTES:
+        if sum(member.file_size for member in archive.infolist()) > MAX_UNPACKED_BYTES:
             reason = f"the workbook is larger than {MAX_UNPACKED_BYTES >> 20} MiB when unpacked; save it as CSV"
             raise InputError(source, "", reason)
     first = options.header_line or 1
@@ -170,7 +170,7 @@ def _read(
         name = options.sheet
         if name is None:
             name = max(sheets.values(), key=rank).title if len(sheets) > 1 else next(iter(sheets))
-            if others := [each for each in sheets if each != name]:
+            if others := [other for other in sheets if other != name]:
                 findings.add(
                     "sheet",
                     f"read the sheet {name!r}, not {listed(others)} (choose with " + option("sheet", ANY_VALUE) + ")",
@@ -212,7 +212,7 @@ def _records(lines: list[_Line]) -> list[Record]:
 
 def _value(cell: object) -> object:
     if isinstance(cell, str):
-        return _ESCAPED_CONTROL.sub(lambda found: chr(int(found[1], 16)), cell)
+        return _ESCAPED_CONTROL.sub(lambda match: chr(int(match[1], 16)), cell)
     if isinstance(cell, float) and cell.is_integer() and abs(cell) < _EXACT_INTEGERS:
         return int(cell)
     if isinstance(cell, datetime) and cell.time() == time():

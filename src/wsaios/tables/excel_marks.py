@@ -35,12 +35,14 @@ class SheetMarks:
         with zipfile.ZipFile(stream) as archive:
             path = next(target for kind, target in _targets(archive, "").values() if kind.endswith("/officeDocument"))
             book = _parsed(archive, path)
-            entry = next(each for each in book.iterfind(".//{*}sheet") if each.get("name") == sheet)
+            entry = next(element for element in book.iterfind(".//{*}sheet") if element.get("name") == sheet)
             relation = next(value for name, value in entry.items() if name.endswith("}id"))
             with archive.open(_targets(archive, path)[relation][1]) as xml:
                 parser.ParseFile(xml)
         # XlsxWriter stores 0 for every formula, and asks the program that opens the workbook to calculate them.
-        if not self._has_results and any(each.get("fullCalcOnLoad") in _TRUE for each in book.iterfind("{*}calcPr")):
+        if not self._has_results and any(
+            setting.get("fullCalcOnLoad") in _TRUE for setting in book.iterfind("{*}calcPr")
+        ):
             for line, columns in self._zeros.items():
                 self.uncalculated.setdefault(line, set()).update(columns)
 
@@ -89,9 +91,12 @@ def _targets(archive: zipfile.ZipFile, part: str) -> dict[str, tuple[str, str]]:
     """Return the type and the path of each relationship of a part of the package, by id."""
     folder, name = posixpath.split(part)
     return {
-        each.attrib["Id"]: (each.attrib["Type"], posixpath.normpath(posixpath.join(folder, target)).lstrip("/"))
-        for each in _parsed(archive, posixpath.join(folder, "_rels", f"{name}.rels"))
-        if (target := each.get("Target"))
+        relationship.attrib["Id"]: (
+            relationship.attrib["Type"],
+            posixpath.normpath(posixpath.join(folder, target)).lstrip("/"),
+        )
+        for relationship in _parsed(archive, posixpath.join(folder, "_rels", f"{name}.rels"))
+        if (target := relationship.get("Target"))
     }
 
 

@@ -39,18 +39,18 @@ class JoinedTable(InputTable):
         self, source: Source, parts: Sequence[Content], options: TableOptions, wanted: Sequence[str], text_column: str
     ) -> None:
         """Detect how each part is written. Raises as `Table` does."""
-        self._sizes = [each.size_bytes for each in parts]
+        self._sizes = [part.size_bytes for part in parts]
         most_bytes = source.max_bytes and source.max_bytes // len(parts)
         # A sheet's name, for example, is for those of the files that have sheets.
         self._parts = [
-            Table(each, each.name, options, wanted, text_column, max_bytes=most_bytes, is_part=True) for each in parts
+            Table(part, part.name, options, wanted, text_column, max_bytes=most_bytes, is_part=True) for part in parts
         ]
-        if options.format is None and (lines := next((each for each in self._parts if each.kind == "text"), None)):
+        if options.format is None and (lines := next((table for table in self._parts if table.kind == "text"), None)):
             reason = "this is no table; leave it out, or to make each line a row, add " + option("format", "text")
             raise InputError(lines.name, "", reason)
         super().__init__(source, options, wanted, text_column)
         self.always_kept = (FILE_COLUMN,)
-        marks = {each.decimal_comma for each in self._parts}
+        marks = {table.decimal_comma for table in self._parts}
         self.decimal_comma = True in marks
         if len(marks) > 1:
             note = "only some files have decimal commas, and all are read so; if that is wrong, add "
@@ -59,7 +59,7 @@ class JoinedTable(InputTable):
     @property
     def kinds(self) -> set[Kind]:
         """The formats of the parts."""
-        return {each.kind for each in self._parts}
+        return {table.kind for table in self._parts}
 
     @property
     def has_types(self) -> bool:
@@ -80,7 +80,7 @@ class JoinedTable(InputTable):
 
     def reading(self) -> dict[str, Any] | None:
         """Return what decides the rows apart from the content, once they have been read."""
-        self.findings.adjusted.update(*(each.findings.adjusted for each in self._parts))
+        self.findings.adjusted.update(*(table.findings.adjusted for table in self._parts))
         return super().reading()
 
     def all_rows(self, on_bytes: OnBytes | None = None) -> Iterator[Row]:
@@ -89,7 +89,7 @@ class JoinedTable(InputTable):
         for part, size_bytes in zip(self._parts, self._sizes, strict=True):
             for row in part.all_rows():
                 number += 1
-                values = {(f"input_{name}" if name == FILE_COLUMN else name): each for name, each in row.values.items()}
+                values = {(f"input_{name}" if name == FILE_COLUMN else name): cell for name, cell in row.values.items()}
                 yield replace(row, number=number, values={FILE_COLUMN: part.name, **values}, file=part.name)
             if on_bytes is not None:
                 on_bytes(read_bytes := read_bytes + size_bytes)

@@ -29,7 +29,7 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     @property
     def skipped(self) -> list[str]:
         """The kinds of rows to leave out."""
-        return [] if self.skip is None else sorted({each.strip() for each in self.skip.split(",")})
+        return [] if self.skip is None else sorted({kind.strip() for kind in self.skip.split(",")})
 
     def checked(self) -> "TableOptions":
         """Return the options with each value in its standard spelling.

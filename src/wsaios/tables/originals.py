@@ -32,7 +32,9 @@ class Originals:
         if self._table.kind == "xlsx":
             rows = [row.values for row in self._table.typed_sheet()]
             cells = {column: _uniform([row[name] for row in rows]) for name, column in self._names.items()}
-            yield lambda numbers: {column: [each[at - 1] for at in numbers] for column, each in cells.items()}
+            yield lambda numbers: {
+                column: [column_cells[at - 1] for at in numbers] for column, column_cells in cells.items()
+            }
             return
         from wsaios.tables.parquet import ArrowRows  # noqa: PLC0415  # an extra
 
@@ -54,9 +56,9 @@ def python_values(column: Any) -> list[Any]:
 
 def _uniform(cells: list[Any]) -> list[Any]:
     """Return a sheet's column in one type, if possible. The reader gives empty cells as "", and midnight as a date."""
-    kinds = {type(each) for each in cells if each != ""}
+    kinds = {type(cell) for cell in cells if cell != ""}
     if kinds <= {str}:
         return cells
     if kinds == {date, datetime}:
-        cells = [datetime.combine(each, time()) if type(each) is date else each for each in cells]
-    return [None if each == "" else each for each in cells]
+        cells = [datetime.combine(cell, time()) if type(cell) is date else cell for cell in cells]
+    return [None if cell == "" else cell for cell in cells]

@@ -83,7 +83,9 @@ class ArrowRows:
             end = run[-1] + 1
             while start < end:
                 while start >= self._first + len(self._batch):
-                    self._first, self._batch = self._first + len(self._batch), next(self._batches)
+                    following = next(self._batches)
+                    self._first += len(self._batch)
+                    self._batch = following
                 parts.append(self._batch.slice(start - self._first, end - start))
                 start += len(parts[-1])
         return list(pa.Table.from_batches(parts, self._schema).select(names).columns)

@@ -109,9 +109,9 @@ class Table:
         self._tags: re.Pattern[str] | None = None
         self._quotes = None if self.options.quoting is None else self.options.quoting == "standard"
         self.kind: Kind = self._detect()
-        for each, (files, kinds) in _OPTION_KINDS.items():
-            if getattr(self.options, each) is not None and self.kinds.isdisjoint(kinds) and not is_part:
-                raise InvalidInput(option(each), f"applies only to {files}, and {name} is read as {self.kind}")
+        for option_name, (files, kinds) in _OPTION_KINDS.items():
+            if getattr(self.options, option_name) is not None and self.kinds.isdisjoint(kinds) and not is_part:
+                raise InvalidInput(option(option_name), f"applies only to {files}, and {name} is read as {self.kind}")
         decimal = self.options.decimal
         self.decimal_comma = self._layout.decimal_comma if decimal is None else decimal == ","
         if decimal is not None:
@@ -162,8 +162,8 @@ class Table:
         if self.kind == "parquet":
             rows = self._parquet_rows()
         elif self._tags is not None:
-            found = tagged_rows(text_lines(self._chunks(), self.name), self._tags)
-            columns = {tag: None for row in found for tag in row.values}
+            records = tagged_rows(text_lines(self._chunks(), self.name), self._tags)
+            columns = {tag: None for row in records for tag in row.values}
             rows = tagged_rows(text_lines(self._chunks(on_bytes), self.name), self._tags, columns)
         elif self.is_document:
             rows = document_rows(self.document(), self.name, self.wanted, self.findings)

@@ -42,10 +42,10 @@ class AccountReader:
         if not isinstance(call, CallOf):
             return options
         lineages = [await self._below(number) for number in call.tasks]
-        accounts = tuple(dict.fromkeys(name for each in lineages for name in each.accounts))
+        accounts = tuple(dict.fromkeys(name for lineage in lineages for name in lineage.accounts))
         if len(lineages[0].accounts) >= MAX_CAPS and options.get("max_cost") is not None:
             raise InvalidInput("max_cost", f"{MAX_CAPS} caps already bound the work that submits this; omit it")
-        above = tuple(name for name in lineages[0].above if all(name in each.above for each in lineages))
+        above = tuple(name for name in lineages[0].above if all(name in lineage.above for lineage in lineages))
         return {**options, LINEAGE: Lineage(above, accounts)}
 
     async def _below(self, number: int) -> Lineage:

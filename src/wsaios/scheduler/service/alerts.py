@@ -31,4 +31,4 @@ async def firing_alerts(records: RecordService) -> list[Alert]:
 
 
 async def _scan(records: RecordService, prefix: str, limit: int) -> list[Alert]:
-    return [_decode_alert(each.value) for each in await records.scan(ALERTS, prefix, "", limit, descending=True)]
+    return [_decode_alert(record.value) for record in await records.scan(ALERTS, prefix, "", limit, descending=True)]

@@ -61,8 +61,8 @@ class BatchDeletion:
     async def _delete_cached_answers(self, number: int) -> None:
         prefix = f"{number}/"
         while page := await self._records.scan(CACHED_BY_BATCH, prefix, "", _PAGE, descending=False):
-            answers = [RecordChange(MODEL_CACHE, each.key.removeprefix(prefix), None) for each in page]
-            await self._records.write([*answers, *(RecordChange(CACHED_BY_BATCH, each.key, None) for each in page)])
+            answers = [RecordChange(MODEL_CACHE, record.key.removeprefix(prefix), None) for record in page]
+            await self._records.write([*answers, *(RecordChange(CACHED_BY_BATCH, record.key, None) for record in page)])
 
     async def _is_unfinished(self, task: int) -> bool:
         try:

@@ -12,7 +12,7 @@ from wsaios.definitions.credentials import shown_arguments
 from wsaios.definitions.json_schema import schema_fields
 from wsaios.definitions.rendering import template_warning
 from wsaios.definitions.schema_types import type_of
-from wsaios.kernel.batch_definition import definition_of, handlers_of
+from wsaios.kernel.batch_definition import BatchDefinition, definition_of, handlers_of
 from wsaios.kernel.blobs import MARK
 from wsaios.kernel.cascade import is_kept
 from wsaios.kernel.errors import NotPossible, UnknownTask
@@ -46,19 +46,19 @@ _decode_ids: Final = msgspec.json.Decoder(list[str | int | None]).decode
 async def results_page(waits: WaitService, batch: Batch, after: int, limit: int) -> list[RowResult]:
     """Return up to `limit` rows that follow the first `after`; fewer once their results exceed 8 MiB."""
     window = list(_window(batch, after, limit))
-    rows = {number: row for row, number in enumerate(chain(*(each.span(0, each.length) for each in window)), after + 1)}
-    found: dict[int, RowResult] = {}
+    rows = {number: row for row, number in enumerate(chain(*(part.span(0, part.length) for part in window)), after + 1)}
+    finished: dict[int, RowResult] = {}
     size_bytes = 0
     stages = handlers_of(batch)
     cheap_model = definition_of(batch.meta).cheap_model
     async for outcome, result in waits.outcomes([(part.first, part.length) for part in window]):
-        found[outcome.id] = _row_result(rows[outcome.id], outcome, result, stages, cheap_model)
+        finished[outcome.id] = _row_result(rows[outcome.id], outcome, result, stages, cheap_model)
         size_bytes += len(result) + len(outcome.body.thinking)
         if size_bytes > _PAGE_BYTES:
             rows = dict(islice(rows.items(), rows[outcome.id] - after))
             break
     absent = "pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished"
-    return [found.get(number) or RowResult(row, encode(number), absent, b"", None) for number, row in rows.items()]
+    return [finished.get(number) or RowResult(row, encode(number), absent, b"", None) for number, row in rows.items()]
 
 
 def _row_result(row: int, outcome: Outcome, result: bytes, stages: Sequence[str], cheap_model: str | None) -> RowResult:
@@ -84,8 +84,10 @@ async def with_input_ids(records: RecordService, batch: Batch, page: list[RowRes
     skipped = after % IDS_PER_RECORD
     keys = [f"{batch.id}/{start}" for start in range(after - skipped, after + len(page), IDS_PER_RECORD)]
     stored = {record.key: _decode_ids(record.value) for record in await records.get(INPUT_IDS, keys)}
-    ids = [each for key in keys for each in stored.get(key, [None] * IDS_PER_RECORD)]
-    return [replace(row, input_id=each) for row, each in zip(page, ids[skipped : skipped + len(page)], strict=True)]
+    ids = [input_id for key in keys for input_id in stored.get(key, [None] * IDS_PER_RECORD)]
+    return [
+        replace(row, input_id=input_id) for row, input_id in zip(page, ids[skipped : skipped + len(page)], strict=True)
+    ]
 
 
 async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult], *, columns: bool) -> list[RowResult]:
@@ -111,19 +113,42 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
         for number, row in part.items():
             payload = payloads.get(number)
             if payload is None and row.state == "unfinished" and batch.state != BatchState.ABORTED:
-                with suppress(UnknownTask):
-                    payload = (await inspector.view(number)).payload  # it is still in the intake
-            if payload is not None and (warning := template_warning(definition, payload.data)):
-                row = replace(row, prompt_warning=warning)  # noqa: PLW2901
-            if payload is not None and batch.handler.startswith(MODEL) and MARK in payload.data:
-                payload = await _with_content(inspector, batch.tenant, payload, definition.id_column, columns=columns)
-            rows.append(row if payload is None else _with_input(row, payload, definition.id_column, columns=columns))
-            if columns and batch.handler.startswith(MODEL):
-                rows[-1] = replace(rows[-1], arguments=shown_arguments(rows[-1].arguments))
-            size_bytes += len(rows[-1].arguments)
+                payload = await _payload_in_intake(inspector, number)
+            completed = await _with_payload(inspector, batch, definition, row, payload, columns=columns)
+            rows.append(completed)
+            size_bytes += len(completed.arguments)
             if size_bytes > _ARGUMENT_BYTES:
                 return rows
     return rows
+
+
+async def _payload_in_intake(inspector: Inspector, number: int) -> Payload | None:
+    """Return the payload of a row that the scheduler has not admitted yet."""
+    with suppress(UnknownTask):
+        return (await inspector.view(number)).payload
+    return None
+
+
+async def _with_payload(
+    inspector: Inspector,
+    batch: Batch,
+    definition: BatchDefinition,
+    row: RowResult,
+    payload: Payload | None,
+    *,
+    columns: bool,
+) -> RowResult:
+    """Return a row with its prompt warning, its id and, with `columns`, its input."""
+    is_model = batch.handler.startswith(MODEL)
+    if payload is not None:
+        if warning := template_warning(definition, payload.data):
+            row = replace(row, prompt_warning=warning)
+        if is_model and MARK in payload.data:
+            payload = await _with_content(inspector, batch.tenant, payload, definition.id_column, columns=columns)
+        row = _with_input(row, payload, definition.id_column, columns=columns)
+    if columns and is_model:
+        row = replace(row, arguments=shown_arguments(row.arguments))
+    return row
 
 
 async def _with_content(
@@ -140,13 +165,17 @@ def _with_input(row: RowResult, payload: Payload, id_column: str | None, *, colu
     stored = stored_columns(payload)
     if stored is None:
         return replace(row, arguments=arguments_json(payload)) if columns else row
-    found = None if id_column is None else stored.get(id_column)
-    input_id = int(found) if isinstance(found, int | float) else found if isinstance(found, str) else None
+    cell = None if id_column is None else stored.get(id_column)
+    input_id: str | int | None = None
+    if isinstance(cell, int | float):
+        input_id = int(cell)
+    elif isinstance(cell, str):
+        input_id = cell
     return replace(row, input_id=input_id, arguments=msgspec.json.encode(stored) if columns else b"")
 
 
 def _window(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
-    for part in (IdRange(*each) for each in batch.ranges):
+    for part in (IdRange(*bounds) for bounds in batch.ranges):
         length = min(part.length - skip, count)
         if length > 0:
             yield IdRange(part.at(skip), length)

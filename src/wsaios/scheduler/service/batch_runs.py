@@ -153,17 +153,17 @@ class BatchRunService:
     async def _newest(self, key: str) -> Batch | None:
         """Return the newest batch of a plan, whether it has the plan's key or a client has numbered it."""
         numbered = [record.value.decode() for record in await self._records.get(_LAST_NUMBERED, [key])]
-        batches = [await self._by_key(each) for each in (key, *numbered)]
-        return max((each for each in batches if each is not None), key=lambda each: each.id, default=None)
+        batches = [await self._by_key(batch_key) for batch_key in (key, *numbered)]
+        return max((batch for batch in batches if batch is not None), key=lambda batch: batch.id, default=None)
 
     async def _replaced_rows(self, batch: Batch) -> list[int]:
         """Return the rows that were cancelled only because another batch replaced this one, or with its parent."""
         if not batch.ended.get(State.CANCELLED):
             return []
         return [
-            each.id
-            async for each, _ in self._waits.outcomes(batch.ranges)
-            if (each.body.reason or "").startswith((_REPLACED, CANCELLED_ABOVE))
+            outcome.id
+            async for outcome, _ in self._waits.outcomes(batch.ranges)
+            if (outcome.body.reason or "").startswith((_REPLACED, CANCELLED_ABOVE))
         ]
 
     async def _replace_others(self, batch: Batch, out: str, *, pause: bool) -> None:

@@ -29,8 +29,8 @@ class BlobReader:
         """Return the chunks with these keys joined in order, or None if one is missing."""
         wanted = tuple(keys)
         answer = await self._read(self._reads.asked, RecordsByKey(blobs.CHUNKS, wanted, 0))
-        found = {record.key: record.value for record in answer.records}
-        return b"".join(found[key] for key in wanted) if len(found) == len(wanted) else None
+        chunks = {record.key: record.value for record in answer.records}
+        return b"".join(chunks[key] for key in wanted) if len(chunks) == len(wanted) else None
 
     async def get(self, key: str) -> bytes | None:
         """Return the content of a blob, or None unless it is stored and complete."""
@@ -41,8 +41,8 @@ class BlobReader:
         names = blobs.names_in(data, attachments=attachments)
         if not names or blobs.resolved_size(data) > blobs.MAX_MODEL_BYTES:
             return data
-        found = {name: await self.get(tenant_key(tenant, name)) for name in names}
-        return blobs.resolved(data, {name: content for name, content in found.items() if content is not None})
+        contents = {name: await self.get(tenant_key(tenant, name)) for name in names}
+        return blobs.resolved(data, {name: content for name, content in contents.items() if content is not None})
 
     async def result(self, stored: bytes) -> bytes:
         """Return the result that the ledger holds as `STORED_RESULT` and the key of a blob.

@@ -64,7 +64,7 @@ class ComponentCallService:
         if not logs:
             return []
         # The key may be inside a dict that was set as one value: use the fact that holds it now, or held it last.
-        return _changes(*max(logs, key=lambda each: (each[0][-1][0] is not None, each[0][-1][1])))[::-1]
+        return _changes(*max(logs, key=lambda log: (log[0][-1][0] is not None, log[0][-1][1])))[::-1]
 
 
 def _changes(log: Sequence[tuple[Any, int]], inside: Sequence[str]) -> list[StateChange]:

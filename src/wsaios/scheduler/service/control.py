@@ -76,9 +76,11 @@ class ControlService:
             InvalidInput, NotPossible, UnknownBatch: nothing changed.
         """
         given = dict(await self._accounts.resolved(options))
-        lineage = (
-            check_lineage(given.pop(LINEAGE)) if LINEAGE in given else NO_LINEAGE if anew and not restricted else None
-        )
+        lineage = None
+        if LINEAGE in given:
+            lineage = check_lineage(given.pop(LINEAGE))
+        elif anew and not restricted:
+            lineage = NO_LINEAGE
         own = changes_of(given)
         await self._post(lambda token: DefineBatch(token, batch, own, anew, restricted, lineage))
 

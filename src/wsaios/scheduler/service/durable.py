@@ -162,7 +162,7 @@ class DurableService:
             UnknownTask: no task has this id.
         """
         view = await self._inspector.view(task)
-        found: list[tuple[int, TaskStep]] = []
+        started: list[tuple[int, TaskStep]] = []
         after = ""
         room = _SHOWN_BYTES
         while view.row.body.durable and (
@@ -176,8 +176,8 @@ class DurableService:
                 if step.started_work:
                     below = (await self._inspector.accounts.statement(_child_of(step))).below
                     step.spend = step.spend if below == NOTHING else (step.spend or NOTHING) + below
-                found.append((step.started_us, _view(step, ended=view.outcome is not None)))
-        return [step for _, step in sorted(found, key=lambda each: each[0])]
+                started.append((step.started_us, _view(step, ended=view.outcome is not None)))
+        return [step for _, step in sorted(started, key=lambda pair: pair[0])]
 
     async def waits(self, tenant: str, cursor: str, limit: int, task: int = 0) -> list[WaitView]:
         """Return the tasks of a tenant (empty: of all) that wait for an event, by tenant and then oldest task first."""

@@ -87,23 +87,23 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     key = own.shard.concurrency_key
     handler = own.shard.handler
     options = executor.options(task, handler)
-    found = []
+    constraints = []
     names = [limiter.name for limiter in limiters.of(own.shard, own.lane)]
     if not (names or key):
         return []
     waiting = [
-        each
-        for each in executor.windows.values()
-        if each.parked in _QUEUED_STATES and executor.arbiter.is_eligible(each)
+        window
+        for window in executor.windows.values()
+        if window.parked in _QUEUED_STATES and executor.arbiter.is_eligible(window)
     ]
     for name in names:
         scope, _, value = name.partition(":")
-        under = [each for each in waiting if _SCOPES[scope](each) == value]
-        found.append(Bottleneck(under, partial(executor.forecast.under, name, options, handler)))
+        under = [window for window in waiting if _SCOPES[scope](window) == value]
+        constraints.append(Bottleneck(under, partial(executor.forecast.under, name, options, handler)))
     if key:
-        under = [each for each in waiting if each.shard.concurrency_key == key]
-        found.append(Bottleneck(under, partial(executor.forecast.keyed, key, options, handler)))
-    return found
+        under = [window for window in waiting if window.shard.concurrency_key == key]
+        constraints.append(Bottleneck(under, partial(executor.forecast.keyed, key, options, handler)))
+    return constraints
 
 
 def competitors(core: Core, lane: str) -> tuple[list[ShardWindow], list[tuple[SortKey, str]]]:
@@ -115,16 +115,16 @@ def competitors(core: Core, lane: str) -> tuple[list[ShardWindow], list[tuple[So
         for ref, reservation in reservations
         if reservation is not None and reservation.turn is not None and reservation.lane == lane
     ]
-    return [each for each in windows.values() if each.lane == lane and each.parked in {"", "fill"}], suspended
+    return [window for window in windows.values() if window.lane == lane and window.parked in {"", "fill"}], suspended
 
 
 def by_batch_size(core: Core | None, *shards: Shard) -> dict[int, list[int]]:
     """Group shard ids by the number of tasks that their handler takes per call."""
-    found: dict[int, set[int]] = {}
+    shard_ids: dict[int, set[int]] = {}
     for shard in shards:
         spec = None if core is None else core.executor.handlers.get(shard.handler)
-        found.setdefault(1 if spec is None else spec.batch_size, set()).add(shard.id)
-    return {size: sorted(numbers) for size, numbers in found.items()}
+        shard_ids.setdefault(1 if spec is None else spec.batch_size, set()).add(shard.id)
+    return {size: sorted(numbers) for size, numbers in shard_ids.items()}
 
 
 def describe_slots(core: Core, lane: str, grade: int) -> str:
@@ -186,7 +186,7 @@ def starts_in_s(core: Core, lane: str, grade: int, ahead: int, sort_key: SortKey
     ]
     calls = calls or [(held_us(""), 0.0)]
     # Average the rates, not the durations, so that one hung call does not dominate the estimate.
-    rate = fmean(1 / max(each) for each in calls)
+    rate = fmean(1 / max(durations) for durations in calls)
     before = _calls_before(core, lane, sort_key)
     before_us = fmean(list(map(held_us, before)), list(before.values())) if before else held_us("")
     later = fmean(1 / max(before_us, age if age > usual_us else 0.0) for usual_us, age in calls)
@@ -195,11 +195,11 @@ def starts_in_s(core: Core, lane: str, grade: int, ahead: int, sort_key: SortKey
 
 def _calls_before(core: Core, lane: str, sort_key: SortKey) -> dict[str, float]:
     """Return the number of calls ahead of a sort key, by handler, counting only the tasks in memory."""
-    found: defaultdict[str, float] = defaultdict(float)
+    calls: defaultdict[str, float] = defaultdict(float)
     for window in competitors(core, lane)[0]:
         if rows := sum(1 for _ in takewhile(sort_key.__gt__, window)):
-            found[window.shard.handler] += rows / core.executor.handlers[window.shard.handler].batch_size
-    return found
+            calls[window.shard.handler] += rows / core.executor.handlers[window.shard.handler].batch_size
+    return calls
 
 
 def fills_for_s(core: Core, view: TaskView, now_us: int) -> float:
@@ -277,22 +277,22 @@ def absent(core: Core, handler: str, lane: str) -> Blocker | None:
 def missing_handlers_and_lanes(core: Core) -> list[Blocker]:
     """Describe the missing handlers and lanes that ready tasks are waiting for."""
     executor = core.executor
-    found = set()
+    absences = set()
     for window in executor.windows.values():
         if window.parked in {"handler", "lane"} and window.place() is not None:
             handler = window.shard.handler
             spec = executor.handlers.get(handler)
-            found.add(absent(core, handler, window.shard.lane or (spec.lane if spec is not None else "")))
-    return sorted(filter(None, found), key=attrgetter("detail"))
+            absences.add(absent(core, handler, window.shard.lane or (spec.lane if spec is not None else "")))
+    return sorted(filter(None, absences), key=attrgetter("detail"))
 
 
 def paused_names(keys: Sequence[str]) -> list[str]:
     """Turn pause keys into display names: "everything", a lane or a batch id."""
-    found = []
+    paused = []
     for kind, _, name in (key.partition(":") for key in keys):
         names = {"all": "everything", "lane": f"lane {name!r}"}
-        found.append(names[kind] if kind in names else encode(int(name), "batch"))
-    return found
+        paused.append(names[kind] if kind in names else encode(int(name), "batch"))
+    return paused
 
 
 def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | None:
@@ -356,14 +356,14 @@ def _overdue_calls(core: Core, lane: str) -> dict[int, int]:
     """Return the tasks whose attempts have ended but whose calls still hold slots, by `id()` of the reservation."""
     slots = core.executor.slots
     tasks = core.table.tasks
-    found = {}
+    overdue = {}
     for number, fence in slots:
         reservation = slots.reservation((number, fence))
         task = tasks.get(number)
         over = task is None or task.state != State.RUNNING or task.fence != fence
         if reservation is not None and reservation.lane == lane and over and not reservation.away:
-            found[id(reservation)] = number
-    return found
+            overdue[id(reservation)] = number
+    return overdue
 
 
 def _reserved_slots(core: Core, lane: str, grade: int) -> tuple[int, str] | None:

@@ -17,12 +17,17 @@ def waits_of(core: Core | None, task: Task) -> Blocker | None:
         waits = durable.waits
         detail = durable.waiting
     elif core is not None and task.state == State.RUNNING and (watchers := core.functions.watchers.of(task.id)):
-        waits = [each.requests[0].wait for each in watchers.values()]
+        waits = [watcher.requests[0].wait for watcher in watchers.values()]
         detail = describe(list(watchers.values()))
     else:
         return None
     kinds = {wait.kind for wait in waits}
-    kind = "event" if "wait_for" in kinds else "time" if kinds == {"sleep"} else "child"
+    if "wait_for" in kinds:
+        kind = "event"
+    elif kinds == {"sleep"}:
+        kind = "time"
+    else:
+        kind = "child"
     for wait in waits:
         if core is not None and wait.kind in {"call", "call_many"}:
             spec = core.executor.handlers.get(wait.subject)

@@ -44,8 +44,8 @@ class GaugeReader:
         executor = core.executor
         slots = core.executor.slots
         lanes = {name: LaneLoad(slots.slots(name), slots.slots(name) - slots.free(name)) for name in executor.lanes}
-        found = await self._workers.list()
-        workers = {lane: [each for each in found.items if each.lane == lane] for lane in found.dropped}
+        listing = await self._workers.list()
+        workers = {lane: [worker for worker in listing.items if worker.lane == lane] for lane in listing.dropped}
         return Gauges(leader=True, lanes=lanes, queued=self._queued, workers=workers, handlers=list(executor.handlers))
 
     async def _count(self, core: Core) -> None:
@@ -64,4 +64,5 @@ class GaugeReader:
             self._queued = {}
             return
         now_s = time.monotonic()
-        self._queued, self._fresh_until_s = queued, now_s + min(_MAX_REUSE_S, (now_s - begun_s) * _REUSE_FACTOR)
+        self._queued = queued
+        self._fresh_until_s = now_s + min(_MAX_REUSE_S, (now_s - begun_s) * _REUSE_FACTOR)

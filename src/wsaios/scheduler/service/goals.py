@@ -49,11 +49,11 @@ class GoalService:
 
     async def views(self, goal: str, tenant: str) -> list[GoalView]:
         """Return one goal or, if `goal` is empty, all. Unless `tenant` is empty, only its goals exist."""
-        found = [self._goals().get(goal)] if goal else self._goals().all()
-        found = [each for each in found if tenant in {"", each["tenant"]}]
-        if goal and not found:
+        views = [self._goals().get(goal)] if goal else self._goals().all()
+        views = [view for view in views if tenant in {"", view["tenant"]}]
+        if goal and not views:
             raise UnknownGoal(goal)
-        return found
+        return views
 
     async def cycles(self, goal: str, before: int, limit: int) -> list[Cycle]:
         """Return a goal's cycles with a number below `before` (0 for any), newest first."""

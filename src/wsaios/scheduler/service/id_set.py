@@ -20,8 +20,8 @@ class IdSet:
             if length:
                 parts.setdefault(_slot(first), []).append((IdRange(first, length), total))
                 total += length
-        self._parts = {slot: sorted(found) for slot, found in parts.items()}
-        self._firsts = {slot: [part.first for part, _ in found] for slot, found in self._parts.items()}
+        self._parts = {slot: sorted(slot_parts) for slot, slot_parts in parts.items()}
+        self._firsts = {slot: [part.first for part, _ in slot_parts] for slot, slot_parts in self._parts.items()}
         self._seen = bytearray((total + 7) // 8)
         self.left = total
 
@@ -51,8 +51,8 @@ class IdSet:
 
     def first_left(self) -> Iterator[int]:
         """Yield the first unmarked id of each range."""
-        for found in self._parts.values():
-            for part, before in found:
+        for slot_parts in self._parts.values():
+            for part, before in slot_parts:
                 row = self._unmarked(before, before + part.length)
                 if row is not None:
                     yield part.at(row - before)

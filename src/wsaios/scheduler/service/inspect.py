@@ -82,8 +82,8 @@ class Inspector:
 
     async def payloads(self, numbers: Sequence[int]) -> dict[int, Payload]:
         """Return the stored arguments of these tasks by id, apart from those that are still in the intake."""
-        found: dict[int, Payload] = await self._read(self._reads.payloads, numbers)
-        return found
+        payloads: dict[int, Payload] = await self._read(self._reads.payloads, numbers)
+        return payloads
 
     async def arguments(self, number: int) -> bytes:
         """Return a task's arguments as a JSON object, or `NOT_KEPT` for an online call, even while it runs.
@@ -261,11 +261,11 @@ class Inspector:
         waits_s: list[float | None] = [explain.fills_for_s(core, view, now_us)]
         if not limited or core.executor.slots.room(lane, view.shard.grade) <= 0:
             waits_s.append(explain.starts_in_s(core, lane, view.shard.grade, calls, sort_key, now_us))
-        for each in explain.bottlenecks(core, view, task):
-            there = await self._ahead(view, sort_key, each.windows)
+        for bottleneck in explain.bottlenecks(core, view, task):
+            there = await self._ahead(view, sort_key, bottleneck.windows)
             # The core kept running during the query, and a rate limiter's time must not go backwards.
             ahead = max(ahead, there[0])
-            wait_us = each.wait_us(there, max(now_us, core.table.now_us))
+            wait_us = bottleneck.wait_us(there, max(now_us, core.table.now_us))
             waits_s.append(None if wait_us is None else wait_us / 1e6)
         known = [wait_s for wait_s in waits_s if wait_s is not None]
         # A task that waits although there is capacity is yielding to a more urgent one, for an unknown time.
@@ -289,15 +289,17 @@ class Inspector:
     def batches_waiting_for(self, view: BatchView) -> list[str]:
         """Return the ids of the batches whose rows wait for answers that a provider owes to this one."""
         core = self._core()
-        tokens = {each.token for each in view.provider_batches}
+        tokens = {job.token for job in view.provider_batches}
         others = () if core is None else core.table.batches.values()
-        return [encode(each.id, "batch") for each in others if tokens.intersection(each.meta.get(AWAITED_JOBS, ()))]
+        return [encode(batch.id, "batch") for batch in others if tokens.intersection(batch.meta.get(AWAITED_JOBS, ()))]
 
     async def batches(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[BatchView]:
         """Return up to `limit` matching batches, newest first, each with the start of its prompt."""
-        found = await self._read(self._reads.batch_list, limit, where)
+        batches = await self._read(self._reads.batch_list, limit, where)
         paused = await self._paused()
-        return [msgspec.structs.replace(batch_view(each, paused), prompt_start=_prompt_start(each)) for each in found]
+        return [
+            msgspec.structs.replace(batch_view(batch, paused), prompt_start=_prompt_start(batch)) for batch in batches
+        ]
 
     async def tasks(self, where: TaskFilter, after: int, limit: int) -> list[Status]:
         """Return up to `limit` matching tasks that follow the id `after` (0: the start) in the filter's order."""
@@ -311,16 +313,16 @@ class Inspector:
         low, high = where.bounds(cursor, None)
         if where.batch:
             batch = await self._read(self._reads.batch, where.batch)
-            ranges = [IdRange(*each) for each in batch.ranges] if batch is not None else []
+            ranges = [IdRange(*bounds) for bounds in batch.ranges] if batch is not None else []
             if not ranges:
                 return []
-            low = max(low, min(each.first for each in ranges))
-            high = min(high, max(each.last for each in ranges))
+            low = max(low, min(id_range.first for id_range in ranges))
+            high = min(high, max(id_range.last for id_range in ranges))
         views: list[TaskView] = []
         while len(views) < limit and low <= high:
             cursor = high + 1 if where.newest_first else low - 1
-            found, edge = await self._read(self._reads.task_scan, where, cursor, limit - len(views), SCAN_ROWS)
-            views += found
+            scanned, edge = await self._read(self._reads.task_scan, where, cursor, limit - len(views), SCAN_ROWS)
+            views += scanned
             if edge is None:
                 break
             low, high = (low, edge - 1) if where.newest_first else (edge + 1, high)
@@ -342,7 +344,9 @@ class Inspector:
         return msgspec.structs.replace(
             self._counts(totals),
             suspects=[await self.status_of(view) for view in views if view.live and self._suspect(view.live)],
-            lacking=[each.detail for each in explain.missing_handlers_and_lanes(core)] if core is not None else [],
+            lacking=[absence.detail for absence in explain.missing_handlers_and_lanes(core)]
+            if core is not None
+            else [],
             paused=explain.paused_names(totals.paused),
         )
 
@@ -388,7 +392,9 @@ class Inspector:
         if await self._staged(view):
             return Blocker("seal", "its batch is still being uploaded")
         awaits_job = state == State.PENDING and body.flags & Flag.AWAITS_JOB
-        held = WAITS if is_held(body.cascade) else AWAITS_PROVIDER if awaits_job else ""
+        held = AWAITS_PROVIDER if awaits_job else ""
+        if is_held(body.cascade):
+            held = WAITS
         return Blocker("order", held) if held else self._why_queued(view, task)
 
     def _runs(self, attempt: int) -> Blocker:
@@ -417,20 +423,20 @@ class Inspector:
         own = view.shard
         fair = core is not None and core.executor.ordering.fair is not None
         alike = [window.shard for window in windows if not fair or window.shard.tenant == own.tenant]
-        found = sum(at < sort_key for at, tenant in suspended if not fair or tenant == own.tenant)
+        count = sum(at < sort_key for at, tenant in suspended if not fair or tenant == own.tenant)
         together = 0
         for size, shards in explain.by_batch_size(core, own, *alike).items():
-            rows_ahead = await self._count(Rows(shards, sort_key, max(0, AHEAD_COUNTED - found)))
-            found = found + rows_ahead
+            rows_ahead = await self._count(Rows(shards, sort_key, max(0, AHEAD_COUNTED - count)))
+            count = count + rows_ahead
             together = together + rows_ahead - rows_ahead // size
         if core is not None and fair:
             others = Counter(tenant for _, tenant in suspended if tenant != own.tenant)
-            known, asked = core.executor.forecast.others_before(lane, own, sort_key, found, windows, others)
-            found += known
+            known, asked = core.executor.forecast.others_before(lane, own, sort_key, count, windows, others)
+            count += known
             for rows in asked:
-                found += await self._count(rows._replace(most=min(rows.most, max(0, AHEAD_COUNTED - found))))
-        found = min(found, AHEAD_COUNTED)
-        return found, max(0, found - together)
+                count += await self._count(rows._replace(most=min(rows.most, max(0, AHEAD_COUNTED - count))))
+        count = min(count, AHEAD_COUNTED)
+        return count, max(0, count - together)
 
     async def _count(self, rows: Rows) -> int:
         return int(await self._read(self._reads.ahead, rows.shards, *rows.place, rows.most)) if rows.most else 0
@@ -455,7 +461,7 @@ class Inspector:
             # Cache a sealed batch: its ranges never change, and listings ask for the same batch repeatedly.
             self._sealed = batch if batch.state == BatchState.SEALED else None
         before = 0
-        for part in (IdRange(*each) for each in batch.ranges):
+        for part in (IdRange(*bounds) for bounds in batch.ranges):
             row = part.place_of(number)
             if row is not None:
                 return before + row + 1

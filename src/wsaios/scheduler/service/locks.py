@@ -72,8 +72,8 @@ class LockService:
     async def _read(self, key: str) -> _Grant:
         while True:
             core = self._loop.core
-            found = await self._records.get(_LOCKS, [key])
+            records = await self._records.get(_LOCKS, [key])
             # If the core was rebuilt during the read, another scheduler may have owned the ledger meanwhile. Read
             # again.
             if self._loop.core is core:
-                return msgspec.json.decode(found[0].value, type=_Grant) if found else _Grant()
+                return msgspec.json.decode(records[0].value, type=_Grant) if records else _Grant()

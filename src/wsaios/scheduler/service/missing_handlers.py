@@ -39,8 +39,10 @@ class MissingHandlerLog:
             return
         core = self._loop.core
         missing = set() if core is None else set(missing_handlers_and_lanes(core))
-        for each in sorted(missing & self._seen - self._logged):
-            self._logged.add(each)
-            self._log.warning("tasks wait for a worker" if each.cause == "no_worker" else _MISSING, reason=each.detail)
+        for absence in sorted(missing & self._seen - self._logged):
+            self._logged.add(absence)
+            self._log.warning(
+                "tasks wait for a worker" if absence.cause == "no_worker" else _MISSING, reason=absence.detail
+            )
         self._seen = missing
         self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self._check)

@@ -57,5 +57,5 @@ class RecordService:
         return await self._find(RecordsBetween(collection, low, high, limit, descending, self._clock.now_us()))
 
     async def _find(self, query: RecordsByKey | RecordsBetween) -> list[Record]:
-        found: list[Record] = (await self._read(self._reads.asked, query)).records
-        return found
+        records: list[Record] = (await self._read(self._reads.asked, query)).records
+        return records

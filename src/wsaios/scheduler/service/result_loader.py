@@ -46,23 +46,23 @@ class ResultLoader:
                 numbers = list(self._wanted)[:_MAX_IDS_PER_QUERY]
                 waiting = {number: self._wanted.pop(number) for number in numbers}
                 try:
-                    found = await self._found(numbers)
+                    ends = await self._found(numbers)
                 except BaseException as error:
                     self._resolve(waiting, dict.fromkeys(numbers, error))
                     if not isinstance(error, Exception):
                         raise
                 else:
-                    self._resolve(waiting, found)
+                    self._resolve(waiting, ends)
         finally:
             self._loading = None
 
     def _resolve(
         self,
         waiting: "dict[int, list[asyncio.Future[Closed | None]]]",
-        found: "dict[int, Closed] | dict[int, Closed | BaseException] | dict[int, BaseException]",
+        ends: "dict[int, Closed] | dict[int, Closed | BaseException] | dict[int, BaseException]",
     ) -> None:
         for number, futures in waiting.items():
-            end = found.get(number)
+            end = ends.get(number)
             for future in futures:
                 if future.done():
                     continue
@@ -75,8 +75,8 @@ class ResultLoader:
 
     async def _found(self, numbers: list[int]) -> "dict[int, Closed | BaseException]":
         rows, unknown = await self._read(self._reads.ends, numbers)
-        found: dict[int, Closed | BaseException] = {number: UnknownTask(encode(number)) for number in unknown}
+        ends: dict[int, Closed | BaseException] = {number: UnknownTask(encode(number)) for number in unknown}
         for outcome, result, handler in rows:
             whole = await self._blobs.result(result) if result.startswith(STORED_RESULT) else result
-            found[outcome.id] = Closed(outcome, whole, handler)
-        return found
+            ends[outcome.id] = Closed(outcome, whole, handler)
+        return ends

@@ -50,50 +50,87 @@ def run_view(run: Run, account: Statement) -> RunView:
 
 def step_view(step: Step, rows: list[StepRow], tasks: Mapping[int, Task | Outcome], *, over: bool) -> StepView:
     """Build the view of one step from its rows and their tasks; `over` says that the run has finished."""
+    pending = StepView(step.id, "pending", _description(step), step.depends_on)
     head = next((row for row in rows if row.item == WHOLE), None)
-    does = f"http {step.http.url}" if step.http is not None else work_of(step)
-    does = " → ".join((does, *step.then)) if does else does
-    does = does or (f"waits for {step.wait_for.event}" if step.wait_for is not None else "")
-    plain = StepView(step.id, "pending", does, step.depends_on)
     if head is None:
-        return plain
-    items = [row for row in rows if row.item != WHOLE]
+        return pending
     spans = [_span(tasks[row.task]) for row in rows if row.task in tasks]
-    began = min((first for first, _, _ in spans if first), default=None)
-    ends = [last for _, last, _ in spans]
-    state = state_of(head)
-    failure = head.failure
-    count = None
+    began_us = min((start_us for start_us, _ in spans if start_us), default=None)
+    ends_us = [end_us for _, end_us in spans]
+    begun = msgspec.structs.replace(pending, began_at=_moment(began_us))
     if head.state == StepState.LIST:
-        count = len(msgspec.json.decode(head.data or "{}")["items"])
-        done = [state_of(row) for row in items if state_of(row) >= _ENDED]
-        bad = sum(each in UNSUCCESSFUL for each in done)
-        if len(done) == count:
-            state = StepState.FAILED if bad else StepState.SUCCEEDED
-        ended = max((last for last in ends if last), default=None) if state >= _ENDED else None
-        failure = next((found for row in items if (found := _failure(row, tasks)) is not None), None)
-        word = "running" if state < _ENDED else state.word
-        if over and state < _ENDED:
-            word = (StepState.FAILED if StepState.FAILED in done else StepState.CANCELLED).word
-        return msgspec.structs.replace(
-            plain,
-            state=word,
-            began_at=_moment(began),
-            ended_at=_moment(ended),
-            items=count,
-            done=len(done),
-            failed=bad,
-            failure=failure,
-        )
-    task = tasks.get(head.task)
-    ended = ends[0] if ends else head.at_us if state >= _ENDED else None
-    word = State(task.state).word if task is not None and state < _ENDED else state.word
+        items = [row for row in rows if row.item != WHOLE]
+        return _with_items(begun, head, items, tasks, ends_us, over=over)
+    return _with_task(begun, head, tasks, ends_us)
+
+
+def _description(step: Step) -> str:
+    """Say in a few words what a step does."""
+    work = f"http {step.http.url}" if step.http is not None else work_of(step)
+    if work:
+        return " → ".join((work, *step.then))
+    return "" if step.wait_for is None else f"waits for {step.wait_for.event}"
+
+
+def _with_items(
+    view: StepView,
+    head: StepRow,
+    items: list[StepRow],
+    tasks: Mapping[int, Task | Outcome],
+    ends_us: list[int | None],
+    *,
+    over: bool,
+) -> StepView:
+    """Complete the view of a step that runs once for each item of a list."""
+    count = len(msgspec.json.decode(head.data or "{}")["items"])
+    end_states = [state_of(row) for row in items if state_of(row) >= _ENDED]
+    failed = sum(end_state in UNSUCCESSFUL for end_state in end_states)
+    state = state_of(head)
+    if len(end_states) == count:
+        state = StepState.FAILED if failed else StepState.SUCCEEDED
+    ended_us = None
+    if state >= _ENDED:
+        word = state.word
+        ended_us = max(filter(None, ends_us), default=None)
+    elif over:
+        # The run has finished, so the remaining items will never run.
+        word = (StepState.FAILED if StepState.FAILED in end_states else StepState.CANCELLED).word
+    else:
+        word = "running"
+    failures = (_failure(row, tasks) for row in items)
     return msgspec.structs.replace(
-        plain,
-        state="pending" if state == StepState.TOLD else word,
+        view,
+        state=word,
+        ended_at=_moment(ended_us),
+        items=count,
+        done=len(end_states),
+        failed=failed,
+        failure=next((failure for failure in failures if failure is not None), None),
+    )
+
+
+def _with_task(
+    view: StepView, head: StepRow, tasks: Mapping[int, Task | Outcome], ends_us: list[int | None]
+) -> StepView:
+    """Complete the view of a step that has at most one task."""
+    state = state_of(head)
+    task = tasks.get(head.task)
+    ended_us = None
+    if ends_us:
+        ended_us = ends_us[0]
+    elif state >= _ENDED:
+        ended_us = head.at_us
+    if state == StepState.TOLD:
+        word = "pending"
+    elif task is not None and state < _ENDED:
+        word = State(task.state).word
+    else:
+        word = state.word
+    return msgspec.structs.replace(
+        view,
+        state=word,
         task=encode(head.task) if head.task else None,
-        began_at=_moment(began),
-        ended_at=_moment(ended),
+        ended_at=_moment(ended_us),
         attempts=task.body.attempts if task is not None else 0,
         failure=_failure(head, tasks),
     )
@@ -106,7 +143,7 @@ def with_wait_start(step: Step, view: StepView, before: Mapping[str, StepView], 
     """
     if step.wait_for is None or view.task or view.items is not None or view.state in {"pending", "skipped"}:
         return view
-    ends = [ended for each in step.depends_on if (ended := before[each].ended_at) is not None]
+    ends = [ended for dependency in step.depends_on if (ended := before[dependency].ended_at) is not None]
     return msgspec.structs.replace(view, began_at=max(ends, default=moment(run.created_us)))
 
 
@@ -126,10 +163,10 @@ def _failure(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> Failure | Non
     return task.failure if isinstance(task, Outcome) else row.failure
 
 
-def _span(task: Task | Outcome) -> tuple[int | None, int | None, int]:
-    """Return a task's start time, end time and number of attempts."""
+def _span(task: Task | Outcome) -> tuple[int | None, int | None]:
+    """Return a task's start time and end time."""
     began = next((at_us for state, at_us, _, _ in task.body.history if state == State.RUNNING), None)
-    return began, task.ended_us if isinstance(task, Outcome) else None, task.body.attempts
+    return began, task.ended_us if isinstance(task, Outcome) else None
 
 
 def _moment(at_us: int | None) -> Any:

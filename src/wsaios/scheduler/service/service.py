@@ -132,18 +132,18 @@ class Service:
         Raises:
             UnknownBatch: no batch has this id.
         """
-        found = await self._read(self._reads.batch, number)
-        if not isinstance(found, Batch):
+        batch = await self._read(self._reads.batch, number)
+        if not isinstance(batch, Batch):
             raise UnknownBatch(encode(number, "batch"))
-        return found
+        return batch
 
     async def batch_by_key(self, key: str) -> Batch | None:
         """Return the newest batch with this key that was not aborted, or None."""
-        found = await self._read(self._reads.batch_by_key, key)
-        return found if isinstance(found, Batch) else None
+        batch = await self._read(self._reads.batch_by_key, key)
+        return batch if isinstance(batch, Batch) else None
 
     async def totals(self) -> Totals:
         """Return the counts for the whole ledger."""
-        found = await self._read(self._reads.totals)
-        assert isinstance(found, Totals)
-        return found
+        totals = await self._read(self._reads.totals)
+        assert isinstance(totals, Totals)
+        return totals

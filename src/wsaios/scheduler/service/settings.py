@@ -52,8 +52,8 @@ class SettingsService:
             kind, _, which = limit.on.partition(":")
             if lanes and limit.bounds and kind == "lane" and which not in (*lanes, EACH):
                 raise InvalidInput("limit.on", f"there is no lane {which!r}; known lanes: {', '.join(sorted(lanes))}")
-        found: list[LimitView] = await post(self._loop, lambda token: SetLimits(token, wanted))
-        return found
+        views: list[LimitView] = await post(self._loop, lambda token: SetLimits(token, wanted))
+        return views
 
     async def _core(self) -> Core:
         while self._loop.rebuilding():

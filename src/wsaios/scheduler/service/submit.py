@@ -291,11 +291,11 @@ class SubmitService:
         if template.idempotency_key:
             gathered = KeyedRowBuffer(calls, spec, check, template.digest + identity_of(own))
             running = {name: value for name, value in own.items() if name in CHANGEABLE}
-            found = await self._submit_once(batch, template, rows, gathered)
-            if found.id != batch.id:
-                found = msgspec.structs.replace(found, meta=dict(found.meta))
-                await self._rejoin(found, running, restricted=restricted)
-            return found
+            submitted = await self._submit_once(batch, template, rows, gathered)
+            if submitted.id != batch.id:
+                submitted = msgspec.structs.replace(submitted, meta=dict(submitted.meta))
+                await self._rejoin(submitted, running, restricted=restricted)
+            return submitted
         sealed: Batch = await self._upload(batch, template, rows, RowBuffer(calls, spec, check), seal)
         return sealed
 
@@ -304,20 +304,20 @@ class SubmitService:
         key = template.idempotency_key
         tenant = template.tenant
         window_us = template.idempotency_window_us
-        found: Batch | None = await self._staged(self._post(lambda token: FindKeyedBatch(token, tenant, key)), 0)
-        if found is None:
+        submitted: Batch | None = await self._staged(self._post(lambda token: FindKeyedBatch(token, tenant, key)), 0)
+        if submitted is None:
 
             def seal(token: Token, number: int) -> Event:
                 return SealKeyedBatch(token, number, tenant, key, gathered.digest, window_us)
 
-            found = await self._upload(batch, template, rows, gathered, seal)
-            assert found is not None
+            submitted = await self._upload(batch, template, rows, gathered, seal)
+            assert submitted is not None
         else:
             async for _ in gathered.chunks(rows):
                 pass
-        if found.meta.get(DIGEST) != gathered.digest:
-            raise IdempotencyConflict(key, encode(found.id, "batch"))
-        return found
+        if submitted.meta.get(DIGEST) != gathered.digest:
+            raise IdempotencyConflict(key, encode(submitted.id, "batch"))
+        return submitted
 
     async def _rejoin(self, batch: Batch, options: dict[str, Any], *, restricted: bool) -> None:
         definition = definition_of(batch.meta)
@@ -346,8 +346,8 @@ class SubmitService:
                         await self._send(number, template, gathered.count, small, sum(map(len, small)), sent)
                     else:
                         await self._send(number, template, gathered.count, chunk, size, sent)
-            for each in sent:
-                await self._staged(each, gathered.count)
+            for posted in sent:
+                await self._staged(posted, gathered.count)
             return await self._staged(self._post(lambda token: seal(token, number)), gathered.count, _GIVEN_UP)
         except BaseException:
             if self._loop.running():

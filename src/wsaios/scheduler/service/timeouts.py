@@ -29,8 +29,8 @@ async def wait_with_timeout(
             raise
     with suppress(TimeoutError, OperatorError, NotRunning):
         async with asyncio.timeout(_CHECK_TIMEOUT_S):
-            found = await check()
-        if found is not None:
-            return found
+            answer = await check()
+        if answer is not None:
+            return answer
     msg = f"{what} has not finished within {timeout_s or 0:g} s; it was not cancelled"
     raise TimeoutError(msg)

@@ -82,8 +82,8 @@ class TriggerService:
             batch.check(spec.start.handler, spec.start.options.get("then"), self._handler)
             for name in cheap_handlers(spec.start.options):
                 require_classifier(self._handler(name))
-        found: TriggerView = await self.declare(spec)
-        return found
+        view: TriggerView = await self.declare(spec)
+        return view
 
     def declare(self, spec: TriggerSpec) -> "asyncio.Future[Any]":
         """Declare a trigger without checking its target, which may be published later. Invalid input raises at once."""
@@ -98,8 +98,8 @@ class TriggerService:
             UnknownTrigger: no trigger has this name.
             NotPossible: a paused trigger cannot be fired.
         """
-        found: TriggerView = await self._post(lambda token: ActOnTrigger(token, verb, name))
-        return found
+        view: TriggerView = await self._post(lambda token: ActOnTrigger(token, verb, name))
+        return view
 
     async def views(self, name: str = "") -> list[TriggerView]:
         """Return all triggers, or only the one with this name.
@@ -107,8 +107,8 @@ class TriggerService:
         Raises:
             UnknownTrigger: no trigger has this name.
         """
-        found: list[TriggerView] = await self._post(lambda token: QueryTriggers(token, name))
-        return found
+        views: list[TriggerView] = await self._post(lambda token: QueryTriggers(token, name))
+        return views
 
     async def emit(
         self,

@@ -32,10 +32,10 @@ async def usage_rows(
     collection = BY_BATCH if batch or "batch" in by else BY_TENANT
     owner = tenant if collection == BY_TENANT else batch or None
     sums: dict[tuple[Any, ...], Spend] = {} if by else {(): NOTHING}
-    async for each in _subtotals(records, collection, owner, first_day):
-        if each.day >= first_day and tenant in {None, each.tenant}:
-            group = tuple(_value(each, name) for name in by)
-            sums[group] = sums.get(group, NOTHING) + each.spend
+    async for subtotal in _subtotals(records, collection, owner, first_day):
+        if subtotal.day >= first_day and tenant in {None, subtotal.tenant}:
+            group = tuple(_value(subtotal, name) for name in by)
+            sums[group] = sums.get(group, NOTHING) + subtotal.spend
     return [
         UsageRow(**msgspec.structs.asdict(sums[group].view()), **dict(zip(by, group, strict=True)))
         for group in sorted(sums, key=lambda group: [str(value or "") for value in group])
@@ -44,7 +44,7 @@ async def usage_rows(
 
 async def batch_spend(records: RecordService, batch: int) -> Spend:
     """Return what a batch has used."""
-    return sum([each.spend async for each in _subtotals(records, BY_BATCH, batch, 0)], NOTHING)
+    return sum([subtotal.spend async for subtotal in _subtotals(records, BY_BATCH, batch, 0)], NOTHING)
 
 
 async def _subtotals(

@@ -71,8 +71,8 @@ class VersionService:
         for number, share in shares.items():
             check_integer("version", number, 1, 1 << 31)
             check_integer("route", share, 0, ALL)
-        found: Published = await self._post(lambda token: Route(token, workflow_name, dict(shares)))
-        return found
+        published: Published = await self._post(lambda token: Route(token, workflow_name, dict(shares)))
+        return published
 
     async def published(self, workflow_name: str) -> Published:
         """Return the published versions of a workflow.
@@ -88,7 +88,7 @@ class VersionService:
     async def all_published(self) -> list[Published]:
         """Return every published workflow, ordered by name."""
         facts = (await self._read(self._reads.asked, FactsOf(WORKFLOW))).facts
-        return sorted(msgspec.convert(facts, list[Published], strict=False), key=lambda each: each.name)
+        return sorted(msgspec.convert(facts, list[Published], strict=False), key=lambda published: published.name)
 
     async def check_start(self, spec: TriggerSpec) -> None:
         """Reject a trigger whose workflow does not exist or does not accept the trigger's input.
@@ -105,9 +105,9 @@ class VersionService:
         known = await self.published(start.workflow)
         given = known_of(spec)
         for number in known.route if given is not None else ():
-            found = known.numbered(number)
-            if found is not None and given is not None:
-                check_given((await self._plan(found.version)).definition, given)
+            numbered = known.numbered(number)
+            if numbered is not None and given is not None:
+                check_given((await self._plan(numbered.version)).definition, given)
 
     async def chosen(self, workflow_name: str, options: Mapping[str, Any], sent: str = "") -> WorkflowPlan:
         """Choose the plan for a run of a named workflow: by the route or, for a repeated request, the original run's.
@@ -132,6 +132,6 @@ class VersionService:
         # Seed with the idempotency key, so that concurrent requests with the same key get the same version.
         rng = random.Random("\0".join(key) if new.idempotency_key else None)  # noqa: S311  # not for security
         (number,) = rng.choices(numbers, shares)
-        found = known.numbered(number)
-        assert found is not None  # a route names only existing versions
-        return await self._plan(found.version)
+        numbered = known.numbered(number)
+        assert numbered is not None  # a route names only existing versions
+        return await self._plan(numbered.version)

@@ -72,9 +72,9 @@ class WaitService:
             return await wait_with_timeout(
                 timeout_s, lambda: self.ended(number), lambda: self._ends.of(number), encode(number)
             )
-        while (found := await self._end_of(number)) is None:
+        while (end := await self._end_of(number)) is None:
             pass
-        return found
+        return end
 
     def end_soon(self, number: int) -> "asyncio.Future[Closed | None]":
         """Return a future for a task's outcome, without the cost of a coroutine.
@@ -102,9 +102,9 @@ class WaitService:
                 return view if view.finished else None
 
             return await wait_with_timeout(timeout_s, lambda: self.batch_end(number), check, encode(number, "batch"))
-        while (found := await self._finish_of(number)) is None:
+        while (end := await self._finish_of(number)) is None:
             pass
-        return found
+        return end
 
     async def _end_of(self, number: int) -> Closed | None:
         future = self._loop.waiters.task(number)

@@ -209,7 +209,9 @@ class WorkflowService:
         with suppress(UnknownWorkflow):
             known = await self.versions.published(run.name)
             # A run that was started from a file must not go back to what had been published before it.
-            if known.latest.at_us >= run.created_us or any(each.version == run.version for each in known.versions):
+            if known.latest.at_us >= run.created_us or any(
+                published.version == run.version for published in known.versions
+            ):
                 return known.latest.version
         raise UnknownWorkflow(run.name, "publish the corrected definition, and then retry the run")
 
@@ -256,9 +258,9 @@ class WorkflowService:
         """
 
         async def wait() -> RunView:
-            while (found := await self._end_of(number)) is None:
+            while (end := await self._end_of(number)) is None:
                 pass
-            return found
+            return end
 
         async def check() -> RunView | None:
             view = await self.view(number)
@@ -340,10 +342,10 @@ class WorkflowService:
         rows: dict[int, list[StepRow]] = {}
         async for row in self._rows(number):
             rows.setdefault(row.number, []).append(row)
-        tasks = await self._tasks([row.task for each in rows.values() for row in each if row.task])
+        tasks = await self._tasks([row.task for step_rows in rows.values() for row in step_rows if row.task])
         over = RunState(run.state).ended
         early = [msgspec.json.decode(row.data or "", type=BufferedEvent) for row in rows.get(EARLY, ())]
-        kept = Counter((each.step, "" if each.step else each.event) for each in early)
+        kept = Counter((buffered.step, "" if buffered.step else buffered.event) for buffered in early)
         views: dict[str, StepView] = {}
         for at in plan.order:
             step = plan.steps[at]
@@ -372,20 +374,20 @@ class WorkflowService:
         Raises:
             InvalidInput: the version does not exist or cannot be read.
         """
-        found = (await self._read(self._reads.asked, DefinitionOf(version))).definitions
-        if not found:
+        definitions = (await self._read(self._reads.asked, DefinitionOf(version))).definitions
+        if not definitions:
             raise InvalidInput("version", f"this ledger has no definition of version {version}")
         try:
-            return await asyncio.to_thread(plan_of, found[0].content)
+            return await asyncio.to_thread(plan_of, definitions[0].content)
         except (msgspec.MsgspecError, LookupError, ValueError) as error:
             reason = f"the definition of version {version} cannot be read: {type(error).__name__}: {error}"
             raise InvalidInput("version", reason) from error
 
     async def _run(self, number: int) -> Run:
-        found = (await self._read(self._reads.asked, RunsById((number,)))).runs
-        if not found:
+        runs = (await self._read(self._reads.asked, RunsById((number,)))).runs
+        if not runs:
             raise UnknownRun(encode(number, "run"))
-        run: Run = found[0]
+        run: Run = runs[0]
         return run
 
     async def _end_of(self, number: int) -> RunView | None:
@@ -423,11 +425,11 @@ class WorkflowService:
             cursor = (page[-1].number, page[-1].item)
 
     async def _tasks(self, ids: list[int]) -> dict[int, Task | Outcome]:
-        found: dict[int, Task | Outcome] = {}
+        tasks: dict[int, Task | Outcome] = {}
         for cursor in range(0, len(ids), _PAGE):
             answer = await self._read(self._reads.asked, ById(tuple(ids[cursor : cursor + _PAGE])))
-            found.update((row.id, row) for row in (*answer.tasks, *answer.outcomes))
-        return found
+            tasks.update((row.id, row) for row in (*answer.tasks, *answer.outcomes))
+        return tasks
 
     async def _values(self, plan: WorkflowPlan, rows: list[StepRow]) -> dict[int, JsonValue]:
         """Return the results of the plan's final steps, by step number."""
@@ -435,7 +437,7 @@ class WorkflowService:
         results: dict[int, bytes] = {}
         for cursor in range(0, len(ids), _PAGE):
             answer = await self._read(self._reads.asked, ResultsOf(tuple(ids[cursor : cursor + _PAGE])))
-            results.update((each.id, each.data) for each in answer.results)
+            results.update((stored.id, stored.data) for stored in answer.results)
         values: dict[int, Any] = dict.fromkeys(plan.ends)
         for row in rows:
             if row.item != WHOLE:

@@ -81,8 +81,8 @@ def _copy_from_store(store: Any, path: str, folder: Path) -> Path:
         store.get_file(path, str(copy := _place(folder, path)))
         return copy
     is_folder = not WILDCARD.search(path) or store.isdir(path)
-    found = store.find(path, detail=True) if is_folder else store.glob(path, detail=True)
-    names = [name for name, facts in found.items() if facts["type"] == "file" and not name.endswith("/")]
+    listing = store.find(path, detail=True) if is_folder else store.glob(path, detail=True)
+    names = [name for name, facts in listing.items() if facts["type"] == "file" and not name.endswith("/")]
     copies = {_place(folder, name): name for name in names}
     if not names:
         raise FileNotFoundError
@@ -91,7 +91,7 @@ def _copy_from_store(store: Any, path: str, folder: Path) -> Path:
     with ThreadPoolExecutor(_DOWNLOADS) as pool:
         list(pool.map(store.get_file, names, map(str, copies)))
     start = _place(folder, path if is_folder else WILDCARD.split(path)[0].rpartition("/")[0])
-    return start if all(each.is_relative_to(start) for each in copies) else folder
+    return start if all(copied.is_relative_to(start) for copied in copies) else folder
 
 
 def _place(folder: Path, name: str) -> Path:

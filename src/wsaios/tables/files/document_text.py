@@ -88,9 +88,9 @@ def _declared_encoding(page: bytearray) -> str | None:
         page.decode()
         if b"\x1b" not in page:  # ISO-2022-JP is ASCII with escapes
             return None
-    if found := _CHARSET.search(page[:4096]):
+    if match := _CHARSET.search(page[:4096]):
         with suppress(LookupError, UnicodeError):
-            name = codecs.lookup(found[1].decode().lower().replace("windows-", "cp")).name
+            name = codecs.lookup(match[1].decode().lower().replace("windows-", "cp")).name
             page.decode(name := _SUPERSETS.get(name, name))
             return None if name.startswith("utf") else name
     return None
@@ -143,8 +143,8 @@ def _pdf_streams(page: Any) -> Iterator[Any]:
     holders = [page]
     seen = set[int]()
     while holders:
-        for each in _pdf_entry(_pdf_entry(holders.pop(), "/Resources"), "/XObject").values():
-            form = each.get_object()
+        for reference in _pdf_entry(_pdf_entry(holders.pop(), "/Resources"), "/XObject").values():
+            form = reference.get_object()
             if isinstance(form, dict) and form.get("/Subtype") == "/Form" and id(form) not in seen:
                 seen.add(id(form))
                 holders.append(form)
@@ -152,15 +152,15 @@ def _pdf_streams(page: Any) -> Iterator[Any]:
 
 
 def _pdf_entry(holder: Any, key: str) -> dict[str, Any]:
-    found = holder[key] if key in holder else None  # noqa: SIM401 - unlike `get`, this follows a reference
-    return found if isinstance(found, dict) else {}
+    dictionary = holder[key] if key in holder else None  # noqa: SIM401 - unlike `get`, this follows a reference
+    return dictionary if isinstance(dictionary, dict) else {}
 
 
 def _word_text(data: bytes, name: str) -> str:
     from docx import Document  # noqa: PLC0415 - an extra
 
     with zipfile.ZipFile(io.BytesIO(data)) as archive:
-        if sum(each.file_size for each in archive.infolist()) > MAX_DOCUMENT_BYTES:
+        if sum(member.file_size for member in archive.infolist()) > MAX_DOCUMENT_BYTES:
             raise InputError(name, "", TOO_LARGE)
     document = Document(io.BytesIO(data))
     return "\n".join([*_word_lines(document.element.body), *_word_notes(document)])

@@ -52,10 +52,10 @@ class Texts:
             if self._ends[index]:
                 self._file.seek(self._starts[index])
                 return _decode(self._file.read(self._ends[index] - self._starts[index]))
-            found = self._extract(self.names[index])
+            document = self._extract(self.names[index])
             self._starts[index] = self._file.seek(0, 2)
-            self._ends[index] = self._starts[index] + self._file.write(msgspec.json.encode(found))
-            return found
+            self._ends[index] = self._starts[index] + self._file.write(msgspec.json.encode(document))
+            return document
 
     def _extract(self, name: str) -> tuple[str, str]:
         findings = Findings()

@@ -47,7 +47,7 @@ class FileSet(Source):
             self._choose()
         if not self._names:
             raise InputError(name, "", "; ".join(filter(None, ["there are no files to read", listing.note])))
-        self._sizes = array("q", (_size(os.path.join(self._root, each)) for each in self._names))  # noqa: PTH118
+        self._sizes = array("q", (_size(os.path.join(self._root, name)) for name in self._names))  # noqa: PTH118
         self.size_bytes = max(1, sum(self._sizes))
         self._texts: Texts | None = None
 
@@ -74,7 +74,7 @@ class FileSet(Source):
         """Return the rows of all files."""
         table: InputTable
         if self._is_table(wanted):
-            if (name := next((each for each in self._names if not is_text(each)), None)) is not None:
+            if (name := next((name for name in self._names if not is_text(name)), None)) is not None:
                 raise InputError(ascii(name), "", "the name of the file is not UTF-8; rename it")
             table = JoinedTable(self, [*map(self._content, self._names)], options, wanted, text_column)
         else:
@@ -96,18 +96,18 @@ class FileSet(Source):
 
     def _choose(self) -> None:
         """Decide between tables and documents by the extensions, and drop the files that are neither or our own."""
-        tables = [each for each in self._names if suffix_of(each) in _TABLE_SUFFIXES]
+        tables = [name for name in self._names if suffix_of(name) in _TABLE_SUFFIXES]
         # If there is nothing but results, those are meant.
         if (results := set(filter(self._holds_results, tables))) and len(results) < len(self._names):
             for name in results:
                 self._listing.skip(name, "the output of a batch")
-            self._names = [each for each in self._names if each not in results]
-            tables = [each for each in tables if each not in results]
+            self._names = [name for name in self._names if name not in results]
+            tables = [name for name in tables if name not in results]
         self._are_tables = bool(tables)
         if not tables:
             return
-        if document := next((each for each in self._names if suffix_of(each) in DOCUMENT_SUFFIXES), None):
-            patterns = " or ".join(f'"*{suffix_of(each)}"' for each in (tables[0], document))
+        if document := next((name for name in self._names if suffix_of(name) in DOCUMENT_SUFFIXES), None):
+            patterns = " or ".join(f'"*{suffix_of(name)}"' for name in (tables[0], document))
             reason = f"there are both tables, such as {tables[0]!r}, and documents, such as {document!r}; choose with "
             reason += f"a pattern that ends in {patterns}, or read all as text with " + option("format", "documents")
             raise InputError(self.name, "", reason)
@@ -122,7 +122,7 @@ class FileSet(Source):
             columns = [] if row is None else list(row.values)
             if columns[:2] == (["id", "row"] if ".errors." in name else ["id", "result"]):
                 return True
-            return any(each.issubset(columns) for each in _OUTPUT_COLUMNS)
+            return any(output_columns.issubset(columns) for output_columns in _OUTPUT_COLUMNS)
         return False
 
     def _is_table(self, wanted: Sequence[str]) -> bool:
@@ -130,7 +130,7 @@ class FileSet(Source):
         if self._are_tables or self._options.format is not None:
             return self._are_tables
         is_plain = all(name.lower().endswith((".txt", ".txt.gz")) for name in self._names)
-        others = [each for each in wanted if folded(each) not in {PATH_COLUMN, TEXT_COLUMN}]
+        others = [column for column in wanted if folded(column) not in {PATH_COLUMN, TEXT_COLUMN}]
         if is_plain and others and TEXT_COLUMN not in wanted:
             with suppress(InputError):
                 return Table(self._content(self._names[0]), "", self._options, others, is_part=True).kind != "text"

@@ -36,19 +36,19 @@ class Listing:
         """
         self._skipped = Counter[str]()
         self._examples = dict[str, str]()
-        starts = [_start_of(each) for each in named]
+        starts = [_start_of(path) for path in named]
         try:
             self.root = Path(os.path.commonpath([folder for folder, _ in starts]))
         except ValueError:
             raise InputError(named[0], "", "the files are on several drives; copy them to one") from None
         self._outputs = outputs
-        self._output_names = {os.path.normcase(each.name) for each in outputs}
-        found: set[str] = set()
+        self._output_names = {os.path.normcase(output.name) for output in outputs}
+        names: set[str] = set()
         for folder, entries in starts:
             prefix = "" if folder == self.root else f"{folder.relative_to(self.root).as_posix()}/"
             for entry, is_named in entries:
-                found.update(self._files(prefix + entry, "" if is_named else entry))
-        self.names = sorted(found)
+                names.update(self._files(prefix + entry, "" if is_named else entry))
+        self.names = sorted(names)
 
     def skip(self, name: str, reason: str) -> None:
         """Count a file that is left out."""
@@ -107,11 +107,11 @@ def _start_of(named: str) -> tuple[Path, list[tuple[str, bool]]]:
     if os.path.lexists(path):
         return path.parent, [(path.name, True)]
     # An existing folder is no pattern either, whatever its name.
-    folder = next((each for each in path.parents if os.path.isdir(each)), path.parent)
+    folder = next((parent for parent in path.parents if os.path.isdir(parent)), path.parent)
     pattern = path.relative_to(folder).as_posix()
     if not WILDCARD.search(pattern):
         raise InputError(named, "", "no such file")
-    found = glob.iglob(pattern, root_dir=folder, recursive=True, include_hidden=True)
-    if entries := [(each.replace(os.sep, "/"), False) for each in found]:
+    matches = glob.iglob(pattern, root_dir=folder, recursive=True, include_hidden=True)
+    if entries := [(match.replace(os.sep, "/"), False) for match in matches]:
         return folder, entries
     raise InputError(named, "", "no file matches this pattern")

@@ -36,7 +36,7 @@ def names_of(named: Named) -> tuple[str, ...]:
 
 def label_of(named: Named) -> str:
     """Return the input's name for messages, which has no credentials."""
-    return label_of_parts([without_credentials(each) for each in names_of(named)])
+    return label_of_parts([without_credentials(name) for name in names_of(named)])
 
 
 def named_in(data: object) -> Named | None:
@@ -45,7 +45,7 @@ def named_in(data: object) -> Named | None:
         return tuple(data)
     if isinstance(data, str | os.PathLike):
         return os.fsdecode(data)
-    if not (isinstance(data, list | tuple) and data and all(isinstance(each, str | os.PathLike) for each in data)):
+    if not (isinstance(data, list | tuple) and data and all(isinstance(path, str | os.PathLike) for path in data)):
         return None
     # A list of texts gets the error that says how to give rows.
     names = tuple(map(os.fsdecode, data))
@@ -92,7 +92,7 @@ def _downloaded(addresses: Sequence[str], label: str, options: TableOptions) -> 
     path = Path(without_credentials(addresses[0]))
     opened = ExitStack()
     try:
-        copies = [str(download(each, folder)) for each in addresses]
+        copies = [str(download(address, folder)) for address in addresses]
         if len(copies) == 1 and _is_one_table(copies[0], options):
             stream = opened.enter_context(Path(copies[0]).open("rb"))  # noqa: SIM115 - closed with the source
             source = Source(label, path, Content(stream, label))

@@ -77,11 +77,11 @@ def detect_layout(
     start = start if header_line is None else header_line - 1
     choices = [delimiter] if delimiter else dict.fromkeys([usual, *_DELIMITERS])
     candidates = [
-        _candidate(lines, start, each, wanted, is_fixed=header_line is not None, quotes=is_quoted)
-        for each in choices
-        for is_quoted in ((quotes,) if quotes is not None else (True, False) if each == "\t" else (True,))
+        _candidate(lines, start, choice, wanted, is_fixed=header_line is not None, quotes=is_quoted)
+        for choice in choices
+        for is_quoted in _quoting_choices(choice, quotes=quotes)
     ]
-    best = max(candidates, key=lambda each: _score(each, usual))
+    best = max(candidates, key=lambda candidate: _score(candidate, usual))
     if not best.records:
         return CsvLayout(best.delimiter, start + 1)
     if header_line is None:
@@ -98,6 +98,13 @@ def detect_layout(
         (cells for _, cells in best.records[best.header + 1 :]), best.delimiter, findings
     )
     return CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular)
+
+
+def _quoting_choices(delimiter: str, *, quotes: bool | None) -> tuple[bool, ...]:
+    """Return the ways of reading quotes that are worth trying. Only tab-separated files often have no quoting."""
+    if quotes is not None:
+        return (quotes,)
+    return (True, False) if delimiter == "\t" else (True,)
 
 
 def _candidate(

@@ -147,6 +147,6 @@ def _reason(error: csv.Error, line: int, last_line: int) -> str:
         return "a quote that opens in this row is not closed before the file ends"
     if "field larger" in message:
         return f"a field is longer than {MAX_ROW_BYTES >> 20} MiB; is a closing quote missing?"
-    found = f", found on line {last_line}" if last_line > line else ""
+    where = f", found on line {last_line}" if last_line > line else ""
     remedy = "put quotes around the whole value, and double each quote inside it, or add " + option("quoting", "none")
-    return f"invalid quoting{found}: {message}; " + remedy
+    return f"invalid quoting{where}: {message}; " + remedy

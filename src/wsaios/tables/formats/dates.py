@@ -23,7 +23,7 @@ _TIME: Final = re.compile(
 
 def date_parts(text: str) -> dict[str, str]:
     """Return the parts of a date by name, or nothing. `first` and `second` are a day and a month in unknown order."""
-    return next((found.groupdict("") for date in _DATES if (found := date.fullmatch(text))), {})
+    return next((match.groupdict("") for date in _DATES if (match := date.fullmatch(text))), {})
 
 
 def parse_datetime(text: str, is_day_first: Callable[[int, int], bool]) -> datetime | None:
@@ -34,18 +34,18 @@ def parse_datetime(text: str, is_day_first: Callable[[int, int], bool]) -> datet
     try:
         return datetime.fromisoformat(text)
     except ValueError:
-        found = date_parts(text)
-    clock = found and _TIME.fullmatch(found["time"] or "0:00")
-    if not found or not clock:
+        parts = date_parts(text)
+    clock = parts and _TIME.fullmatch(parts["time"] or "0:00")
+    if not parts or not clock:
         return None
-    if "first" in found:
-        order = ("day", "month") if is_day_first(int(found["first"]), int(found["second"])) else ("month", "day")
-        found |= dict(zip(order, (found["first"], found["second"]), strict=True))
+    if "first" in parts:
+        order = ("day", "month") if is_day_first(int(parts["first"]), int(parts["second"])) else ("month", "day")
+        parts |= dict(zip(order, (parts["first"], parts["second"]), strict=True))
     hour = int(clock[1]) if clock[3] is None else int(clock[1]) % 12 + 12 * (clock[3].lower() == "pm")
     offset = clock[5] or ("Z" if clock[4] else "")
     try:
-        month = int(found["month"]) if found["month"].isdigit() else _MONTHS.index(found["month"][:3].lower()) + 1
-        year = f"20{found['year']}"[-4:]
-        return datetime.fromisoformat(f"{year}-{month:02}-{int(found['day']):02}T{hour:02}{clock[2]}{offset}")
+        month = int(parts["month"]) if parts["month"].isdigit() else _MONTHS.index(parts["month"][:3].lower()) + 1
+        year = f"20{parts['year']}"[-4:]
+        return datetime.fromisoformat(f"{year}-{month:02}-{int(parts['day']):02}T{hour:02}{clock[2]}{offset}")
     except ValueError:
         return None

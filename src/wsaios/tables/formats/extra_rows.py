@@ -28,7 +28,7 @@ def with_headers_marked(rows: Iterable[Row], names: list[str]) -> Iterator[Row]:
     first = list(islice(rest, 2))
     headers = [_plain(names), *(_plain(row.values.values()) for row in _survey_headers(first))]
     # Comparing one cell first keeps this cheap for the rows that are data.
-    ends = {each[-1] for each in headers} | {names[-1]}
+    ends = {header[-1] for header in headers} | {names[-1]}
     for row in chain(first, rest):
         last = next(reversed(row.values.values()))
         is_header = (last in ends or row.number <= len(first)) and _plain(row.values.values()) in headers
@@ -65,12 +65,16 @@ def without_skipped(
     for row in rows:
         if kind := row.extra:
             counts[kind] += 1
-            found = f"{amount(counts[kind], 'row')} ({EXTRA_ROWS[kind]}), first in {first.setdefault(kind, row.place)}"
+            description = (
+                f"{amount(counts[kind], 'row')} ({EXTRA_ROWS[kind]}), first in {first.setdefault(kind, row.place)}"
+            )
             if kind in skip:
-                findings.add(f"extra {kind}", f"skipped {found}")
+                findings.add(f"extra {kind}", f"skipped {description}")
                 continue
-            remedy = option("skip", ",".join(each for each in EXTRA_ROWS if each in skip or each in counts))
-            findings.add(f"extra {kind}", f"read as data: {found}; to leave such rows out, add " + remedy)
+            remedy = option(
+                "skip", ",".join(extra_kind for extra_kind in EXTRA_ROWS if extra_kind in skip or extra_kind in counts)
+            )
+            findings.add(f"extra {kind}", f"read as data: {description}; to leave such rows out, add " + remedy)
         number += 1
         if skip and ROW_COLUMN in wanted:
             if ROW_COLUMN in row.values:

@@ -51,11 +51,11 @@ def find_header(records: Sequence[Record], wanted: Collection[str]) -> int:
     if len(records) < 2:  # noqa: PLR2004 - a header and a row
         return 0
     candidates = [record.cells for record in records[: min(_MAX_TITLE_ROWS, len(records) - 1)]]
-    found = [matches(cells, wanted) for cells in candidates]
-    if found[0] and used_width(candidates[0]) >= used_width(records[1].cells):
+    match_counts = [matches(cells, wanted) for cells in candidates]
+    if match_counts[0] and used_width(candidates[0]) >= used_width(records[1].cells):
         return 0
-    if any(found):
-        index = found.index(max(found))
+    if any(match_counts):
+        index = match_counts.index(max(match_counts))
         return 0 if _is_data(records, index, wanted) else index
     width = Counter(used_width(record.cells) for record in reversed(records[1:])).most_common(1)[0][0]
     for index, cells in enumerate(candidates):
@@ -99,8 +99,8 @@ def wanted_names(names: Collection[str], wanted: Collection[str]) -> dict[str, s
     for name in names:
         if name not in wanted:
             spellings.setdefault(folded(name), []).append(name)
-    found = ((spellings.get(folded(each), ()), each) for each in wanted if each not in names)
-    return {fitting[0]: each for fitting, each in found if len(fitting) == 1}
+    candidates = ((spellings.get(folded(name), ()), name) for name in wanted if name not in names)
+    return {fitting[0]: name for fitting, name in candidates if len(fitting) == 1}
 
 
 def with_wanted_keys(rows: Iterable[Row], wanted: Collection[str], findings: Findings) -> Iterator[Row]:
@@ -186,7 +186,7 @@ class Header:
             names.append(name)
         for written, count in times.items():
             if count > 1 and written.strip() and matches([written], wanted):
-                own = listed(name for name, each in zip(names, self.written, strict=True) if each == written)
+                own = listed(name for name, spelling in zip(names, self.written, strict=True) if spelling == written)
                 reason = f"the header has {count} columns named {written!r}; choose among them as {own}"
                 raise InputError(self._source, f"line {self._line}", reason)
         if given := [name for name in names if name not in times]:

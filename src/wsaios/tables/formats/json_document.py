@@ -14,6 +14,8 @@ from wsaios.tables.formats.repeated_keys import repeated_key
 from wsaios.tables.formats.rows import Findings, Row
 
 _ROW_KEYS: Final = frozenset({"data", "rows", "records", "items"})
+_Reading = tuple[str, Iterable[dict[str, Any]]]
+"""A description of the layout for the user, and the rows."""
 
 
 def document_rows(data: bytes, source: str, wanted: Collection[str], findings: Findings) -> Iterator[Row]:
@@ -40,31 +42,64 @@ def document_rows(data: bytes, source: str, wanted: Collection[str], findings: F
         yield Row(number, 0, values)
 
 
-def _rows(document: dict[str, Any], source: str, wanted: Collection[str]) -> tuple[str, Iterable[dict[str, Any]]]:
-    members = list(document.values())
+def _rows(document: dict[str, Any], source: str, wanted: Collection[str]) -> _Reading:
+    """Recognize the layout of an object. The more specific layouts are tried first."""
+    return (
+        _names_and_data(document)
+        or _rows_under_a_key(document, wanted)
+        or _object_of_objects(document, wanted)
+        or _object_of_lists(document, source)
+        or ("a single row", [document] if document else [])
+    )
+
+
+def _names_and_data(document: dict[str, Any]) -> _Reading | None:
+    """Read ``{"columns": ["a", "b"], "data": [[1, 2]]}``."""
     names = document.get("columns", [])
     data = document.get("data", [])
-    if _is_list_of(names, str) and _is_list_of(data, list) and {len(each) for each in data} == {len(set(names))}:
-        return "the names in 'columns' and the rows in 'data'", (dict(zip(names, each, strict=False)) for each in data)
+    if not _is_list_of(names, str) or not _is_list_of(data, list):
+        return None
+    if any(len(cells) != len(set(names)) for cells in data):
+        return None
+    return "the names in 'columns' and the rows in 'data'", (dict(zip(names, cells, strict=False)) for cells in data)
+
+
+def _rows_under_a_key(document: dict[str, Any], wanted: Collection[str]) -> _Reading | None:
+    """Read ``{"rows": [{"a": 1}]}``, unless the object itself has a wanted column."""
+    if matches(document, wanted):
+        return None
     for key, member in document.items():
-        if _is_list_of(member, dict) and not matches(document, wanted):
-            is_only = len(document) == 1 and key != "messages"
-            if is_only or key in _ROW_KEYS or matches(member[0], wanted):
+        if _is_list_of(member, dict):
+            # A list of messages is one conversation, which is a single row.
+            is_only_key = len(document) == 1 and key != "messages"
+            if is_only_key or key in _ROW_KEYS or matches(member[0], wanted):
                 return f"the rows in {key!r}", member
-    if _is_list_of(members, dict):
-        if all(map(str.isdigit, document)) or matches(members[0], wanted) > matches(document, wanted):
-            return "one row per key", members
-        if all(each.keys() == members[0].keys() for each in members):
-            return "columns", ({name: column[key] for name, column in document.items()} for key in members[0])
-    if _is_list_of(members, list) and "messages" not in document:
-        if len(set(map(len, members))) > 1:
-            reason = f"the columns {listed(document)} differ in length; if this is a single row, add " + option(
-                "format", "jsonl"
-            )
-            raise InputError(source, "", reason)
-        return "columns", (dict(zip(document, cells, strict=True)) for cells in zip(*members, strict=True))
-    return "a single row", [document] if document else []
+    return None
+
+
+def _object_of_objects(document: dict[str, Any], wanted: Collection[str]) -> _Reading | None:
+    """Read ``{"0": {"a": 1}}`` as one row per key, and ``{"a": {"0": 1}}`` as columns."""
+    members = list(document.values())
+    if not _is_list_of(members, dict):
+        return None
+    first = members[0]
+    if all(map(str.isdigit, document)) or matches(first, wanted) > matches(document, wanted):
+        return "one row per key", members
+    if all(column.keys() == first.keys() for column in members):
+        return "columns", ({name: column[key] for name, column in document.items()} for key in first)
+    return None
+
+
+def _object_of_lists(document: dict[str, Any], source: str) -> _Reading | None:
+    """Read ``{"a": [1, 2], "b": [3, 4]}`` as columns."""
+    columns = list(document.values())
+    if not _is_list_of(columns, list) or "messages" in document:
+        return None
+    if len(set(map(len, columns))) > 1:
+        remedy = "if this is a single row, add " + option("format", "jsonl")
+        raise InputError(source, "", f"the columns {listed(document)} differ in length; " + remedy)
+    return "columns", (dict(zip(document, cells, strict=True)) for cells in zip(*columns, strict=True))
 
 
 def _is_list_of(value: Any, kind: type) -> bool:
-    return type(value) is list and bool(value) and all(type(each) is kind for each in value)
+    return type(value) is list and bool(value) and all(type(element) is kind for element in value)

@@ -55,14 +55,14 @@ class _Array:
 
     def to_first(self) -> bool:
         """Move to the first object. Return False if the array is empty."""
-        found = self._peek()
-        if found != b"[":
-            self._refuse_start(found)
+        next_byte = self._peek()
+        if next_byte != b"[":
+            self._refuse_start(next_byte)
         self._at += 1
-        found = self._peek()
-        if found not in {b"{", b"]"}:
-            self._refuse_element(found, 1)
-        return found == b"{"
+        next_byte = self._peek()
+        if next_byte not in {b"{", b"]"}:
+            self._refuse_element(next_byte, 1)
+        return next_byte == b"{"
 
     def to_next(self, number: int) -> bool:
         """Move from the end of object `number` to the next object. Return False if there is none."""
@@ -70,23 +70,23 @@ class _Array:
         if between:
             self._advance(between.end())
             return True
-        found = self._peek()
-        if found == b"]":
+        next_byte = self._peek()
+        if next_byte == b"]":
             return False
-        if found != b",":
-            self._refuse(found, f"after row {number}", "expected a comma or ]")
+        if next_byte != b",":
+            self._refuse(next_byte, f"after row {number}", "expected a comma or ]")
         self._at += 1
-        found = self._peek()
-        if found != b"{":
-            self._refuse_element(found, number + 1)
+        next_byte = self._peek()
+        if next_byte != b"{":
+            self._refuse_element(next_byte, number + 1)
         return True
 
     def to_end(self) -> None:
         """Move from the closing bracket to the end of the file."""
         self._at += 1
-        found = self._peek()
-        if found:
-            self._refuse(found, "after the array", "nothing may follow the closing ]")
+        next_byte = self._peek()
+        if next_byte:
+            self._refuse(next_byte, "after the array", "nothing may follow the closing ]")
 
     def take_object(self, number: int) -> dict[str, Any]:
         """Decode the object at the cursor and move past it."""
@@ -129,13 +129,13 @@ class _Array:
         depth = 0
         end = self._at
         while True:
-            found = _TO_BRACKET.match(self._data, end)
-            if found is None:
+            match = _TO_BRACKET.match(self._data, end)
+            if match is None:
                 end -= self._at
                 if len(self._data) - self._at > MAX_ROW_BYTES or not self._extend():
                     self._refuse_unclosed(number)
                 continue
-            end = found.end()
+            end = match.end()
             if self._data[end - 1] in _OPENING:
                 depth += 1
             elif depth == 1:
@@ -146,10 +146,10 @@ class _Array:
     def _peek(self) -> bytes:
         # Skip whitespace and return the next byte, or b"" at the end of the file.
         while True:
-            found = _NON_SPACE.search(self._data, self._at)
-            self._advance(found.start() if found else len(self._data))
-            if found:
-                return found[0]
+            match = _NON_SPACE.search(self._data, self._at)
+            self._advance(match.start() if match else len(self._data))
+            if match:
+                return match[0]
             if not self._extend():
                 return b""
 
@@ -172,8 +172,8 @@ class _Array:
         self._data = b"".join(pieces)
         return added > 0
 
-    def _refuse(self, found: bytes, where: str, rule: str) -> NoReturn:
-        if not found:
+    def _refuse(self, next_byte: bytes, where: str, rule: str) -> NoReturn:
+        if not next_byte:
             raise InputError(self._source, f"line {self.line}", f"the file ends {where}, before a ] closes the array")
         while len(self._data) - self._at < 4 and self._extend():  # noqa: PLR2004 - longest in UTF-8
             pass
@@ -183,23 +183,23 @@ class _Array:
         reason = f"invalid JSON at byte {offset}: {text[:1]!r} {where}; {rule}"
         raise InputError(self._source, f"line {self.line}", reason)
 
-    def _refuse_start(self, found: bytes) -> NoReturn:
-        if not found:
+    def _refuse_start(self, next_byte: bytes) -> NoReturn:
+        if not next_byte:
             raise InputError(self._source, "", "the file is empty")
-        if found == b"{":
+        if next_byte == b"{":
             reason = "expected an array, not an object; put [ ] around the rows, or use .jsonl for one object per line"
-        elif found in _NAMES:
-            reason = f"expected an array of objects, not {_NAMES[found]}"
+        elif next_byte in _NAMES:
+            reason = f"expected an array of objects, not {_NAMES[next_byte]}"
         else:
-            self._refuse(found, "at the start", "expected an array of objects: [{…}, {…}]")
+            self._refuse(next_byte, "at the start", "expected an array of objects: [{…}, {…}]")
         raise InputError(self._source, f"line {self.line}", reason)
 
-    def _refuse_element(self, found: bytes, number: int) -> NoReturn:
-        if found in _NAMES:
-            reason = f"this is {_NAMES[found]}; each element of the array must be an object"
+    def _refuse_element(self, next_byte: bytes, number: int) -> NoReturn:
+        if next_byte in _NAMES:
+            reason = f"this is {_NAMES[next_byte]}; each element of the array must be an object"
             raise InputError(self._source, f"row {number}, line {self.line}", reason)
-        rule = "remove the comma before it" if found == b"]" else "each element of the array must be an object"
-        self._refuse(found, f"where row {number} should begin", rule)
+        rule = "remove the comma before it" if next_byte == b"]" else "each element of the array must be an object"
+        self._refuse(next_byte, f"where row {number} should begin", rule)
 
     def _refuse_unclosed(self, number: int) -> NoReturn:
         data = self._data[self._at :]

@@ -34,13 +34,17 @@ def decode_row(data: bytes) -> Any:
 
 def without_nan(text: str, replacement: str = "0.0") -> str:
     """Replace NaN outside strings. The default has the same length, so that an error keeps its position."""
-    return _STRING_OR_NAN.sub(lambda found: found[1] or replacement, text) if "NaN" in text else text
+    return _STRING_OR_NAN.sub(lambda match: match[1] or replacement, text) if "NaN" in text else text
 
 
 def _check_depth(value: object) -> None:
     level: list[Any] = [value]
     for _ in range(_MAX_ROW_DEPTH):
-        inner = (each.values() if type(each) is dict else each for each in level if type(each) in {dict, list})
+        inner = (
+            container.values() if type(container) is dict else container
+            for container in level
+            if type(container) in {dict, list}
+        )
         level = [item for items in inner for item in items]
         if not level:
             return

@@ -62,18 +62,18 @@ def row_id(row: Row, column: str, *, source: str) -> str | int:
         InputError: the id is missing, is empty or has another type.
     """
     try:
-        found = row.values[column]
+        cell = row.values[column]
     except KeyError:
         raise missing_column(row, column, source) from None
-    if type(found) is str:
-        if found and not found.isspace():
-            return found
-    elif type(found) is int:
-        return found
-    elif type(found) is float and found.is_integer() and abs(found) < _EXACT_INTEGERS:
-        return int(found)
-    elif found is not None:
-        what = "a decimal number" if type(found) is float else json_type_name(found)
+    if type(cell) is str:
+        if cell and not cell.isspace():
+            return cell
+    elif type(cell) is int:
+        return cell
+    elif type(cell) is float and cell.is_integer() and abs(cell) < _EXACT_INTEGERS:
+        return int(cell)
+    elif cell is not None:
+        what = "a decimal number" if type(cell) is float else json_type_name(cell)
         reason = f"the id in column {column!r} must be a string or an integer, not {what}"
         raise InputError(source, row.place, reason)
     raise InputError(source, row.place, f"the id in column {column!r} is empty")

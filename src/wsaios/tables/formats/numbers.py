@@ -39,7 +39,9 @@ def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: 
     unclear = []
     with_commas = set()
     with_unclear_points = set()
-    for column, cell in (each for row in rows for each in enumerate(map(str.strip, row)) if is_number(each[1])):
+    for column, cell in (
+        numbered_cell for row in rows for numbered_cell in enumerate(map(str.strip, row)) if is_number(numbered_cell[1])
+    ):
         if not _WITH_POINT.fullmatch(cell):
             commas.append(cell)
             with_commas.add(column)
@@ -51,20 +53,20 @@ def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: 
             unclear.append(cell)
             with_unclear_points.add(column)
     if points:
-        found = False
+        is_comma = False
     elif delimiter == ";":
         # Spreadsheets write semicolons where the comma is the decimal mark, and fractions rarely end in 0.
-        found = bool(commas) or any("," in cell or cell.endswith("0") for cell in unclear)
+        is_comma = bool(commas) or any("," in cell or cell.endswith("0") for cell in unclear)
     else:
         # A cell such as 1,2 may be a list, so it must not turn the 1.125 of another column into 1125.
-        found = bool(commas) and with_unclear_points <= with_commas
-    doubtful = [cell for cell in unclear if found or "," in cell or (not points and (commas or delimiter == ";"))]
+        is_comma = bool(commas) and with_unclear_points <= with_commas
+    doubtful = [cell for cell in unclear if is_comma or "," in cell or (not points and (commas or delimiter == ";"))]
     if doubtful:
-        value = plain_number(doubtful[0], decimal_comma=found)
-        other = "." if found else ","
+        value = plain_number(doubtful[0], decimal_comma=is_comma)
+        other = "." if is_comma else ","
         findings.add(
             "decimal", f"as a number, {doubtful[0]} is read as {value}; if not, add " + option("decimal", other)
         )
-    elif found:
+    elif is_comma:
         findings.add("decimal", f"numbers have decimal commas, as in {commas[0]}")
-    return found
+    return is_comma

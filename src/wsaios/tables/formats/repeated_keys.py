@@ -18,14 +18,14 @@ def repeated_key(data: bytes, values: dict[str, Any]) -> str | None:
     """
     if data.count(KEY_ENDS) == _encode(values).count(KEY_ENDS):
         return None
-    found: list[str] = []
+    repeated: list[str] = []
 
     def collect(pairs: list[tuple[str, object]]) -> None:
         seen = set[str]()
         for key, _ in pairs:
             if key in seen:
-                found.append(key)
+                repeated.append(key)
             seen.add(key)
 
     json.loads(data, object_pairs_hook=collect, parse_int=str, parse_float=str)
-    return found[0] if found else None
+    return repeated[0] if repeated else None

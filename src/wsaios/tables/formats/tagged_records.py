@@ -27,7 +27,7 @@ def tag_style(lines: Sequence[str], wanted: Collection[str], *, is_certain: bool
     """
     filled = [line.rstrip() for line in lines if line[:1].strip()]
     for style in _STYLES:
-        tags = [found[1] for line in filled if (found := style.match(line))]
+        tags = [match[1] for line in filled if (match := style.match(line))]
         if len(tags) * 2 <= len(filled) or len(set(tags)) < 2:  # noqa: PLR2004 - a record has several fields
             continue
         wants_lines = bool(wanted) and _NAMES_OF_A_LINE.issuperset(wanted)
@@ -47,22 +47,22 @@ def tagged_rows(lines: Iterable[str], style: re.Pattern[str], columns: Iterable[
     number = start = 0
     is_after_gap = False
     for line, text in enumerate(lines, 1):
-        found = style.match(text := text.rstrip().lstrip("\ufeff"))
-        if found is None:
+        match = style.match(text := text.rstrip().lstrip("\ufeff"))
+        if match is None:
             if text and tag in record:
                 record[tag].append(f" {text.lstrip()}")
-        elif found[1] in _NO_FIELDS:
+        elif match[1] in _NO_FIELDS:
             tag = ""
         else:
-            is_next = (found[1] == first_tag != tag) or (is_after_gap and found[1] in record)
+            is_next = (match[1] == first_tag != tag) or (is_after_gap and match[1] in record)
             if record and is_next:
                 number += 1
                 yield Row(number, start, blank | _joined(record))
                 record = {}
-            tag = found[1]
+            tag = match[1]
             start = start if record else line
             first_tag = first_tag or tag
-            record.setdefault(tag, []).append(("; " if record[tag] else "") + text[found.end() :])
+            record.setdefault(tag, []).append(("; " if record[tag] else "") + text[match.end() :])
         is_after_gap = not text
     if record:
         yield Row(number + 1, start, blank | _joined(record))

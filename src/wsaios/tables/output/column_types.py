@@ -24,7 +24,7 @@ def declared_types(answer: ValueType | None, result: str, fields: Mapping[str, s
     types = {column: answer.fields.get(key, ANY) for column, key in fields.items()}
     if ANY not in answer.fields.values():
         types[result] = answer
-    return {column: _storable(each) for column, each in types.items() if each != ANY}
+    return {column: _storable(value_type) for column, value_type in types.items() if value_type != ANY}
 
 
 def _storable(declared: ValueType) -> ValueType:
@@ -32,7 +32,7 @@ def _storable(declared: ValueType) -> ValueType:
     if declared.kind == "array":
         return ValueType("array", items=_storable(declared.items or ANY), is_labels=declared.is_labels)
     if declared.kind == "object" and declared.fields:
-        return ValueType("object", {name: _storable(each) for name, each in declared.fields.items()})
+        return ValueType("object", {name: _storable(field_type) for name, field_type in declared.fields.items()})
     if declared.kind == "null":
         return ValueType("string")
     return JSON if declared.kind in {"object", "map", ANY.kind} else declared
@@ -46,7 +46,7 @@ def converted(values: Sequence[Any], kind: ValueType, left_out: set[str]) -> lis
     """
     if kind.kind == "object" and any(map(is_message, values)):
         raise Misfit
-    return [_converted(each, kind, left_out) for each in values]
+    return [_converted(value, kind, left_out) for value in values]
 
 
 def _converted(value: Any, kind: ValueType, left_out: set[str]) -> Any:  # noqa: PLR0911  # one for each kind
@@ -62,10 +62,10 @@ def _converted(value: Any, kind: ValueType, left_out: set[str]) -> Any:  # noqa:
         case "date", str():
             return _date(value)
         case "array", list():
-            return [_converted(each, kind.items or JSON, left_out) for each in value]
+            return [_converted(element, kind.items or JSON, left_out) for element in value]
         case "object", dict():
             left_out |= value.keys() - kind.fields.keys()
-            return {name: _converted(value.get(name), each, left_out) for name, each in kind.fields.items()}
+            return {name: _converted(value.get(name), field_type, left_out) for name, field_type in kind.fields.items()}
     raise Misfit
 
 

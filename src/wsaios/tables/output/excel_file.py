@@ -120,7 +120,13 @@ def _sheet(path: Path) -> Iterator[tuple[Any, dict[type, Any]]]:
         workbook.set_properties({"created": _CREATED})
         sheet = workbook.add_worksheet()
         try:
-            yield sheet, {kind: workbook.add_format({"num_format": each}) for kind, each in _NUMBER_FORMATS.items()}
+            yield (
+                sheet,
+                {
+                    kind: workbook.add_format({"num_format": number_format})
+                    for kind, number_format in _NUMBER_FORMATS.items()
+                },
+            )
             workbook.close()
         except FileCreateError as error:
             raise error.args[0] from None  # the OSError that it wraps

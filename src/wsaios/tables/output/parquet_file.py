@@ -49,12 +49,12 @@ class _TypeInference:
         if self._irregular:
             return
         if int in kinds:
-            self._largest_integer = max(self._largest_integer, *(abs(each) for each in values if type(each) is int))
+            self._largest_integer = max(self._largest_integer, *(abs(value) for value in values if type(value) is int))
         elif list in kinds:
             self._items = self._items or _TypeInference(self._depth + 1)
-            self._items.add([item for each in values if each is not None for item in each])
+            self._items.add([item for elements in values if elements is not None for item in elements])
         elif dict in kinds:
-            self._add_objects([each for each in values if each is not None])
+            self._add_objects([value for value in values if value is not None])
 
     def arrow_type(self) -> Any:
         """Return the type, or None if no single type holds all the values."""
@@ -65,17 +65,17 @@ class _TypeInference:
             return None if item is None else pa.list_(item)
         if self._fields:
             fields = {name: field.arrow_type() for name, field in self._fields.items()}
-            return None if any(each is None for each in fields.values()) else pa.struct(fields)
+            return None if any(field_type is None for field_type in fields.values()) else pa.struct(fields)
         return next((arrow for kind, arrow in _SCALARS.items() if kind in self._kinds), pa.string())
 
     def _add_objects(self, objects: Sequence[dict[str, Any]]) -> None:
         self._fields = self._fields or {name: _TypeInference(self._depth + 1) for name in objects[0]}
         # Parquet has no empty struct, and a struct cannot tell a missing key from a null.
-        if not self._fields or any(each.keys() != self._fields.keys() for each in objects):
+        if not self._fields or any(record.keys() != self._fields.keys() for record in objects):
             self._irregular = True
             return
         for name, field in self._fields.items():
-            field.add([each[name] for each in objects])
+            field.add([record[name] for record in objects])
 
 
 class _Column:
@@ -104,15 +104,15 @@ class _Column:
         """Return the column's type, once all values have been added."""
         if self._declared is not None:
             return _arrow_type(self._declared)
-        found = self._inference.arrow_type() if self._original is None else self._original
-        return pa.string() if found is None else found
+        arrow_type = self._inference.arrow_type() if self._original is None else self._original
+        return pa.string() if arrow_type is None else arrow_type
 
     def cells(self, values: Any) -> Any:
         """Return values that were added as those of the column's type."""
         if self._declared is not None:
             return converted(values, self._declared, set())
         is_json = self._inference.arrow_type() is None
-        return [None if each is None else json_text(each) for each in values] if is_json else values
+        return [None if value is None else json_text(value) for value in values] if is_json else values
 
     def warnings(self) -> Iterator[str]:
         """Yield what the user should know about the column."""
@@ -156,5 +156,5 @@ def _arrow_type(declared: ValueType) -> Any:
     if declared.items is not None:
         return pa.list_(_arrow_type(declared.items))
     if declared.fields:
-        return pa.struct({name: _arrow_type(each) for name, each in declared.fields.items()})
+        return pa.struct({name: _arrow_type(field_type) for name, field_type in declared.fields.items()})
     return _DECLARED.get(declared.kind, pa.string())

@@ -42,7 +42,7 @@ class Table:
         self.columns = columns
         self.fields = fields or {}
         self.types = types or {}
-        self._label_lists = [name for name, each in self.types.items() if each.is_labels]
+        self._label_lists = [name for name, value_type in self.types.items() if value_type.is_labels]
         self._originals = originals
         self._lines = lines
         self._stop = stop
@@ -89,8 +89,8 @@ class Table:
         return list(map(row.get, self.columns))
 
     def _with_fields(self, row: dict[str, Any]) -> dict[str, Any]:
-        found = field_values(row.get("result"))
-        return row | {column: found.get(key) for column, key in self.fields.items()}
+        values = field_values(row.get("result"))
+        return row | {column: values.get(key) for column, key in self.fields.items()}
 
 
 def is_message(result: object) -> TypeGuard[dict[str, Any]]:

@@ -54,11 +54,11 @@ class Classifier:
 
 def cross_validate(vectors: Vectors, labels: Mapping[int, str], rows: Sequence[int]) -> dict[int, Prediction]:
     """Predict each of these training rows with a classifier that was fitted without it."""
-    found: dict[int, Prediction] = {}
+    predictions: dict[int, Prediction] = {}
     for fold in range(min(_FOLDS, len(rows))):
         hidden = {row: vectors[row] for row in rows[fold::_FOLDS] if row in vectors}
-        found |= Classifier(vectors, {row: labels[row] for row in labels.keys() - hidden.keys()}).predict(hidden)
-    return found
+        predictions |= Classifier(vectors, {row: labels[row] for row in labels.keys() - hidden.keys()}).predict(hidden)
+    return predictions
 
 
 def _matrix(vectors: Vectors, rows: Sequence[int]) -> ArrayLike:

@@ -55,12 +55,12 @@ class FitService:
         self._turn = asyncio.Lock()
 
     async def _run(self, fit: Fit) -> None:
-        found = dict[int, Prediction]()
+        predictions = dict[int, Prediction]()
         error = ""
         while self._loop.running():
             try:
                 async with self._turn:
-                    found = await self._predict(fit)
+                    predictions = await self._predict(fit)
                 break
             except LedgerUnavailable:
                 await asyncio.sleep(_RETRY_S)
@@ -69,7 +69,7 @@ class FitService:
                 break
         # If this is lost, so is the core that asked, and the next one asks again.
         with suppress(WsaiosError):
-            await post(self._loop, lambda token: Fitted(token, fit, found, error))
+            await post(self._loop, lambda token: Fitted(token, fit, predictions, error))
 
     async def _predict(self, fit: Fit) -> dict[int, Prediction]:
         require_classifier(None if self._loop.core is None else self._loop.core.executor.handlers.get(fit.handler))
@@ -77,12 +77,12 @@ class FitService:
         await asyncio.to_thread(import_module, f"{__package__}.classifier")
         from wsaios.scheduler.service.learning.classifier import Classifier, cross_validate  # noqa: PLC0415
 
-        known = {row: each async for part in self._vectors(fit, list(fit.labels)) for row, each in part.items()}
-        found = await asyncio.to_thread(cross_validate, known, fit.labels, fit.checked)
+        known = {row: vector async for part in self._vectors(fit, list(fit.labels)) for row, vector in part.items()}
+        predictions = await asyncio.to_thread(cross_validate, known, fit.labels, fit.checked)
         classifier = await asyncio.to_thread(Classifier, known, fit.labels)
         async for part in self._vectors(fit, fit.rows):
-            found |= await asyncio.to_thread(classifier.predict, part, fit.sought)
-        return found
+            predictions |= await asyncio.to_thread(classifier.predict, part, fit.sought)
+        return predictions
 
     async def _vectors(self, fit: Fit, rows: Sequence[int]) -> AsyncIterator[dict[int, "array[float]"]]:
         for start in range(0, len(rows), _CHUNK_ROWS):
@@ -91,5 +91,5 @@ class FitService:
 
 
 def _read_vectors(reads: Reads, query: EntriesOfRows) -> dict[int, "array[float]"]:
-    entries = sorted(reads.asked(query).entries, key=lambda each: each.task)
-    return {each.task: array("f", _decode_vector(each.data)) for each in entries if each.data}
+    entries = sorted(reads.asked(query).entries, key=lambda entry: entry.task)
+    return {entry.task: array("f", _decode_vector(entry.data)) for entry in entries if entry.data}

@@ -68,8 +68,8 @@ class RolloutService:
 
     async def status(self, name: str) -> Rollout | None:
         """Return the latest rollout of a workflow, or None if it never had one."""
-        found = await self._records.get(_COLLECTION, [name])
-        return msgspec.json.decode(found[0].value, type=Rollout) if found else None
+        records = await self._records.get(_COLLECTION, [name])
+        return msgspec.json.decode(records[0].value, type=Rollout) if records else None
 
     async def start(self, plan: WorkflowPlan, options: RolloutOptions, note: str, who: str) -> Rollout:
         """Publish a plan without routing runs to it, and store its rollout. A repeated request returns that rollout.
@@ -202,14 +202,14 @@ class RolloutService:
 
     async def _canary_runs(self, rollout: Rollout, version: str) -> list[RunView]:
         """Return the candidate's runs since the canary began, oldest first, without cancelled ones."""
-        found: list[RunView] = []
+        runs: list[RunView] = []
         before = 0
         since = rollout.canary_at or rollout.started_at
         while True:
             page = await self._workflows.runs((), before, _PAGE, workflow=rollout.name)
-            found += [run for run in page if run.version == version and run.created_at >= since]
+            runs += [run for run in page if run.version == version and run.created_at >= since]
             if len(page) < _PAGE or page[-1].created_at < since:
-                return [run for run in reversed(found) if run.state != RunState.CANCELLED.word]
+                return [run for run in reversed(runs) if run.state != RunState.CANCELLED.word]
             before = decode(page[-1].id, "run")
 
     def _overdue(self, rollout: Rollout) -> bool:
@@ -232,4 +232,4 @@ def _check(plan: WorkflowPlan, options: RolloutOptions) -> None:
 
 
 def _version(known: Published, number: int) -> str:
-    return next(each.version for each in known.versions if each.number == number)
+    return next(published.version for published in known.versions if published.number == number)

@@ -45,23 +45,23 @@ def request_of(arguments: object) -> Request:
     The order within a schema counts, since it is the order in which a model writes the fields. An attachment counts by
     its content, because its reference is the hash of that.
     """
-    found: dict[str, Any] = dict(arguments) if isinstance(arguments, Mapping) else {"prompt": arguments}
-    settings: dict[str, str] = {name: _digest(found.pop(name)) for name in ("system", "schema") if name in found}
+    request: dict[str, Any] = dict(arguments) if isinstance(arguments, Mapping) else {"prompt": arguments}
+    settings: dict[str, str] = {name: _digest(request.pop(name)) for name in ("system", "schema") if name in request}
     limit = 0
     for name in ("prompt", "text"):
-        if name in found and "messages" not in found:
-            found["messages"] = [{"role": "user", "content": found.pop(name)}]
+        if name in request and "messages" not in request:
+            request["messages"] = [{"role": "user", "content": request.pop(name)}]
     for name, limits in _LIMITS.items():
-        if isinstance(found.get(name), dict):
-            values: dict[str, Any] = dict(found.pop(name))
+        if isinstance(request.get(name), dict):
+            values: dict[str, Any] = dict(request.pop(name))
             names = [*limits.intersection(values)]
             if len(names) == 1 and type(values[names[0]]) is int and 0 < values[names[0]] < _MAX_LIMIT:
                 limit = values.pop(names[0])
             if name == "params":
                 settings |= {f"params.{key}": _digest(_plain_number(value)) for key, value in values.items()}
             elif values:
-                found[name] = sorted((key, _plain_number(value)) for key, value in values.items())
-    return Request(_digest(sorted(found.items())), limit, settings)
+                request[name] = sorted((key, _plain_number(value)) for key, value in values.items())
+    return Request(_digest(sorted(request.items())), limit, settings)
 
 
 def fingerprint_with(model: str, defaults: Mapping[str, object]) -> str:
@@ -94,7 +94,7 @@ class ModelScope:
             return request
         # The row's limit also replaces a default that is no positive number, such as llama.cpp's -1.
         replaced = {f"params.{name}" for name in TOKEN_LIMITS} if request.token_limit else ()
-        settings = {name: each for name, each in defaults.settings.items() if name not in replaced}
+        settings = {name: digest for name, digest in defaults.settings.items() if name not in replaced}
         return Request(request.digest, request.token_limit or defaults.token_limit, settings | request.settings)
 
     def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:

@@ -59,7 +59,9 @@ class EarlierAnswers:
         self._scope = scope
         self._specs = specs
         key = f"{scope.tenant}/{scope.fingerprints[0]:.500}"
-        stored = {each.key: each.value for each in reads.asked(RecordsByKey(_COLLECTION, (_UNTIL, key), 0)).records}
+        stored = {
+            record.key: record.value for record in reads.asked(RecordsByKey(_COLLECTION, (_UNTIL, key), 0)).records
+        }
         unindexed = not stored and reads.asked(EntriesOfRows(0, "", ())).unindexed
         self._until_us = ID_MAX - 1 if unindexed else int(stored.get(_UNTIL, 0))
         self.done = RecordChange(_COLLECTION, key, b"") if self._until_us and key not in stored else None
@@ -68,10 +70,10 @@ class EarlierAnswers:
         """Yield the rows that the model may have answered."""
         where = BatchFilter(tenant=self._scope.tenant, states=(int(BatchState.SEALED),))
         while self.done is not None and (page := self._reads.batch_list(_PAGE, where)):
-            for batch in (each for each in page if each.created_us <= self._until_us):
+            for batch in (listed for listed in page if listed.created_us <= self._until_us):
                 for handler in filter(None, (*handlers_of(batch), definition_of(batch.meta).cheap_handler)):
                     if periods := self._periods(batch, handler):
-                        ids = iter(walk([IdRange(*each) for each in batch.ranges]))
+                        ids = iter(walk([IdRange(*bounds) for bounds in batch.ranges]))
                         jobs = self._jobs(batch, handler)
                         while some := tuple(islice(ids, _PAGE)):
                             yield Part(batch, handler, periods, some, jobs)
@@ -82,13 +84,13 @@ class EarlierAnswers:
         reads = self._reads
         batch = part.batch
         # A row that finishes between these two reads is in both.
-        rows: dict[int, tuple[Body, bytes]] = {each.id: (each.body, b"") for each in reads.asked(ById(part.ids)).tasks}
-        rows |= {each.id: (each.body, result) for each, result, _ in reads.ends(part.ids)[0]}
+        rows: dict[int, tuple[Body, bytes]] = {task.id: (task.body, b"") for task in reads.asked(ById(part.ids)).tasks}
+        rows |= {outcome.id: (outcome.body, result) for outcome, result, _ in reads.ends(part.ids)[0]}
         for entry in reads.asked(EntriesOfRows(batch.id, part.handler, part.ids)).entries:
             rows.pop(entry.task, None)
         payloads = reads.payloads(list(rows))
-        found = (self._entry(part, payloads[number], *rows[number]) for number in sorted(payloads))
-        return [each for each in found if each is not None]
+        entries = (self._entry(part, payloads[number], *rows[number]) for number in sorted(payloads))
+        return [entry for entry in entries if entry is not None]
 
     def _periods(self, batch: Batch, handler: str) -> list[tuple[int, int]]:
         if not handler.startswith(MODEL):
@@ -98,7 +100,11 @@ class EarlierAnswers:
         first = f"{batch.meta.get('models')}/{revisions.get(batch.handler)}" if isinstance(revisions, dict) else ""
         history: list[tuple[int, str]] = next(iter(self._reads.asked(FactOf(_HISTORY, handler)).facts), [])
         changes = [(0, first if handler == batch.handler else ""), *history, (self._until_us + 1, "")]
-        own = ((start, end) for (start, each), (end, _) in pairwise(changes) if each in self._scope.fingerprints)
+        own = (
+            (start, end)
+            for (start, fingerprint), (end, _) in pairwise(changes)
+            if fingerprint in self._scope.fingerprints
+        )
         return [(start, end) for start, end in own if end > batch.created_us]
 
     def _jobs(self, batch: Batch, handler: str) -> dict[int, str]:
@@ -106,7 +112,7 @@ class EarlierAnswers:
         jobs = msgspec.convert(self._reads.asked(FactsOf(JOBS)).facts, list[Job])
         tokens = tuple(job.token for job in jobs if (job.batch, job.handler) == (batch.id, handler))
         records = self._reads.asked(RecordsByKey(JOB_ROWS, tokens, 0)).records
-        return {ref[0]: each.key for each in records for ref, *_ in msgspec.msgpack.decode(each.value)["rows"]}
+        return {ref[0]: record.key for record in records for ref, *_ in msgspec.msgpack.decode(record.value)["rows"]}
 
     def _entry(self, part: Part, payload: Payload, body: Body, result: bytes) -> IndexEntry | None:
         handlers = handlers_of(part.batch)
@@ -114,8 +120,10 @@ class EarlierAnswers:
         stage = handlers.index(part.handler) if part.handler in handlers else 0
         at = len(handlers) - 1 - len(body.then)
         (row, *passed) = payload.data.split(RESULT_SEPARATOR)
-        # A row that reused an answer has no results for the stages before that one.
-        results = dict(enumerate(passed[:at])) if len(passed) >= at else {at - 1: passed[-1]} if passed else {}
+        results = dict(enumerate(passed[:at]))
+        if 0 < len(passed) < at:
+            # A row that reused an answer has no results for the stages before that one.
+            results = {at - 1: passed[-1]}
         if stage > at or (stage and stage - 1 not in results) or (at and payload.codec != Codec.RAW):
             return None
         try:
@@ -152,7 +160,7 @@ class EarlierAnswers:
         if SHOWN not in part.batch.meta:
             # A provider's batch keeps its model, but an online call may have met the next one.
             last_us = max(last_us, min(body.history[-1][1], self._until_us))
-        return next((each for each in part.periods if each[0] <= first_us and last_us < each[1]), None)
+        return next((period for period in part.periods if period[0] <= first_us and last_us < period[1]), None)
 
 
 def _completion(body: Body, *, is_last: bool) -> Completion | None:

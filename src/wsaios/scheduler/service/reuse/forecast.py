@@ -61,6 +61,8 @@ class Forecast:
         entries = [origins.entry(0, 0, "", Request(*request)) for request, _ in requests]
         for entry, (_, occurrence) in zip(entries, requests, strict=True):
             entry.occurrence = occurrence
-        unstored = [each for digest in {entry.digest for entry in entries} for each in self._earlier.get(digest, ())]
+        unstored = [
+            earlier for digest in {entry.digest for entry in entries} for earlier in self._earlier.get(digest, ())
+        ]
         offers = offers_for(self._reads, entries, origins, unstored=unstored)
         return [at for at, offered in enumerate(offers) if offered]

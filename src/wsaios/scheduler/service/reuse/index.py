@@ -38,20 +38,20 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     payloads = reads.payloads(look_up.tasks)
     origins = Origins(reads, scope, look_up.jobs)
     default = None if spec.model is None else spec.model.schema
-    found: list[tuple[FoundRow, Schema]] = []
+    matches: list[tuple[FoundRow, Schema]] = []
     requests: dict[int, Request] = {}
     schemas: dict[str | None, Schema] = {}  # by digest, since each row's arguments have a copy of their own
     for task in look_up.tasks:
         arguments = _arguments(look_up, payloads.get(task))
         if arguments is None:
-            found.append((FoundRow(task, None), None))
+            matches.append((FoundRow(task, None), None))
             continue
         requests[task] = request = request_of(arguments)
         own = arguments if isinstance(arguments, dict) else {}
         schema = schemas.setdefault(request.settings.get("schema"), own.get("schema", default))
         entry = origins.entry(shard.batch, task, shard.handler, request)
-        found.append((FoundRow(task, entry), None if "body" in own else schema))
-    rows = [(row, row.entry) for row, _ in found if row.entry is not None]
+        matches.append((FoundRow(task, entry), None if "body" in own else schema))
+    rows = [(row, row.entry) for row, _ in matches if row.entry is not None]
     number_entries(reads, [entry for _, entry in rows], origins.aliases)
     if shard.handler == look_up.definition.expensive_handler and look_up.definition.cheap_model:
         for row, entry in rows:
@@ -60,11 +60,13 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
         is_cheap = shard.handler == look_up.definition.cheap_handler and not embeds(spec)
         offers = offers_for(reads, [entry for _, entry in rows], origins, is_cheap=is_cheap)
         for (row, _), offered in zip(rows, offers, strict=True):
-            row.job = next((each.job for each in offered if each.completion is None), "")
+            row.job = next((offer.job for offer in offered if offer.completion is None), "")
         if look_up.definition.reuse:
-            _take_answers(reads, [(row, each) for (row, _), each in zip(rows, offers, strict=True) if each])
+            _take_answers(
+                reads, [(row, row_offers) for (row, _), row_offers in zip(rows, offers, strict=True) if row_offers]
+            )
             _take_roles(reads, [row for row, _ in rows])
-    return found
+    return matches
 
 
 def arguments_in(payload: bytes) -> object:
@@ -83,11 +85,11 @@ def number_entries(reads: Reads, entries: Sequence[IndexEntry], aliases: Mapping
         return
     batch = entries[0].batch
     handler = entries[0].handler
-    stored = reads.asked(EntriesOfRows(batch, handler, tuple(each.task for each in entries))).entries
-    own = {digest: each.digest for each in entries for digest in (each.digest, *aliases.get(each.digest, ()))}
-    numbers = {(each.task, own.get(each.digest)): each.occurrence for each in stored}
-    found = reads.asked(LastOccurrences(batch, tuple(own))).occurrences
-    last = {own[digest]: found[digest] for digest in sorted(found, key=found.__getitem__)}
+    stored = reads.asked(EntriesOfRows(batch, handler, tuple(entry.task for entry in entries))).entries
+    own = {digest: entry.digest for entry in entries for digest in (entry.digest, *aliases.get(entry.digest, ()))}
+    numbers = {(entry.task, own.get(entry.digest)): entry.occurrence for entry in stored}
+    occurrences = reads.asked(LastOccurrences(batch, tuple(own))).occurrences
+    last = {own[digest]: occurrences[digest] for digest in sorted(occurrences, key=occurrences.__getitem__)}
     for entry in entries:
         if (number := numbers.get((entry.task, entry.digest))) is None:
             number = last[entry.digest] = last.get(entry.digest, -1) + 1
@@ -107,15 +109,19 @@ def offers_for(
     wanted = ((digest, own.occurrence) for own in entries for digest in (own.digest, *origins.aliases[own.digest]))
     stored = reads.asked(EntriesOfRequests(tuple(wanted))).entries
     by_request = defaultdict[tuple[str, int], list[IndexEntry]](list)
-    for each in sorted((*stored, *unstored), key=lambda each: -each.batch):
+    for candidate in sorted((*stored, *unstored), key=lambda candidate: -candidate.batch):
         # A server that gave the cheap model no logprobs stops the batch, and may have been repaired since.
-        if each.completion is None or (b'"logprobs"' in each.data if is_cheap else not each.completion.score_only):
-            by_request[own_digests[each.digest], each.occurrence].append(each)
+        if candidate.completion is None or (
+            b'"logprobs"' in candidate.data if is_cheap else not candidate.completion.score_only
+        ):
+            by_request[own_digests[candidate.digest], candidate.occurrence].append(candidate)
     return [
         [
             offer
-            for each in by_request.get((own.digest, own.occurrence), ())
-            if each.batch != own.batch and is_valid_under(each, own.token_limit) and (offer := origins.offer(own, each))
+            for candidate in by_request.get((own.digest, own.occurrence), ())
+            if candidate.batch != own.batch
+            and is_valid_under(candidate, own.token_limit)
+            and (offer := origins.offer(own, candidate))
         ]
         for own in entries
     ]
@@ -123,16 +129,20 @@ def offers_for(
 
 def _take_answers(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]]) -> None:
     """Give each row the first of its offers whose answer has not been pruned."""
-    offers = [(row, [each for each in offered if each.completion is not None]) for row, offered in offers]
+    offers = [(row, [offer for offer in offered if offer.completion is not None]) for row, offered in offers]
     while offers := [(row, offered) for row, offered in offers if offered and row.source is None]:
         ended, _ = reads.ends([offered[0].task for _, offered in offers if not offered[0].data])
-        results = {each.id: (result, each.body.thinking) for each, result, _ in ended if each.state == State.SUCCEEDED}
+        results = {
+            outcome.id: (result, outcome.body.thinking)
+            for outcome, result, _ in ended
+            if outcome.state == State.SUCCEEDED
+        }
         for row, offered in offers:
             entry = offered.pop(0)
             assert entry.completion is not None
-            if found := (entry.data, entry.completion.thinking) if entry.data else results.get(entry.task):
+            if answer := (entry.data, entry.completion.thinking) if entry.data else results.get(entry.task):
                 row.source = entry
-                (row.result, row.thinking) = found
+                (row.result, row.thinking) = answer
 
 
 def _cascade_key(request: Request, occurrence: int) -> int:
@@ -148,10 +158,10 @@ def _take_roles(reads: Reads, rows: Sequence[FoundRow]) -> None:
     if not sources:
         return
     numbers = {source.batch for _, source in sources}
-    cascades = {each.id: cascade_of(each.meta) for n in numbers for each in reads.asked(BatchById(n)).batches}
-    found = reads.asked(ById(tuple(source.task for _, source in sources)))
-    earlier = {each.id: each.body.cascade for each in found.tasks}
-    earlier |= {each.id: each.body.cascade for each in found.outcomes}
+    cascades = {batch.id: cascade_of(batch.meta) for n in numbers for batch in reads.asked(BatchById(n)).batches}
+    source_rows = reads.asked(ById(tuple(source.task for _, source in sources)))
+    earlier = {task.id: task.body.cascade for task in source_rows.tasks}
+    earlier |= {outcome.id: outcome.body.cascade for outcome in source_rows.outcomes}
     for row, source in sources:
         cascade = cascades.get(source.batch)
         before = earlier.get(source.task)

@@ -27,9 +27,9 @@ class Origins:
         self._scope = scope
         self._jobs = jobs
         endpoints = scope.serving.endpoints
-        self._listed = {each.id for each in endpoints}
-        self._weighted = {each.id for each in endpoints if each.weighted}
-        self._alone = {each.alone: each.id for each in endpoints if each.alone}
+        self._listed = {endpoint.id for endpoint in endpoints}
+        self._weighted = {endpoint.id for endpoint in endpoints if endpoint.weighted}
+        self._alone = {endpoint.alone: endpoint.id for endpoint in endpoints if endpoint.alone}
         sets = reads.asked(FactsOf(ENDPOINT_SETS)).facts if self._alone else ()
         related = {model for model, members in sets if not self._listed.isdisjoint(members)}
         self._others = (related | self._alone.keys()) - {scope.model}
