@@ -129,7 +129,7 @@ async def _locked(caller: Caller, request: requests.LockAct) -> requests.LockAct
 
 async def _of_models(_: Caller, request: requests.GetRecords | requests.PutRecords) -> Request[Any]:
     named = request.edits if isinstance(request, requests.PutRecords) else [request]
-    if any(each.collection not in {MODEL_CACHE, CACHED_BY_BATCH, RESPONSE_IDS} for each in named):
+    if any(record.collection not in {MODEL_CACHE, CACHED_BY_BATCH, RESPONSE_IDS} for record in named):
         raise Forbidden("a call can use no records but those that models keep")
     return request
 
@@ -149,7 +149,7 @@ async def _signalled(caller: Caller, request: requests.SignalTask) -> requests.S
 
 async def _own_step(caller: Caller, request: Any) -> Any:
     """Allow a request about the steps of the call's own attempt."""
-    if not any((each.task, each.fence) == (request.task, request.fence) for each in caller.attempts):
+    if not any((attempt.task, attempt.fence) == (request.task, request.fence) for attempt in caller.attempts):
         raise Forbidden("a call can use no steps but its own")
     return request
 

@@ -74,7 +74,9 @@ class CallDispatcher:
 
     def caller(self, attempts: Sequence[Attempt], holds: Holds) -> Caller:
         """Return the call with those of `attempts` that are current. Raises `NotPossible` if none is."""
-        current = [each for each in attempts if holds((each.task, each.fence)) and not self._replaced(each)]
+        current = [
+            attempt for attempt in attempts if holds((attempt.task, attempt.fence)) and not self._replaced(attempt)
+        ]
         if not current:
             raise stale(attempts[0].task)
         return Caller(self._service, current)

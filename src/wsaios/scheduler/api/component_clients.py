@@ -28,8 +28,8 @@ class StateClient(_ComponentClient):
 
     async def get(self, key: str, default: Any = None) -> Any:
         """Return the value at `key`, or `default`."""
-        found = await self.read(key)
-        return found.value if found.version else default
+        fact = await self.read(key)
+        return fact.value if fact.version else default
 
     async def read(self, key: str) -> StateValue:
         """Return the value at `key` together with its version. Without a value, that is None and version 0."""
@@ -89,8 +89,8 @@ class RelationsClient(_ComponentClient):
 
     async def entity(self, eid: str) -> dict[str, Any] | None:
         """Return an entity as ``{"type", "attrs"}``, or None if it is unknown."""
-        found: dict[str, Any] | None = await self._call("entity", eid)
-        return found
+        entity: dict[str, Any] | None = await self._call("entity", eid)
+        return entity
 
     async def query(self, eid: str | None = None, ltype: str | None = None) -> dict[str, Any]:
         """Return entities and links; see `RelationStore.query`."""

@@ -181,17 +181,19 @@ class Dispatcher:
             TaskLogs: lambda request: task_logs(inspector, service.records, request.task),
             TaskSteps: lambda request: durable.steps(request.task),
             ListWaits: lambda request: durable.waits(request.tenant, request.cursor, request.limit, request.task),
-            LoadSteps: lambda each: durable.read(each.task, each.fence, each.after, cancelled=each.cancelled),
-            SaveStep: lambda each: durable.write(
-                each.task, each.fence, each.step, each.ran_us, cancelled=each.cancelled
+            LoadSteps: lambda request: durable.read(
+                request.task, request.fence, request.after, cancelled=request.cancelled
             ),
-            AwaitStep: lambda each: durable.watch(
-                each.task, each.fence, each.wait, [arguments_of(row) for row in each.rows], each.options
+            SaveStep: lambda request: durable.write(
+                request.task, request.fence, request.step, request.ran_us, cancelled=request.cancelled
             ),
-            StopAwaiting: lambda each: durable.unwatch(each.task, each.fence, each.name),
-            SuspendCall: lambda each: durable.suspend(each.task, each.fence, each.names),
-            ParkCall: lambda each: durable.park(each.task, each.fence, back=False),
-            ResumeCall: lambda each: durable.park(each.task, each.fence, back=True),
+            AwaitStep: lambda request: durable.watch(
+                request.task, request.fence, request.wait, [arguments_of(row) for row in request.rows], request.options
+            ),
+            StopAwaiting: lambda request: durable.unwatch(request.task, request.fence, request.name),
+            SuspendCall: lambda request: durable.suspend(request.task, request.fence, request.names),
+            ParkCall: lambda request: durable.park(request.task, request.fence, back=False),
+            ResumeCall: lambda request: durable.park(request.task, request.fence, back=True),
             RunStart: self._run_start,
             PublishOn: self._publish,
             RouteOn: lambda request: service.workflows.versions.route(request.name, request.shares),
@@ -199,7 +201,9 @@ class Dispatcher:
             PublishedOf: lambda request: service.workflows.versions.published(request.name),
             StartRollout: self._rollout,
             RolloutOf: lambda request: service.rollouts.status(request.name),
-            ApplyConfig: lambda each: service.configs.apply(msgspec.json.decode(each.document), each.who, each.note),
+            ApplyConfig: lambda request: service.configs.apply(
+                msgspec.json.decode(request.document), request.who, request.note
+            ),
             ListConfigVersions: lambda request: service.configs.versions(request.before, request.limit),
             RunCap: lambda request: service.workflows.change_cap(request.run, request.max_cost),
             RunEnd: self.wait,

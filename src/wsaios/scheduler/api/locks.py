@@ -128,7 +128,8 @@ class LockHolder(HeldLock):
         sent_s = time.monotonic()
         token = await self._send(verb)
         if token and (verb == "acquire" or self.held):
-            self.token, self._until_s = token, sent_s + self._lease_s
+            self.token = token
+            self._until_s = sent_s + self._lease_s
         else:
             self._until_s = -math.inf
 

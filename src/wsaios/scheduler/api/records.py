@@ -40,5 +40,5 @@ class Records:
     async def write(self, put: Iterable[Record] = (), delete: Iterable[str] = ()) -> None:
         """Delete some records and store others, durably and in one commit."""
         changes = [RecordChange(self.collection, key, None) for key in delete]
-        changes += [RecordChange(self.collection, each.key, each.value, each.expires_us) for each in put]
+        changes += [RecordChange(self.collection, record.key, record.value, record.expires_us) for record in put]
         await self._ask(PutRecords(changes))

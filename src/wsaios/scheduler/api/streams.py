@@ -98,8 +98,8 @@ class CompletionStream:
 
     async def _gather(self) -> None:
         async with aclosing(self._ended) as ended:
-            async for each in ended:
-                self._buffer.append(each)
+            async for outcome in ended:
+                self._buffer.append(outcome)
                 self._available.set()
                 while len(self._buffer) >= _MAX_BUFFERED:
                     self._room.clear()

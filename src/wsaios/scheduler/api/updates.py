@@ -72,7 +72,9 @@ async def updates(
                 yield update
                 if update.ended:
                     return
-                last, poll_s, yielded_s = update, _FIRST_POLL_S, clock()
+                last = update
+                poll_s = _FIRST_POLL_S
+                yielded_s = clock()
             if subscribed is None:
                 await asyncio.sleep(poll_s)
                 poll_s = min(_LONGEST_POLL_S, poll_s * 1.5)
@@ -104,7 +106,9 @@ async def _read(responder: Responder, kind: Kind, number: int) -> tuple[Update, 
         return Update(task.id, task.state, task.ended_at is not None, progress, task.note), {number}
     if kind == "batch":
         batch = await responder.ask(requests.BatchStatusOf(number))
-        state = "finished" if batch.finished else "paused" if batch.paused else batch.state
+        state = "paused" if batch.paused else batch.state
+        if batch.finished:
+            state = "finished"
         share = batch.done / batch.rows if batch.rows else float(batch.finished)
         ended = state in {"finished", "aborted"}
         return Update(batch.id, "running" if state == "sealed" else state, ended, share, counts=batch.ended), {number}

@@ -111,7 +111,8 @@ class Core:
         self.reuse = Reuse(table, self.cycle, self._cascades.bypass, self._cascades.holds_looked_up)
         table.cascade_rows = self._cascades.rows
         self._reports.record_in_index = self.reuse.answered
-        self.cycle.awaits_cascade, self.cycle.looked_up_rows = self._cascades.holds, self.reuse.rows_allowed
+        self.cycle.awaits_cascade = self._cascades.holds
+        self.cycle.looked_up_rows = self.reuse.rows_allowed
         self.functions = Functions(table, self._admission, self._batches, self._control, self._accounts.book)
         self._shard_cleanup = ShardCleanup(table)
         self._catalog = Catalog(table, opening.facts)
@@ -129,7 +130,8 @@ class Core:
             state = components.component_set.state
             plans = Plans(table, self._admission, self._control, self.runs, workflows, state)
             self._goal_loop = goals = GoalLoop(table, plans, components, self.triggers.events.emit)
-            self._accounts.goal_stopped, book = goals.stop_at_budget, self._accounts.book
+            self._accounts.goal_stopped = goals.stop_at_budget
+            book = self._accounts.book
             book.goal_budget = goals.budgets.budget_of
             book.goal_charged = goals.budgets.charge
         if recover:
@@ -241,7 +243,7 @@ class Core:
             seen = len(table.effects.closed)
             self._start()
             # Dispatch may end the rows of a step's batch, for example if it has stopped. Their run must see that.
-            if not (table.active.workflows and any(each.outcome.body.step for each in table.effects.closed[seen:])):
+            if not (table.active.workflows and any(closed.outcome.body.step for closed in table.effects.closed[seen:])):
                 return
 
     def finish(self) -> ev.Effects:
@@ -423,9 +425,9 @@ class Core:
         asked = self._waiting.popleft()
         answered = list(zip(asked, answer.answers, strict=True))
         for first in (True, False):
-            for (query, then), each in answered:
+            for (query, then), its_answer in answered:
                 if isinstance(query, _REFILL_QUERIES) is first:
-                    then(each)
+                    then(its_answer)
         self.table.answers_applied()
 
     def _recover(self, opening: RecoveryState) -> None:
@@ -551,7 +553,8 @@ class Core:
 
     def _restrict_to_batches(self, event: ev.RestrictToBatches) -> None:
         self.table.effects.recalls |= event.batches is not None and bool((self.cycle.only or set()) - event.batches)
-        self.cycle.only, self.cycle.stops.followed = event.batches, event.batches or frozenset()
+        self.cycle.only = event.batches
+        self.cycle.stops.followed = event.batches or frozenset()
         self.cycle.wake("only")
         free_keys(self.table)
 

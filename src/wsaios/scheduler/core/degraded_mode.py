@@ -42,8 +42,8 @@ class DegradedMode:
         self._cycle = cycle
         self._runs = runs
         self._catalog = catalog
-        found: object = next((value for component, key, value in facts if (component, key) == _FACT), {})
-        stored = msgspec.convert(found, _Stored, strict=False)
+        fact: object = next((value for component, key, value in facts if (component, key) == _FACT), {})
+        stored = msgspec.convert(fact, _Stored, strict=False)
         self.wanted = stored.wanted
         self._routes = stored.routes
         self.until_us: int | None = None

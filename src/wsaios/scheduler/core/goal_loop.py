@@ -136,7 +136,7 @@ class GoalLoop:
         for goal, tracked in self._tracked.items():
             for root in {path[0] if path else "" for path in tracked.metric.paths}:
                 self._readers.setdefault(root, []).append(goal)
-        names = {each.workflow for tracked in self._tracked.values() for each in tracked.strategies}
+        names = {strategy.workflow for tracked in self._tracked.values() for strategy in tracked.strategies}
         self._plans.workflows.want(names - {""})
 
     def _work_ended(self, goal: str) -> None:
@@ -275,7 +275,9 @@ class GoalLoop:
             if reason != tracked.goal.reason:
                 self._table.warn("a goal cannot choose a setting", goal=tracked.goal.desc, reason=reason)
             self._to_review[key] = None
-        elif all(self._plans.workflows.ready(each.workflow) for each in tracked.strategies if each.workflow):
+        elif all(
+            self._plans.workflows.ready(strategy.workflow) for strategy in tracked.strategies if strategy.workflow
+        ):
             reason = self._decisions.decide(tracked, suggestion)
         else:
             reason = "its workflows are being loaded"
@@ -290,14 +292,16 @@ class GoalLoop:
             self._to_review[key] = None
 
     def _set_timer(self, tracked: TrackedGoal, *times_us: int | None) -> None:
-        wake_us = min((each for each in times_us if each is not None and each > self._table.now_us), default=None)
+        wake_us = min(
+            (time_us for time_us in times_us if time_us is not None and time_us > self._table.now_us), default=None
+        )
         if wake_us is not None and wake_us != tracked.wake_us:
             heappush(self._timers, (wake_us, tracked.goal.id))
         tracked.wake_us = wake_us
         if len(self._timers) > 4 * len(self._tracked):
             # Replaced timers leave the heap only when they reach its top.
             self._timers = sorted(
-                (each.wake_us, key) for key, each in self._tracked.items() if each.wake_us is not None
+                (goal.wake_us, key) for key, goal in self._tracked.items() if goal.wake_us is not None
             )
 
     def _has_room(self, lane: str, admitted: Collection[str]) -> bool:

@@ -69,9 +69,9 @@ class Handover:
         self.alive = {
             *executor.slots,
             *before.alive,
-            *(ref for each in reports for ref in _ended_by(each)),
+            *(ref for report in reports for ref in _ended_by(report)),
         } - self.never
-        self.resumed = [*before.resumed, *(each.ref for effects in lost for each in effects.resumes)]
+        self.resumed = [*before.resumed, *(resumed.ref for effects in lost for resumed in effects.resumes)]
         self.sizes = dict(before.sizes)
         for effects in lost:
             self.sizes.update(effects.sizes)

@@ -115,7 +115,8 @@ class Loop:
         Raises:
             LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: nothing was started.
         """
-        self._event_loop, self._event_loop_thread = asyncio.get_running_loop(), threading.get_ident()
+        self._event_loop = asyncio.get_running_loop()
+        self._event_loop_thread = threading.get_ident()
         self._thread.start()
         try:
             opening = await self._thread.call(self._open, self._clock.now_us(), who)
@@ -332,7 +333,8 @@ class Loop:
         pending = self._pipeline.completed()
         if pending is None:
             return None
-        self._completed, committed = pending, None if pending.committed is None else pending.committed.result()
+        committed = None if pending.committed is None else pending.committed.result()
+        self._completed = pending
         self._pipeline.pop()
         self._settle(pending, committed)
         return pending
@@ -572,7 +574,8 @@ class Loop:
         self._again = True
         self._wake_us = None
         self._lost = None
-        self._pipeline, self._next = CommitPipeline(self._ledger.name, self._thread, self._wake), PendingCommit()
+        self._pipeline = CommitPipeline(self._ledger.name, self._thread, self._wake)
+        self._next = PendingCommit()
 
     def _refuse(self, events: Sequence[Event], error: WsaiosError) -> None:
         for event in events:

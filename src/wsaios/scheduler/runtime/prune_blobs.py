@@ -51,7 +51,7 @@ class BlobSweep:
             yield True
         low = ""
         while page := self._page(blobs.LAST_USED, low):
-            unused = [each.key for each in page if each.key not in used and self._expired(each, released, began_us)]
+            unused = [blob.key for blob in page if blob.key not in used and self._expired(blob, released, began_us)]
             self._write([change for key in unused[:_BLOBS_PER_STEP] for change in blobs.deleting(key)])
             self.deleted += len(unused[:_BLOBS_PER_STEP])
             low = unused[_BLOBS_PER_STEP] if len(unused) > _BLOBS_PER_STEP else page[-1].key + "\0"

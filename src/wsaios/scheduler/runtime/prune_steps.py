@@ -80,7 +80,9 @@ class StepSweep:
         if not gone:
             return
         terms = self._ask(RecordsByKey(accounts.ACCOUNTS, tuple(map(accounts.terms_key, sorted(gone))), 0)).records
-        capped = {each.key for each in terms if msgspec.json.decode(each.value, type=accounts.Terms).cap is not None}
+        capped = {
+            record.key for record in terms if msgspec.json.decode(record.value, type=accounts.Terms).cap is not None
+        }
         changes = [
             RecordChange(accounts.ACCOUNTS, record.key, record.value, self._now_us + _CAP_KEPT_US)
             if accounts.terms_key(name) in capped
@@ -127,7 +129,7 @@ class StepSweep:
         for record in records:
             if record.value:
                 row = msgspec.json.decode(record.value, type=IdempotencyRow)
-                if all(each.key in going for page in self._pages(KEPT, prefix_of(row.task)) for each in page):
+                if all(record.key in going for page in self._pages(KEPT, prefix_of(row.task)) for record in page):
                     keys[row.tenant, row.key] = row
         changes = [RecordChange(KEPT, key, None) for key in sorted(going)]
         self._write(Commit(self._epoch, self._now_us, records=changes, keys=list(keys.values())))

@@ -14,7 +14,9 @@ _RETRY_S: Final = 1.0
 
 def refer_to_blobs(works: list[Work]) -> bool:
     """Return whether any attempt may have a reference."""
-    return any(blobs.MARK in each.payload for work in works if work.handler.startswith(MODEL) for each in work.attempts)
+    return any(
+        blobs.MARK in attempt.payload for work in works if work.handler.startswith(MODEL) for attempt in work.attempts
+    )
 
 
 class References:

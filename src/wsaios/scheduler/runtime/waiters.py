@@ -85,10 +85,10 @@ class Waiters:
         """Deliver finished tasks to their futures and to all listeners."""
         tasks = self._tasks
         if tasks:
-            for each in closed:
-                for future in tasks.pop(each.outcome.id, ()):
+            for end in closed:
+                for future in tasks.pop(end.outcome.id, ()):
                     if not future.done():
-                        future.set_result(each)
+                        future.set_result(end)
         for listener in list(self._listeners):
             listener(closed)
 

@@ -134,7 +134,8 @@ class Executor(ReadyIndex):
             self.offer(task, shard, was)
 
     def _choose(self, ordering: Ordering) -> None:
-        self.ordering, self._plain = ordering, plain(ordering)
+        self.ordering = ordering
+        self._plain = plain(ordering)
         self.timings.shares = ordering.fair is not None
         self.arbiter.waiting.share(None if ordering.fair is None else self._served)
         self.timings.uses = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
@@ -170,13 +171,13 @@ class Executor(ReadyIndex):
     def options(self, task: Task, handler: str) -> Effective:
         """Return the task's effective options: its own, merged with the handler's defaults."""
         pair = (task.body.options, handler)
-        found = self._effective.get(pair)
-        if found is None:
+        options = self._effective.get(pair)
+        if options is None:
             if len(self._effective) > _OPTIONS_KEPT:
                 self._effective.clear()
             spec = self.handlers.get(handler)
-            found = self._effective[pair] = effective(task.body.options, spec.options if spec else None)
-        return found
+            options = self._effective[pair] = effective(task.body.options, spec.options if spec else None)
+        return options
 
     def offer(self, task: Task, shard: Shard, was: int | None = None) -> None:
         """Index a task that became ready, or reindex a ready task whose previous sort key was `was`."""

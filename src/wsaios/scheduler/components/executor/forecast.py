@@ -64,7 +64,7 @@ class Forecast:
                 tenants.setdefault(window.shard.tenant, []).append(window)
         until = shares.after(shard.tenant, own * _mean([*self._calls_us(mine, place)]))
         count = 0
-        to_count = [Rows([window.shard.id for each in better.values() for window in each], place, MANY)]
+        to_count = [Rows([window.shard.id for windows in better.values() for window in windows], place, MANY)]
         for tenant, theirs in tenants.items():
             if (shares.counter(tenant), tenant) > (until, shard.tenant):
                 continue
@@ -127,7 +127,7 @@ class Forecast:
         ]
         if not all(usual_us for usual_us, _ in took):
             return None
-        return ends / (places * _mean([1 / max(each) for each in took]))
+        return ends / (places * _mean([1 / max(times_us) for times_us in took]))
 
     def _calls_within(self, windows: Sequence[ShardWindow], suspended: int, left_us: float) -> tuple[int, int]:
         """Estimate how many calls a tenant starts within `left_us` of slot time.
@@ -147,7 +147,7 @@ class Forecast:
     def _calls_us(self, windows: Iterable[ShardWindow], until: Place) -> Iterator[float]:
         """Yield the expected run time of each in-memory task before position `until`, in start order."""
         expected = self._ready_index.timings.expected_us
-        rows = merge(*(zip(each, repeat(expected(each.shard.handler))) for each in windows))
+        rows = merge(*(zip(window, repeat(expected(window.shard.handler))) for window in windows))
         return (us for _, us in takewhile(lambda row: row[0] < until, rows))
 
 

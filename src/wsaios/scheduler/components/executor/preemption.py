@@ -47,7 +47,7 @@ class Preemption:
         self._yields = yields
         self.preemptible: dict[str, dict[Ref, None]] = {}
         self._again_us: int | None = None
-        self._found: list[_Candidate] = []
+        self._candidates: list[_Candidate] = []
         self._pending = self._soonest_us = 0
 
     def inherit(self, old: "Preemption") -> None:
@@ -88,7 +88,7 @@ class Preemption:
             first = head
             yield self._ready_index.windows[head[2]]
         # Only a class above that of the lowest candidate can preempt anything.
-        for other in sorted(queue.above(self._found[0].grade)) if first is not None and self._found else ():
+        for other in sorted(queue.above(self._candidates[0].grade)) if first is not None and self._candidates else ():
             if other != first:
                 yield self._ready_index.windows[other[2]]
 
@@ -123,9 +123,9 @@ class Preemption:
         self._pending += len(chosen)
         if chosen:
             self._soonest_us = min(self._soonest_us or now_us + YIELD_TIMEOUT_US, now_us + YIELD_TIMEOUT_US)
-        if not certain and self._soonest_us and any(each.below(claim) for each in self._found):
+        if not certain and self._soonest_us and any(candidate.below(claim) for candidate in self._candidates):
             self._again_us = min(self._again_us or self._soonest_us, self._soonest_us)
-        return [each.ref for each in chosen], not claim.suspended and len(chosen) >= wanted
+        return [candidate.ref for candidate in chosen], not claim.suspended and len(chosen) >= wanted
 
     def displaced(self, now_us: int) -> tuple[ShardWindow, list[tuple[str, Ref]]] | None:
         """Find a window that waits for a limit and can start once some lower-class processes are killed.
@@ -135,7 +135,7 @@ class Preemption:
         """
         ready_index = self._ready_index
         arbiter = self._arbiter
-        refs = (ref for lane, each in self.preemptible.items() if ready_index.kinds[lane] != "async" for ref in each)
+        refs = (ref for lane, calls in self.preemptible.items() if ready_index.kinds[lane] != "async" for ref in calls)
         reservations = [reservation for ref in refs if (reservation := ready_index.slots.reservation(ref)) is not None]
         for limiter in dict.fromkeys(
             limiter
@@ -143,11 +143,11 @@ class Preemption:
             for limiter in arbiter.limiters.of(reservation.shard, reservation.lane)
         ):
             firsts = [
-                each
+                waiter
                 for queue in arbiter.waiting.lines(limiter)
-                for each in islice(filter(arbiter.is_eligible, queue), 1)
+                for waiter in islice(filter(arbiter.is_eligible, queue), 1)
             ]
-            window = min(firsts, key=lambda each: each.place() or each.bound, default=None)
+            window = min(firsts, key=lambda waiter: waiter.place() or waiter.bound, default=None)
             if window is not None and (victims := self._blockers(window, reservations, now_us)):
                 return window, [(reservation.lane, reservation.refs[0]) for reservation in victims]
         return None
@@ -183,7 +183,7 @@ class Preemption:
     def _scan(self, lane: str, now_us: int) -> bool:
         """Collect the lane's candidates and count its pending preemptions; return whether it has preemptible calls."""
         reservations = self.preemptible.get(lane, {})
-        found = list[_Candidate]()
+        candidates = list[_Candidate]()
         slots = self._ready_index.slots
         # A preempted process is certain to end, but a coroutine may take long to reach its next checkpoint.
         certain = self._ready_index.kinds[lane] != "async"
@@ -195,10 +195,11 @@ class Preemption:
             elif (turn := reservation.turn) is None or reservation.away:
                 continue
             elif turn.asked_us is None:
-                found.append(_Candidate(turn.grade, -reservation.since_us, ref, turn.key))
+                candidates.append(_Candidate(turn.grade, -reservation.since_us, ref, turn.key))
             elif certain or turn.asked_us + YIELD_TIMEOUT_US > now_us:
                 pending.append(turn.asked_us + YIELD_TIMEOUT_US)
-        self._found, self._pending = sorted(found), len(pending)
+        self._candidates = sorted(candidates)
+        self._pending = len(pending)
         self._soonest_us = min(pending, default=0)
         return bool(reservations)
 
@@ -206,9 +207,9 @@ class Preemption:
         """Remove and return up to `wanted` candidates that `claim` may preempt."""
         chosen = list[_Candidate]()
         at = 0
-        while len(chosen) < wanted and at < len(self._found):
-            if self._found[at].below(claim):
-                chosen.append(self._found.pop(at))
+        while len(chosen) < wanted and at < len(self._candidates):
+            if self._candidates[at].below(claim):
+                chosen.append(self._candidates.pop(at))
             else:
                 at += 1
         return chosen

@@ -69,7 +69,7 @@ class Slots:
 
     def shards(self, *, released: bool = True) -> Iterator[Shard]:
         """Yield the shard of each attempt that holds a reservation; with `released`, also if it gave up its slot."""
-        return (each.shard for each in self._reservations.values() if released or not each.away)
+        return (reservation.shard for reservation in self._reservations.values() if released or not reservation.away)
 
     def key_taken(self, key: str) -> int:
         """Return how many attempts are running under the concurrency key."""

@@ -45,7 +45,7 @@ class SuspendedCalls:
             room: Returns how many slots a class may take now. Classes with none are left out.
             served: Returns a tenant's fair-share counter. The tenant with the smallest goes first.
         """
-        found: dict[int, tuple[float, SuspendedCall]] = {}
+        firsts: dict[int, tuple[float, SuspendedCall]] = {}
         groups = self._lanes.get(lane, {})
         for (grade, tenant), heap in list(groups.items()):
             while heap and self._current.get(heap[0].ref) is not heap[0]:
@@ -53,9 +53,9 @@ class SuspendedCalls:
             if not heap:
                 del groups[grade, tenant]
             elif room is None or room(grade) > 0:
-                each = (0.0 if served is None else served(tenant), heap[0])
-                found[grade] = min(each, found.get(grade, each))
-        return {grade: call for grade, (_, call) in found.items()}
+                first = (0.0 if served is None else served(tenant), heap[0])
+                firsts[grade] = min(first, firsts.get(grade, first))
+        return {grade: call for grade, (_, call) in firsts.items()}
 
     def best(
         self, lane: str, room: Callable[[int], int] | None = None, served: Callable[[str], float] | None = None

@@ -87,7 +87,9 @@ class Yields:
         if reservation is None or reservation.turn is None:
             return None
         turn = reservation.turn
-        turn.key, turn.grade, turn.tenant = key, max(grade, reservation.shard.grade), tenant or reservation.shard.tenant
+        turn.key = key
+        turn.grade = max(grade, reservation.shard.grade)
+        turn.tenant = tenant or reservation.shard.tenant
         if ref in self._ready_index.suspended:
             self._enqueue(ref, turn)
         return turn

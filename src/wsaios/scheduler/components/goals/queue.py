@@ -113,10 +113,10 @@ class GoalQueue:
         Raises:
             UnknownGoal: no goal has this id.
         """
-        found = self._goals.get(goal)
-        if found is not None:
-            if not found.done:
-                self._put(msgspec.structs.replace(found, done=True, status="active", reason=""))
+        known = self._goals.get(goal)
+        if known is not None:
+            if not known.done:
+                self._put(msgspec.structs.replace(known, done=True, status="active", reason=""))
         elif self._sink is not None and not self._loaded:
             self._finish_on_load[goal] = None
         else:
@@ -159,10 +159,10 @@ class GoalQueue:
 
     def mark(self, goal: str, state: GoalState, reason: str = "") -> None:
         """Set the state of an open goal and its reason. The goal loop calls this."""
-        found = self._known(goal)
-        if not found.done and (found.status, found.reason) != (state, reason):
+        known = self._known(goal)
+        if not known.done and (known.status, known.reason) != (state, reason):
             self._put(
-                msgspec.structs.replace(found, done=state in {"expired", "abandoned"}, status=state, reason=reason)
+                msgspec.structs.replace(known, done=state in {"expired", "abandoned"}, status=state, reason=reason)
             )
 
     def report(self, goal: str, progress: Progress) -> None:
@@ -199,28 +199,28 @@ class GoalQueue:
             self.finish(key)
 
     def _known(self, goal: str) -> Goal:
-        found = self._goals.get(goal)
-        if found is None:
+        known = self._goals.get(goal)
+        if known is None:
             raise UnknownGoal(goal)
-        return found
+        return known
 
     def _unfinished(self, goal: str, verb: str) -> Goal:
-        found = self._known(goal)
-        if found.done:
-            raise NotPossible(verb, goal, found.state, "add it again to reopen it")
-        return found
+        known = self._known(goal)
+        if known.done:
+            raise NotPossible(verb, goal, known.state, "add it again to reopen it")
+        return known
 
     def _upsert(self, wanted: Goal, *, emit: bool = False) -> None:
-        found = self._goals.get(wanted.id)
-        cadence_s = found.cadence_s if found and wanted.cadence_s is None else wanted.cadence_s
-        seq = found.seq if found and not found.done else self._next_seq
+        existing = self._goals.get(wanted.id)
+        cadence_s = existing.cadence_s if existing and wanted.cadence_s is None else wanted.cadence_s
+        seq = existing.seq if existing and not existing.done else self._next_seq
         self._next_seq = max(self._next_seq, seq + 1)
-        options = found.options if found and wanted.options == GoalOptions() else wanted.options
-        status, reason = (found.status, found.reason) if found and not found.done else ("active", "")
+        options = existing.options if existing and wanted.options == GoalOptions() else wanted.options
+        status, reason = (existing.status, existing.reason) if existing and not existing.done else ("active", "")
         goal = msgspec.structs.replace(
             wanted, cadence_s=cadence_s, done=False, seq=seq, options=options, status=status, reason=reason
         )
-        if emit or goal != found:
+        if emit or goal != existing:
             self._put(goal)
 
     def _put(self, goal: Goal) -> None:

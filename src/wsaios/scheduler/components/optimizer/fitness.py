@@ -42,8 +42,8 @@ def score(cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None)
     places: dict[bytes, list[int]] = {}
     for place in range(_latest_drift(keys, rewards, _MIN_SHIFT * spread), len(cycles)):
         places.setdefault(keys[place], []).append(place)
-    estimates = [_estimate(cycles, rewards, each) for each in places.values()]
-    return sorted(estimates, key=lambda each: -each.reward)
+    estimates = [_estimate(cycles, rewards, indexes) for indexes in places.values()]
+    return sorted(estimates, key=lambda estimate: -estimate.reward)
 
 
 def _estimate(cycles: Sequence[Cycle], rewards: Sequence[float], places: list[int]) -> Estimate:

@@ -142,7 +142,7 @@ class ParamOptimizer:
         Of the feasible templates with at least one failure, this is the one that was tried least recently.
         """
         templates = dict(self._templates or ())
-        failed = (templates[key] for key, each in self._measured.items() if each.fail and key in templates)
+        failed = (templates[key] for key, measured in self._measured.items() if measured.fail and key in templates)
         return next(filter(feasible, map(_copy, failed)), None)
 
     def estimate(self, cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None) -> list[Estimate]:

@@ -16,7 +16,9 @@ def hops_from(start: str, adjacent: Adjacent, depth: int) -> dict[str, int]:
     hops = {start: 0}
     frontier = [start]
     for distance in range(1, depth + 1):
-        frontier = list(dict.fromkeys(each for eid in frontier for each in adjacent(eid) if each not in hops))
+        frontier = list(
+            dict.fromkeys(neighbour for eid in frontier for neighbour in adjacent(eid) if neighbour not in hops)
+        )
         if not frontier:
             break
         hops.update(dict.fromkeys(frontier, distance))
@@ -40,13 +42,13 @@ def simple_paths(
                 yield path
             return
         following = []
-        for each in adjacent(path[-1]):
+        for neighbour in adjacent(path[-1]):
             if next(steps) == MAX_STEPS:
                 raise InvalidInput("paths", f"the search follows over {MAX_STEPS:,} links; lower max_depth or limit")
-            if remaining.get(each, links) < links and each not in path:
-                following.append(each)
-        for each in dict.fromkeys(following):
-            yield from extended([*path, each], links - 1)
+            if remaining.get(neighbour, links) < links and neighbour not in path:
+                following.append(neighbour)
+        for neighbour in dict.fromkeys(following):
+            yield from extended([*path, neighbour], links - 1)
 
     lengths = range(remaining[start], max_depth + 1) if remaining.get(start) else ()
     return list(islice((path for links in lengths for path in extended([start], links)), limit))

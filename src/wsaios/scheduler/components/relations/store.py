@@ -221,11 +221,11 @@ class RelationStore:
         self.revision += 1
         removed = self._remove_on_load
         self._remove_on_load = {}
-        for each in removed:
-            if isinstance(each, str):
-                self.remove_entity(each)
+        for entity_or_link in removed:
+            if isinstance(entity_or_link, str):
+                self.remove_entity(entity_or_link)
             else:
-                self.remove_link(*each)
+                self.remove_link(*entity_or_link)
         for eid, entity in entities.items():
             self._put_entity(eid, entity.type, entity.attrs, emit=True)
         for link in links.values():

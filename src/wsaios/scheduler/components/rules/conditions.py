@@ -110,7 +110,9 @@ def _advance(results: Results, goal: dict[str, JsonValue], outcomes: JsonValue) 
         yield ("outcomes",)
     if results.relations_revision != results.relations.revision:
         yield ("relations",)
-    results.goal, results.outcomes, results.relations_revision = goal, outcomes, results.relations.revision
+    results.goal = goal
+    results.outcomes = outcomes
+    results.relations_revision = results.relations.revision
     results.state_mark, keys = results.state.changes_since(results.state_mark)
     if keys is None:
         yield ("state",)

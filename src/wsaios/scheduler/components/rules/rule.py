@@ -110,6 +110,6 @@ def _check_path(path: tuple[str, ...]) -> None:
     if root not in _ROOTS:
         raise InvalidInput("when", f"there is no {root!r}; a rule can read {', '.join(_ROOTS)}")
     if root == "relations" and (not rest or rest[0] not in _RELATIONS):
-        raise InvalidInput("when", f"read one of {', '.join(f'relations.{each}' for each in _RELATIONS)}")
+        raise InvalidInput("when", f"read one of {', '.join(f'relations.{name}' for name in _RELATIONS)}")
     if path == ("relations", "reach"):
         raise InvalidInput("when", 'name the entity to start from, as in relations.reach["site"]')

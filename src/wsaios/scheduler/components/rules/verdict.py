@@ -30,8 +30,8 @@ def verdict_of(
 
 
 def _intersection(one: Narrowing, other: Narrowing) -> Narrowing:
-    low = max((each for each in (one.low, other.low) if each is not None), default=None)
-    high = min((each for each in (one.high, other.high) if each is not None), default=None)
+    low = max((bound for bound in (one.low, other.low) if bound is not None), default=None)
+    high = min((bound for bound in (one.high, other.high) if bound is not None), default=None)
     if one.choices is None or other.choices is None:
         return Narrowing(low, high, other.choices if one.choices is None else one.choices)
     return Narrowing(low, high, [choice for choice in one.choices if choice in other.choices])

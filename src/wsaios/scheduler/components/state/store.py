@@ -63,8 +63,8 @@ class StateStore:
 
     def get(self, key: str, default: JsonValue = None) -> JsonValue:
         """Return the value at `key`, a dict of everything below `key`, or `default` if there is neither."""
-        found = self._tree.read(parts_of(key))
-        return default if isinstance(found, Absent) else found
+        stored = self._tree.read(parts_of(key))
+        return default if isinstance(stored, Absent) else stored
 
     def read(self, key: str) -> StateValue:
         """Return the value at `key` together with its version. Without a value, that is None and version 0."""
@@ -184,9 +184,9 @@ class StateStore:
         self._loaded = True
         stored = {key: msgspec.convert(value, StoredValue) for key, value in facts}
         self._tree = tree = FactTree(stored.pop(LAST_DELETION, StoredValue(0)).value)
-        for key, each in stored.items():
+        for key, fact in stored.items():
             tree.restore(
-                key.split("."), Fact(checked(each.value, f"stored state {key!r}"), each.version, each.revision)
+                key.split("."), Fact(checked(fact.value, f"stored state {key!r}"), fact.version, fact.revision)
             )
         self._recent.clear()
         self._mark += 1
@@ -242,8 +242,8 @@ class StateStore:
     def _notify_all(self, writes: list[StateWrite], before: dict[str, JsonValue | Absent]) -> None:
         for watch in tuple(self._watches):
             if any(watch.is_above(write.key) for write in writes):
-                found = self._tree.read(parts_of(watch.stem))
-                events = [StateWrite(watch.stem, before.get(watch.stem, ABSENT), found)]
+                current = self._tree.read(parts_of(watch.stem))
+                events = [StateWrite(watch.stem, before.get(watch.stem, ABSENT), current)]
             else:
                 events = [event for write in writes for event in watch.matches(write)]
             for key, old, new in events:

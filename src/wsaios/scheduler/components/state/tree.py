@@ -63,10 +63,10 @@ class FactTree:
 
     def view(self, paths: Iterable[Sequence[str]]) -> dict[str, JsonValue]:
         """Return a copy of the values at these paths, nested as in the tree. A missing one keeps its ancestors."""
-        found: dict[str, Any] = {}
+        root: dict[str, Any] = {}
         for path in paths:
             depth, node = self._deepest(path)
-            inside = found
+            inside = root
             above = ("", *path[:depth])
             for part in above[:-1]:
                 inside = inside.setdefault(part, {})
@@ -74,7 +74,7 @@ class FactTree:
                 inside.setdefault(above[-1], {})
             else:
                 inside[above[-1]] = _plain(node)
-        whole: dict[str, JsonValue] = found.get("", {})
+        whole: dict[str, JsonValue] = root.get("", {})
         return whole
 
     def extent(self, parts: Sequence[str]) -> int:

@@ -48,21 +48,21 @@ class Upgrade:
                 table.ask(RecordsByKey(STEPS, (parent.step,), 0), answers.append)
         table.ask(ById(tuple(sorted(listed))), partial(self._convert, actions_in(facts), batches))
 
-    def _convert(self, actions: dict[int, Lineage], batches: list[tuple[Batch, list[Answer]]], found: Answer) -> None:
+    def _convert(self, actions: dict[int, Lineage], batches: list[tuple[Batch, list[Answer]]], listed: Answer) -> None:
         table = self._table
         table.commit.facts.append((*_FACT, None))
         work: list[Task | Outcome | Batch] = [
-            *table.adopt(found.tasks),
-            *found.outcomes,
-            *(each for each, _ in batches),
+            *table.adopt(listed.tasks),
+            *listed.outcomes,
+            *(batch for batch, _ in batches),
         ]
         totals = {batch.id: answers for batch, answers in batches}
         # A parent has a smaller id than its children, so it is converted first.
-        for each in sorted(work, key=lambda each: each.id):
-            if isinstance(each, Batch):
-                self._convert_batch(each, *totals[each.id])
+        for task_or_batch in sorted(work, key=lambda task_or_batch: task_or_batch.id):
+            if isinstance(task_or_batch, Batch):
+                self._convert_batch(task_or_batch, *totals[task_or_batch.id])
             else:
-                self._convert_task(each, actions.get(each.id))
+                self._convert_task(task_or_batch, actions.get(task_or_batch.id))
 
     def _convert_task(self, task: Task | Outcome, of_goal: Lineage | None) -> None:
         durable = task.body.durable

@@ -120,7 +120,7 @@ def _score(logprobs: Any) -> float | None:
     `logprobs` may have the format of the chat API or of the completions API.
     """
     try:
-        values = logprobs.get("token_logprobs") or [each["logprob"] for each in logprobs["content"]]
+        values = logprobs.get("token_logprobs") or [token["logprob"] for token in logprobs["content"]]
         total = fsum(values)
     except (AttributeError, KeyError, TypeError, ValueError, OverflowError):
         return None

@@ -78,21 +78,21 @@ class Cascades:
             cascade.count(label_in(result))
             self.rows.note_spelling(batch, cascade, result)
 
-    def holds_looked_up(self, batch: Batch, task: Task, found: FoundRow) -> bool:
+    def holds_looked_up(self, batch: Batch, task: Task, looked_up: FoundRow) -> bool:
         """Hold a row that has been looked up, if it takes part in a new cascade. Return whether it is held.
 
         A row with an answer keeps the role that it had in an earlier cascade, and reuses the answer when it is
         released. So the rows of the earlier sample are not trained on, and are drawn again at no cost. Other answered
         rows take part only if a classifier is to learn from them.
         """
-        if not found.cascade_key or task.body.cascade is not None or self._cascade_of(batch).phase != "starting":
+        if not looked_up.cascade_key or task.body.cascade is not None or self._cascade_of(batch).phase != "starting":
             return False
-        answered = found.source is not None
-        role = found.role if answered else ""
+        answered = looked_up.source is not None
+        role = looked_up.role if answered else ""
         cheap = self._table.executor.handlers.get(MODEL + batch.meta[DEFINITION]["cheap_model"])
         if role and not embeds(cheap):
             return False
-        self.rows.hold(task, CascadeRow(training=role, key=found.cascade_key, answered=answered))
+        self.rows.hold(task, CascadeRow(training=role, key=looked_up.cascade_key, answered=answered))
         return True
 
     def fitted(self, event: Fitted) -> None:

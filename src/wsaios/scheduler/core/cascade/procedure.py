@@ -50,6 +50,14 @@ class _Ranked(NamedTuple):
     label: str
 
 
+class _Survey(NamedTuple):
+    """The rows before training: their roles by id, their ids in training order, and the ids that have an answer."""
+
+    roles: dict[int, TrainingRole]
+    order: list[int]
+    answered: set[int]
+
+
 class Procedure:
     """Runs the phases of one batch's cascade. It begins with all rows on hold, and ends when all have been released."""
 
@@ -102,7 +110,7 @@ class Procedure:
     def _pilot(self) -> Steps:
         seed = self._cascade.seed
         keys = list[tuple[int, int, bool]]()
-        found = dict[int, CascadeRow]()
+        pilot_rows = dict[int, CascadeRow]()
         yield from self._read(
             self._all(), lambda number, row: keys.append((sample_key(seed, row.key or number), number, row.answered))
         )
@@ -111,16 +119,16 @@ class Procedure:
             return
         pilot = [number for _, number, _ in nsmallest(pilot_size(len(keys)), keys)]
         yield from self._ask_cheap(pilot[:PROBE_ROWS])
-        yield from self._read(pilot[:PROBE_ROWS], found.__setitem__)
-        if found and all(row.error for row in found.values()):
-            yield from self._refuse(found)
+        yield from self._read(pilot[:PROBE_ROWS], pilot_rows.__setitem__)
+        if pilot_rows and all(row.error for row in pilot_rows.values()):
+            yield from self._refuse(pilot_rows)
             return
         if self._cascade.learns:
             self._enter("learning")
             return
         yield from self._ask_cheap(pilot)
-        yield from self._ask_expensive(pilot, found)
-        self._judge_pilot([row for row in found.values() if row.asked], len(keys) - len(pilot))
+        yield from self._ask_expensive(pilot, pilot_rows)
+        self._judge_pilot([row for row in pilot_rows.values() if row.asked], len(keys) - len(pilot))
 
     def _refuse(self, probed: dict[int, CascadeRow]) -> Steps:
         """Stop the batch because the cheap model failed on the first rows. A resume asks it for those rows again."""
@@ -163,6 +171,36 @@ class Procedure:
         """Get the answers that a classifier is trained on. Return why it is given up; empty if it is not."""
         cascade = self._cascade
         definition = self._definition
+        roles, order, answered = yield from self._survey()
+        reused = [number for number in order if roles[number] == "reused"]
+        fresh = [number for number in order if roles[number] != "reused"]
+        targets = definition.agreement, definition.confidence, definition.provider_batch
+        training = Training(len(fresh), len(definition.labels or ()), *targets, self._recalls)
+
+        # The rows without an answer must pay for the training and the sample, unless an earlier batch has done so.
+        has_sample = any(not roles[number] for number in answered)
+        unanswered = len(set(fresh) - answered)
+        if not has_sample and training._replace(rows=unanswered).is_too_small:
+            return "too few rows lack an answer for it to pay for itself" if answered else _TOO_SMALL
+        # An empty fit shows that the library works, before the expensive model is called.
+        yield from self._fit({}, [], [])
+
+        drawn = fresh[: training.random_rows]
+        trained_before = [number for number in fresh[len(drawn) :] if roles[number]]
+        yield from self._ask_cheap([*drawn, *trained_before, *reused[:MAX_REUSED_ROWS]])
+        yield from self._train_on(reused, "reused")
+        yield from self._train_on([*drawn, *trained_before], "random")
+
+        # Check the price before the pool is paid for, assuming a classifier that always agrees.
+        expensive = cascade.expensive_nanocost(cascade.asked)
+        if expensive and not training.pays([True] * len(drawn), cascade.cheap_nanocost / expensive):
+            return "it is not cheap enough"
+        pool = fresh[:POOL_ROWS]
+        yield from self._ask_cheap(pool)
+        return (yield from self._train_in_rounds(training, drawn, [*pool, *reused[:MAX_REUSED_ROWS]]))
+
+    def _survey(self) -> Generator[ById | Condition, Answer, _Survey]:
+        """Read what all rows bring to the training."""
         roles = dict[int, TrainingRole]()
         keys = dict[int, int]()
         answered = set[int]()
@@ -174,42 +212,36 @@ class Procedure:
                 answered.add(number)
 
         yield from self._read(self._all(), note)
-        order = training_order(cascade.seed, keys)
-        reused, fresh = ([each for each in order if (roles[each] == "reused") is wanted] for wanted in (True, False))
-        targets = definition.agreement, definition.confidence, definition.provider_batch
-        training = Training(len(fresh), len(definition.labels or ()), *targets, self._recalls)
-        # The rows without an answer must pay for the training and the sample, unless an earlier batch has done so.
-        has_sample = any(not roles[each] for each in answered)
-        if not has_sample and training._replace(rows=len(set(fresh) - answered)).is_too_small:
-            return "too few rows lack an answer for it to pay for itself" if answered else _TOO_SMALL
-        # An empty fit shows that the library works, before the expensive model is called.
-        yield from self._fit({}, [], [])
-        drawn = fresh[: training.random_rows]
-        pool = fresh[:POOL_ROWS]
-        trained_before = [each for each in fresh[len(drawn) :] if roles[each]]
-        yield from self._ask_cheap([*drawn, *trained_before, *reused[:MAX_REUSED_ROWS]])
-        yield from self._train_on(reused, "reused")
-        yield from self._train_on([*drawn, *trained_before], "random")
-        expensive = cascade.expensive_nanocost(cascade.asked)
-        if expensive and not training.pays([True] * len(drawn), cascade.cheap_nanocost / expensive):
-            return "it is not cheap enough"
-        yield from self._ask_cheap(pool)
+        return _Survey(roles, training_order(self._cascade.seed, keys), answered)
+
+    def _train_in_rounds(
+        self, training: Training, drawn: list[int], pool: list[int]
+    ) -> Generator[ById | Condition, Answer, str]:
+        """Fit a classifier and buy more answers from the `pool`, in turn. Return why it is given up, if it is.
+
+        The first rounds buy the rows that it is least sure of. The later ones search for rows with a rare label.
+        Its agreement is measured on the `drawn` rows alone, because only those were chosen at random.
+        """
         while True:
             rows = dict[int, CascadeRow]()
-            yield from self._read([*pool, *reused[:MAX_REUSED_ROWS]], rows.__setitem__)
+            yield from self._read(pool, rows.__setitem__)
             labels = {number: row.label for number, row in rows.items() if row.label}
-            others = sorted(number for number, row in rows.items() if not row.training)
-            counts = Counter(labels.values())
-            chosen = Counter(row.training for row in rows.values())
-            checked = [each for each in drawn if each in labels]
-            found = yield from self._fit(labels, others, checked, training.sought(counts))
-            agrees = cross_validated(drawn, labels, found)
-            candidates = {each: found[each] for each in others if each in found}
-            if (yield from self._train_on(training.next_round(agrees, candidates, chosen["unsure"]), "unsure")):
+            untrained = sorted(number for number, row in rows.items() if not row.training)
+            label_counts = Counter(labels.values())
+            role_counts = Counter(row.training for row in rows.values())
+            checked = [number for number in drawn if number in labels]
+
+            predictions = yield from self._fit(labels, untrained, checked, training.sought(label_counts))
+            agrees = cross_validated(drawn, labels, predictions)
+            candidates = {number: predictions[number] for number in untrained if number in predictions}
+
+            unsure = training.next_round(agrees, candidates, role_counts["unsure"])
+            if (yield from self._train_on(unsure, "unsure")):
                 continue
             if not training.pays(agrees):
                 return "its classifier agrees too rarely to pay for itself"
-            if not (yield from self._train_on(training.next_search(counts, candidates, chosen["likely"]), "likely")):
+            likely = training.next_search(label_counts, candidates, role_counts["likely"])
+            if not (yield from self._train_on(likely, "likely")):
                 return ""
 
     def _train_on(self, ids: list[int], role: TrainingRole) -> Generator[ById | Condition, Answer, int]:
@@ -237,13 +269,13 @@ class Procedure:
                 others.append(number)
 
         def store(task: Task, row: CascadeRow) -> None:
-            label, row.score, _ = found[task.id]
+            label, row.score, _ = predictions[task.id]
             row.answer = msgspec.json.encode(label).decode()
             self._table.touch(task)
 
         yield from self._read(self._all(), note)
-        found = yield from self._fit(labels, others, [])
-        yield from self._change(found, store)
+        predictions = yield from self._fit(labels, others, [])
+        yield from self._change(predictions, store)
 
     def _fit(
         self, labels: dict[int, str], rows: list[int], checked: list[int], sought: Sequence[str] = ()
@@ -257,7 +289,8 @@ class Procedure:
     def _sample(self) -> Steps:
         cascade = self._cascade
         definition = self._definition
-        ranked, known = list[_Ranked](), dict[int, CascadeRow]()
+        ranked = list[_Ranked]()
+        known = dict[int, CascadeRow]()
 
         def note(number: int, row: CascadeRow) -> None:
             if row.score is not None:
@@ -271,7 +304,7 @@ class Procedure:
         # Rows without a cheap answer do not count towards the allowed errors, because they may never get an answer.
         errors = allowed_errors(len(ranked) + cascade.reused + cascade.trained, definition.agreement)
         confirmed = yield from self._confirm(ranked, self._found_outside(ranked, known))
-        ranked = [each for each in ranked if each.id not in confirmed]
+        ranked = [row for row in ranked if row.id not in confirmed]
         order = sorted(range(len(ranked)), key=lambda rank: ranked[rank].key)
         agrees = dict[int, bool]()
         expensive = dict[int, str]()
@@ -283,10 +316,10 @@ class Procedure:
                 agrees[rank] = bool(row.agrees)
                 expensive[rank] = row.label
 
-        compare(rank for rank, each in enumerate(ranked) if each.id in known)
-        cheap = [each.label for each in ranked]
-        found = self._found_outside(ranked, known)
-        bounds = [each.bound(cheap, expensive, found[each.label]) for each in self._recalls]
+        compare(rank for rank, row in enumerate(ranked) if row.id in known)
+        cheap = [row.label for row in ranked]
+        label_counts = self._found_outside(ranked, known)
+        bounds = [recall.bound(cheap, expensive, label_counts[recall.label]) for recall in self._recalls]
         search = count_to_keep(order, agrees, errors, definition.confidence, bounds)
         while True:
             try:
@@ -302,17 +335,23 @@ class Procedure:
 
     def _found_outside(self, ranked: list[_Ranked], known: dict[int, CascadeRow]) -> Counter[str]:
         """Count the labels that the expensive model has given to rows other than these."""
-        return Counter(self._cascade.labels) - Counter(known[each.id].label for each in ranked if each.id in known)
+        return Counter(self._cascade.labels) - Counter(known[row.id].label for row in ranked if row.id in known)
 
-    def _confirm(self, ranked: list[_Ranked], found: Counter[str]) -> Generator[ById | Condition, Answer, set[int]]:
+    def _confirm(
+        self, ranked: list[_Ranked], label_counts: Counter[str]
+    ) -> Generator[ById | Condition, Answer, set[int]]:
         """Have the expensive model answer rows whose cheap label has a target for recall, and return their ids."""
 
         def ask(task: Task, row: CascadeRow) -> None:
             row.confirms = True
             self._rows.ask_expensive(task, row, _CONFIRMS)
 
-        cheap = [each.label for each in ranked]
-        ids = [ranked[rank].id for each in self._recalls for rank in each.rows_to_confirm(cheap, found[each.label])]
+        cheap = [row.label for row in ranked]
+        ids = [
+            ranked[rank].id
+            for recall in self._recalls
+            for rank in recall.rows_to_confirm(cheap, label_counts[recall.label])
+        ]
         yield from self._change(ids, ask)
         yield self.is_idle
         return set(ids)
@@ -356,19 +395,19 @@ class Procedure:
         yield from self._change(ids, lambda task, row: None if row.asked else self._rows.ask_cheap(task, row))
         yield self.is_idle
 
-    def _ask_expensive(self, ids: list[int], found: dict[int, CascadeRow]) -> Steps:
-        """Get the expensive model's answers for these rows, and add the rows to `found`."""
+    def _ask_expensive(self, ids: list[int], known: dict[int, CascadeRow]) -> Steps:
+        """Get the expensive model's answers for these rows, and add the rows to `known`."""
         yield from self._change(ids, lambda task, row: self._rows.ask_expensive(task, row, _SAMPLED))
         yield self.is_idle
-        yield from self._read(ids, found.__setitem__)
+        yield from self._read(ids, known.__setitem__)
 
     def _read(self, ids: Iterable[int], take: Callable[[int, CascadeRow], None]) -> Steps:
         """Call `take` for each of these rows that belongs to the cascade, finished or not."""
         for query in _queries(ids):
             answer = yield query
             for number, body in (
-                *((each.id, each.body) for each in answer.tasks),
-                *((each.id, each.body) for each in answer.outcomes),
+                *((task.id, task.body) for task in answer.tasks),
+                *((task.id, task.body) for task in answer.outcomes),
             ):
                 if body.cascade is not None:
                     take(number, body.cascade)

@@ -38,16 +38,16 @@ class Recall(NamedTuple):
         """Return the number of found rows from which one more saves less than one draw among this many `rows`."""
         return ceil(sqrt(self.fewest_found * rows))
 
-    def rows_to_confirm(self, cheap: Sequence[str], found: int) -> list[int]:
+    def rows_to_confirm(self, cheap: Sequence[str], found_rows: int) -> list[int]:
         """Return the ranks that the expensive model answers before the sample, given the cheap labels by rank.
 
         They are the least confident rows with the label. The choice must not depend on the sample's order or answers.
         """
         ranks = [rank for rank, label in enumerate(cheap) if label == self.label]
-        return ranks[::-1][: max(0, self.enough_found(len(cheap)) - found)]
+        return ranks[::-1][: max(0, self.enough_found(len(cheap)) - found_rows)]
 
-    def bound(self, cheap: Sequence[str], expensive: Mapping[int, str], found: int) -> Bound:
-        """Return the bound, given both models' labels by rank, and the rows `found` among those that have no rank.
+    def bound(self, cheap: Sequence[str], expensive: Mapping[int, str], found_rows: int) -> Bound:
+        """Return the bound, given both models' labels by rank, and the `found_rows` among those that have no rank.
 
         A drawn row that the expensive model has failed has an empty label, and is assumed to have this one.
         """
@@ -57,7 +57,7 @@ class Recall(NamedTuple):
                 return -self.allowance * (expensive[rank] == self.label)
             return float(expensive[rank] in {self.label, ""})
 
-        return Bound(loss, round(self.allowance * found, 9), self.allowance)
+        return Bound(loss, round(self.allowance * found_rows, 9), self.allowance)
 
 
 def recall_targets(shares: Mapping[str, float] | None, confidence: float) -> tuple[Recall, ...]:

@@ -104,16 +104,17 @@ class CascadeRows:
         assert row is not None
         batch, cascade = self._cascade(task)
         if row.place == Place.CHEAP:
-            found = self._read_cheap(task, result)
+            scored = self._read_cheap(task, result)
             is_partial = spend.truncated or spend.cut_prompts
-            self._take_back(task, row, Scored(error=found.error) if is_partial else found, "has answered")
+            self._take_back(task, row, Scored(error=scored.error) if is_partial else scored, "has answered")
             return True
         if row.place != Place.EXPENSIVE:
             return False
         self.note_spelling(batch, cascade, result)
         is_first = not row.label
         if is_first and cascade.labels is not None:
-            row.label, row.cheap_label = label_in(result), label_in(row.answer.encode())
+            row.label = label_in(result)
+            row.cheap_label = label_in(row.answer.encode())
             cascade.count(row.label)
             self._table.touch_batch(batch)
         if row.training and is_first and cascade.phase == "learning":
@@ -174,7 +175,7 @@ class CascadeRows:
         cascade.learns = not reason
         return Scored(error=str(reason))
 
-    def _take_back(self, task: Task, row: CascadeRow, found: Scored, what: str) -> None:
+    def _take_back(self, task: Task, row: CascadeRow, scored: Scored, what: str) -> None:
         """Record the cheap model's answer or failure and its cost, and put the row on hold again."""
         table = self._table
         body = task.body
@@ -185,7 +186,7 @@ class CascadeRows:
         cascade.cheap_nanocost += spend.nanocost - row.nanocost
         cascade.cheap_unpriced |= spend.unpriced > 0
         # Discard an answer that arrives after the cutoff was chosen, because the agreement guarantee does not cover it.
-        row.answer, row.score, row.error = Scored() if cascade.phase == "decided" else found
+        row.answer, row.score, row.error = Scored() if cascade.phase == "decided" else scored
         row.place = Place.HELD
         row.asked = True
         row.tokens = spend.tokens

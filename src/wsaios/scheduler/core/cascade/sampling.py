@@ -96,24 +96,26 @@ def count_to_keep(
     """
     bounds = [Bound(lambda rank: not agrees[rank], errors, step=1), *recalls]
     rows = len(order)
-    kept = min(len(order), *(floor(bound.allowed) for bound in bounds))
-    at_once = min(200, max(10, rows // 1000))
+    # So few answers keep every bound even if all of them are wrong.
+    kept = min(rows, *(floor(bound.allowed) for bound in bounds))
+    draws_per_round = min(200, max(10, rows // 1000))
     drawn = set[int]()
-    for count in sorted({ceil(rows * step / _CANDIDATES) for step in range(1, _CANDIDATES + 1)}):
-        if count <= kept:
+    for candidate in _candidates(rows):
+        if candidate <= kept:
             continue
-        tests = [_Test(count, bound, confidence) for bound in bounds]
-        draws = (rank for rank in order if rank < count)
-        budget = len(drawn) + _PATIENCE * max(count - kept, _MIN_DRAWS)
-        unconditional = 0
+        tests = [_Test(candidate, bound, confidence) for bound in bounds]
+        draws = (rank for rank in order if rank < candidate)
+        most_drawn = len(drawn) + _new_draws_allowed(candidate, kept, rows, has_recalls=bool(recalls))
+        # The sample for a rare label is large, and the earlier candidates have paid for most of it. So with a target
+        # for recall, a candidate is not given up before it has used as many draws as they have.
+        fewest_used = len(drawn) if recalls else 0
         used = 0
-        if recalls:
-            # The sample for a rare label is large, and the earlier candidates have paid for most of it.
-            unconditional = len(drawn)
-            budget = len(drawn) + max(count - kept, _PATIENCE * _MIN_DRAWS, ceil(_RECALL_PATIENCE * (rows - kept)))
         while tests := [test for test in tests if not test.passed]:
-            ranks = list(islice(draws, at_once))
-            if not ranks or (used >= unconditional and any(t.draws_needed() > budget - len(drawn) for t in tests)):
+            ranks = list(islice(draws, draws_per_round))
+            if not ranks:
+                return kept
+            draws_left = most_drawn - len(drawn)
+            if used >= fewest_used and any(test.draws_needed() > draws_left for test in tests):
                 return kept
             if missing := [rank for rank in ranks if rank not in agrees]:
                 yield missing
@@ -121,8 +123,21 @@ def count_to_keep(
             used += len(ranks)
             for test, rank in product(tests, ranks):
                 test.add(rank)
-        kept = count
+        kept = candidate
     return kept
+
+
+def _candidates(rows: int) -> list[int]:
+    """Return the numbers of answers to test, evenly spaced and in ascending order."""
+    return sorted({ceil(rows * step / _CANDIDATES) for step in range(1, _CANDIDATES + 1)})
+
+
+def _new_draws_allowed(candidate: int, kept: int, rows: int, *, has_recalls: bool) -> int:
+    """Return how many more expensive answers it is worth buying to keep `candidate` answers instead of `kept`."""
+    gained = candidate - kept
+    if has_recalls:
+        return max(gained, _PATIENCE * _MIN_DRAWS, ceil(_RECALL_PATIENCE * (rows - kept)))
+    return _PATIENCE * max(gained, _MIN_DRAWS)
 
 
 class _Test:

@@ -84,24 +84,24 @@ class Training(NamedTuple):
             return []
         return nsmallest(size, candidates, key=lambda row: candidates[row].margin)
 
-    def sought(self, found: Counter[str]) -> list[str]:
-        """Return the labels with a target for recall of which too few rows have been `found`."""
-        return [each.label for each in self.recalls if found[each.label] < each.enough_found(self.rows)]
+    def sought(self, label_counts: Counter[str]) -> list[str]:
+        """Return the labels with a target for recall of which too few rows have been found."""
+        return [recall.label for recall in self.recalls if label_counts[recall.label] < recall.enough_found(self.rows)]
 
-    def next_search(self, found: Counter[str], candidates: Mapping[int, Prediction], chosen: int) -> list[int]:
+    def next_search(self, label_counts: Counter[str], candidates: Mapping[int, Prediction], chosen: int) -> list[int]:
         """Return the `candidates` that most likely have a sought label; none if the search should end.
 
         Its earlier rounds had `chosen` rows.
         """
-        sought = self.sought(found)
+        sought = self.sought(label_counts)
         size = self._round_rows
         if not sought or chosen + size > self._most_rows(_MAX_ROUNDS):
             return []
         rows = nsmallest(size, candidates, key=lambda row: (-candidates[row].chance, candidates[row].margin))
         # With so few rows found, no label of the classifier could be kept, so the search costs nothing extra.
-        is_free = any(found[each.label] < each.fewest_found for each in self.recalls)
+        is_free = any(label_counts[recall.label] < recall.fewest_found for recall in self.recalls)
         expected = sum(candidates[row].chance for row in rows)
-        return rows if is_free or expected >= _MIN_GAIN * sum(found[label] for label in sought) else []
+        return rows if is_free or expected >= _MIN_GAIN * sum(label_counts[label] for label in sought) else []
 
     @property
     def _round_rows(self) -> int:
@@ -113,12 +113,14 @@ class Training(NamedTuple):
 
     def _kept_share(self, agrees: Sequence[bool]) -> float:
         """Estimate the share of the rows that could keep the classifier's label."""
-        wrong = [rank for rank, each in enumerate(agrees) if not each]
+        wrong = [rank for rank, agreed in enumerate(agrees) if not agreed]
         allowed = int((1 - self.agreement) * len(agrees))
         return wrong[allowed] / len(agrees) if allowed < len(wrong) else 1.0
 
 
-def cross_validated(rows: Sequence[int], labels: Mapping[int, str], found: Mapping[int, Prediction]) -> list[bool]:
+def cross_validated(
+    rows: Sequence[int], labels: Mapping[int, str], predictions: Mapping[int, Prediction]
+) -> list[bool]:
     """Return whether the classifier has predicted the label of each of these training rows, highest margin first."""
-    ranked = sorted((row for row in rows if row in found), key=lambda row: -found[row].margin)
-    return [found[row].label == labels[row] for row in ranked]
+    ranked = sorted((row for row in rows if row in predictions), key=lambda row: -predictions[row].margin)
+    return [predictions[row].label == labels[row] for row in ranked]

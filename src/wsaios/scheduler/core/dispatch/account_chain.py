@@ -77,13 +77,13 @@ class Chain:
     def rows_allowed(self, window: ShardWindow, accounts: tuple[str, ...], most: int) -> int:
         """Return how many of `most` rows of a window may start under these accounts. If none may, park it."""
         shard = window.shard
-        found = self._look_up(accounts)
-        if found is None:
+        capped = self._look_up(accounts)
+        if capped is None:
             most = 0
-        elif (stop := self._reached(shard.handler, found)) is not None:
+        elif (stop := self._reached(shard.handler, capped)) is not None:
             most = self._rows_at_cap(window, stop)
         elif self._may_spend(shard.handler):
-            most = min([most, *(self._rows(name, account, cap, shard.handler) for name, account, cap in found)])
+            most = min([most, *(self._rows(name, account, cap, shard.handler) for name, account, cap in capped)])
         if not most:
             window.parked = RESERVED
             self.waiting.add(shard.id)
@@ -91,12 +91,14 @@ class Chain:
 
     def left(self, shard: Shard) -> list[Cap] | None:
         """Return what is left of each cap above a shard, or None while an account is being loaded."""
-        found = self._look_up(self._table.lineages.accounts_of(shard))
-        if found is None:
+        capped = self._look_up(self._table.lineages.accounts_of(shard))
+        if capped is None:
             return None
         return [
-            cap.minus((each.spent or NOTHING) + (self.reserved(name) or NOTHING) + each.reserved_by(self.running(name)))
-            for name, each, cap in found
+            cap.minus(
+                (account.spent or NOTHING) + (self.reserved(name) or NOTHING) + account.reserved_by(self.running(name))
+            )
+            for name, account, cap in capped
         ]
 
     def record(self, names: list[str], handler: str, spend: Spend, *, whole: bool) -> None:
@@ -110,21 +112,23 @@ class Chain:
         Call this before the runs and goals advance, so that they see those failures.
         """
         table = self._table
-        numbers, self.waiting, table.lineages.admitted = self.waiting | table.lineages.admitted, set(), set()
+        numbers = self.waiting | table.lineages.admitted
+        self.waiting = set()
+        table.lineages.admitted = set()
         for window in map(table.executor.windows.get, sorted(numbers)):
             if window is None:
                 continue
-            found = self._look_up(table.lineages.accounts_of(window.shard))
-            if found is None:
+            capped = self._look_up(table.lineages.accounts_of(window.shard))
+            if capped is None:
                 self.waiting.add(window.shard.id)
                 continue
-            if (stop := self._reached(window.shard.handler, found)) is not None and stop.final:
+            if (stop := self._reached(window.shard.handler, capped)) is not None and stop.final:
                 self._fail(window, stop)
             if window.parked == RESERVED:
                 table.executor.unpark(window)
         for number, name in self.runs.stopped():
-            found = self._look_up((name,))
-            if found is not None and ((stop := self._reached(None, found)) is None or stop.final):
+            capped = self._look_up((name,))
+            if capped is not None and ((stop := self._reached(None, capped)) is None or stop.final):
                 self.runs.end_stop(number)
         if len(self.book.loaded) > self._most_loaded:
             self._evict()
@@ -158,19 +162,19 @@ class Chain:
 
     def _look_up(self, accounts: tuple[str, ...]) -> list[tuple[str, CapAccount, Cap]] | None:
         """Return those of these accounts that have a cap, innermost first, or None while any is being loaded."""
-        found = [(name, *self.book.look_up(name)) for name in reversed(accounts)]
-        if any(account.spent is None for _, account, _ in found):
+        loaded = [(name, *self.book.look_up(name)) for name in reversed(accounts)]
+        if any(account.spent is None for _, account, _ in loaded):
             return None
-        return [(name, account, cap) for name, account, cap in found if cap is not None]
+        return [(name, account, cap) for name, account, cap in loaded if cap is not None]
 
-    def _reached(self, handler: str | None, found: list[tuple[str, CapAccount, Cap]]) -> Reached | None:
+    def _reached(self, handler: str | None, capped: list[tuple[str, CapAccount, Cap]]) -> Reached | None:
         """Return an account that stops the calls of this handler, or of any. A final one is preferred.
 
         The cap of a task stops all work below it. The other caps let a handler run that can spend nothing.
         """
         stops = [
             Reached(name, reached(name, cap, account.spent or NOTHING), not self._can_pause(name))
-            for name, account, cap in found
+            for name, account, cap in capped
             if cap.reached(account.spent or NOTHING)
             and (handler is None or kind_of(name) == "task" or self._may_spend(handler))
         ]
@@ -179,7 +183,7 @@ class Chain:
             why = f"{handler} has no price (give it one, or 0 if it is free), so it cannot run under the cap of "
             stops += [
                 Reached(name, why + name, final=True, unpriced=True)
-                for name, _, cap in found
+                for name, _, cap in capped
                 if cap.nanocost is not None
             ]
         return max(stops, key=lambda stop: stop.final, default=None)

@@ -130,7 +130,9 @@ class Breakers:
 
     def holding(self, batch: int) -> ProviderFault | None:
         """Return the fault of a breaker of this batch that is open and has had a probe fail, or None."""
-        return next((each.fault for each in self.active.values() if each.probes and each.shard.batch == batch), None)
+        return next(
+            (breaker.fault for breaker in self.active.values() if breaker.probes and breaker.shard.batch == batch), None
+        )
 
     def failed(self, task: Task, fault: ProviderFault, *, alone: bool) -> bool:
         """Record that a running task's call failed because of the provider.
@@ -231,7 +233,7 @@ class Breakers:
         ):
             cause, failure = breaker.fault
             self._stops.stop(batch, Stop("account" if cause == Cause.ACCOUNT else "outage", str(failure)))
-            self.active = {shard: each for shard, each in self.active.items() if each.shard.batch != batch.id}
+            self.active = {shard: breaker for shard, breaker in self.active.items() if breaker.shard.batch != batch.id}
         return True
 
     def _decide(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:

@@ -81,9 +81,9 @@ class CapAccount:
 
     def reserved_by(self, running: Mapping[str, int]) -> Spend:
         """Return what running rows reserve. `running` counts them by handler."""
-        rows = [(each, running.get(name, 0)) for name, each in self._estimates.items()]
-        tokens = sum(each.tokens * count for each, count in rows)
-        return Spend(tokens=round(tokens), nanocost=round(sum(each.nanocost * count for each, count in rows)))
+        rows = [(estimate, running.get(name, 0)) for name, estimate in self._estimates.items()]
+        tokens = sum(estimate.tokens * count for estimate, count in rows)
+        return Spend(tokens=round(tokens), nanocost=round(sum(estimate.nanocost * count for estimate, count in rows)))
 
     def rows_allowed(self, cap: Cap, handler: str, running: Mapping[str, int]) -> int:
         """Return how many rows of a handler may start. `running` counts the running rows by handler."""
@@ -94,7 +94,7 @@ class CapAccount:
         for unit in ("tokens", "nanocost"):
             if (most := getattr(cap, unit)) is None:
                 continue
-            reserved = sum(getattr(each, unit) * running.get(name, 0) for name, each in self._estimates.items())
+            reserved = sum(getattr(estimate, unit) * running.get(name, 0) for name, estimate in self._estimates.items())
             left = most - getattr(self.spent, unit) - reserved
             size = getattr(own, unit)
             if left <= 0:

@@ -254,7 +254,7 @@ class Caps:
         until_us = None
         if cap.period is not None:
             day = moment(table.now_us // DAY_US * DAY_US)
-            start_us, until_us = (int(each.timestamp()) * 1_000_000 for each in period_of(day, cap.period))
+            start_us, until_us = (int(boundary.timestamp()) * 1_000_000 for boundary in period_of(day, cap.period))
             first_day = start_us // DAY_US
             self._period_ends_us = min(until_us, self._period_ends_us or until_us)
         account = self.accounts[owner] = CapAccount(until_us)
@@ -336,7 +336,7 @@ class Caps:
             del self.accounts[number]
 
     def _forget_tenants(self) -> None:
-        self.accounts = {owner: each for owner, each in self.accounts.items() if isinstance(owner, int)}
+        self.accounts = {owner: account for owner, account in self.accounts.items() if isinstance(owner, int)}
         self._period_ends_us = None
         self._wake(USED_UP)
         self._wake(RESERVED)
@@ -369,8 +369,8 @@ def _unreported(handler: str, unit: str) -> Stop:
 
 def _loaded(account: CapAccount, answer: Answer) -> None:
     subtotals = [_decode(record.value) for record in answer.records]
-    account.spent = sum((each.spend for each in subtotals), NOTHING)
-    account.metered.update(each.handler for each in subtotals)
+    account.spent = sum((subtotal.spend for subtotal in subtotals), NOTHING)
+    account.metered.update(subtotal.handler for subtotal in subtotals)
 
 
 def _add_below(account: CapAccount, answer: Answer) -> None:
@@ -378,7 +378,7 @@ def _add_below(account: CapAccount, answer: Answer) -> None:
 
 
 def _online_share(unspent: Cap) -> Spend:
-    tokens, nanocost = (int((each or 0) * _ONLINE_SHARE) for each in (unspent.tokens, unspent.nanocost))
+    tokens, nanocost = (int((amount or 0) * _ONLINE_SHARE) for amount in (unspent.tokens, unspent.nanocost))
     return Spend(tokens=tokens, nanocost=nanocost)
 
 

@@ -79,7 +79,8 @@ class Cycle:
         self.looked_up_rows: Callable[[ShardWindow], int] = lambda _: MANY
         self._halted = self._waits = False
         self._inheritance = PriorityInheritance(table)
-        self._limiters, self._arbiter = self._executor.slots.limiters, self._executor.arbiter
+        self._limiters = self._executor.slots.limiters
+        self._arbiter = self._executor.arbiter
         self._rows = self._stage_room = MANY
         self._checks_left = _MAX_CHECKS
         self._arbiter.is_eligible = self._window_allowed
@@ -120,7 +121,7 @@ class Cycle:
         vacated: list[str] = []
         while self._arbiter.moved or self._freed or (self._limiters.any and (vacated := self._displace())):
             lanes = *self._lanes_freed(), *(self._woken() if self._arbiter.moved else ())
-            for lane in dict.fromkeys((*lanes, *(each for each in vacated if each in self._open()))):
+            for lane in dict.fromkeys((*lanes, *(name for name in vacated if name in self._open()))):
                 self._fill(lane)
             vacated = []
 
@@ -166,7 +167,7 @@ class Cycle:
         asked = self._executor.preemption.next_us() if self._executor.preemption.any else None
         freed = self._arbiter.next_us() if self._limiters.any else None
         own = self.quarantine.again_us, self.breakers.again_us, self.caps.next_us(), self.provider_rows.again_us
-        times = [each for each in (asked, freed, *own) if each is not None]
+        times = [time_us for time_us in (asked, freed, *own) if time_us is not None]
         return min((*self._fills.values(), *times), default=None)
 
     def fills_until_us(self, number: int) -> int | None:
@@ -396,10 +397,10 @@ class Cycle:
         """Preempt processes that hold limit capacity needed by a task of a higher class. Return their lanes."""
         preemption = self._executor.preemption
         now_us = self._table.now_us
-        found = preemption.displaced(now_us) if preemption.any else None
-        if found is None:
+        displaced = preemption.displaced(now_us) if preemption.any else None
+        if displaced is None:
             return []
-        window, victims = found
+        window, victims = displaced
         self._arbiter.claim(window, now_us)
         for lane, ref in victims:
             self._interrupt(lane, ref)
@@ -458,17 +459,41 @@ class Cycle:
         table.move(task, State.READY, GAVE_WAY, fence=True)
         executor.offer(task, table.shards[task.shard])
 
-    def _blocked(self, window: ShardWindow) -> bool:  # noqa: C901, PLR0912  # one branch per reason
-        paused = self._table.paused
+    def _blocked(self, window: ShardWindow) -> bool:
+        """Return whether none of the window's tasks may start, and park it with the reason.
+
+        Otherwise `_stage_room` and `_rows` say how many rows may start. Limits are checked last, because a window that
+        waits for a limit blocks the windows behind it.
+        """
         shard = window.shard
         self._stage_room = self._room_in_next_stage(shard) if shard.batch else MANY
+        blocked = (
+            self._is_switched_off(window)
+            or ((shard.batch or shard.accounts or self.caps.quotas) and self._may_not_spend(window))
+            or (self._limiters.any and self._limit_holds(window))
+        )
+        if blocked and window.parked != "limit":
+            self._arbiter.left(shard.id)
+        return bool(blocked)
+
+    def _is_switched_off(self, window: ShardWindow) -> bool:
+        """Return whether a pause, a restriction to other batches or degraded mode has parked the window."""
+        paused = self._table.paused
+        shard = window.shard
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
             window.parked = "pause"
         elif self.excludes(shard.batch):
             window.parked = "only"
         elif self.bulk_held and not shard.grade:
             window.parked = "degraded"
-        elif shard.batch and (self.awaits_cascade(shard) or not (rows := self.looked_up_rows(window))):
+        else:
+            return False
+        return True
+
+    def _may_not_spend(self, window: ShardWindow) -> bool:
+        """Return whether the window's batch, its provider or a cap keeps it from starting a call in a slot."""
+        shard = window.shard
+        if shard.batch and (self.awaits_cascade(shard) or not (rows := self.looked_up_rows(window))):
             window.parked = LOOKING_UP
         elif (shard.accounts or shard.batch) and self._account_holds(window):
             self._waits = True
@@ -480,22 +505,24 @@ class Cycle:
             window.parked = "provider"
         elif (shard.batch or self.caps.quotas) and self._cap_holds(window):
             self._waits = True
-        elif self._limiters.any and self._key_is_taken(window):
-            # Check the key first: checking the limits is expensive when many windows wait.
-            self._wait_for_key(window)
-        elif self._limiters.any:
-            self._rows = self._arbiter.rows(window, self._executor.handlers[shard.handler], self._table.now_us)
-            if self._rows > 0:
-                return False
-            if self._rows == NEVER:
-                self._pause_oversized(window)
-            else:
-                window.parked = "limit"
-                self._waits = True
         else:
             return False
-        if window.parked != "limit":
-            self._arbiter.left(shard.id)
+        return True
+
+    def _limit_holds(self, window: ShardWindow) -> bool:
+        """Return whether a limit or a concurrency key blocks the window. Also set `_rows` to what the limits allow."""
+        # Check the key first: checking the limits is expensive when many windows wait.
+        if self._key_is_taken(window):
+            self._wait_for_key(window)
+            return True
+        self._rows = self._arbiter.rows(window, self._executor.handlers[window.shard.handler], self._table.now_us)
+        if self._rows > 0:
+            return False
+        if self._rows == NEVER:
+            self._pause_oversized(window)
+        else:
+            window.parked = "limit"
+            self._waits = True
         return True
 
     def _goes_to_provider(self, window: ShardWindow, most: int) -> bool:

@@ -83,7 +83,7 @@ class FirstRows:
         """Stop counting for the shard's batch and model, because a row succeeded or failed differently."""
         key = shard.batch, shard.handler
         if shard.batch and key not in self._cleared and shard.handler.startswith(MODEL):
-            self._cleared = {each for each in self._cleared if each[0] in self._table.batches} | {key}
+            self._cleared = {cleared for cleared in self._cleared if cleared[0] in self._table.batches} | {key}
 
     def holds(self, shard: Shard) -> bool:
         """Return whether so many rows have failed that no more may start until the running calls have ended."""

@@ -51,7 +51,7 @@ class PriorityInheritance:
         """Return the rank of the first waiting task for each limiter and concurrency key."""
         table = self._table
         executor = self._table.executor
-        found = dict[object, Rank]()
+        ranks = dict[object, Rank]()
         for window in executor.windows.values():
             resource: object = None
             if window.parked == "limit":
@@ -63,8 +63,8 @@ class PriorityInheritance:
             if head is None or (resource == window.shard.concurrency_key and self._fits(window.shard, head)):
                 continue
             rank = head.key, window.shard.grade, window.shard.tenant
-            found[resource] = min(rank, found.get(resource, rank))
-        return found
+            ranks[resource] = min(rank, ranks.get(resource, rank))
+        return ranks
 
     def _fits(self, shard: Shard, head: Task) -> bool:
         """Return whether the task's concurrency key has free capacity."""
@@ -84,11 +84,11 @@ class PriorityInheritance:
     def _holders(self) -> dict[object, tuple[int, Ref]]:
         """Return, for each limiter and concurrency key, the first suspended call that holds it."""
         slots = self._table.executor.slots
-        found = dict[object, tuple[int, Ref]]()
+        holders = dict[object, tuple[int, Ref]]()
         for ref in self._table.executor.suspended.refs():
             reservation = slots.reservation(ref)
             if reservation is not None and reservation.turn is not None:
-                each = reservation.turn.key, ref
+                holder = reservation.turn.key, ref
                 for resource in self._held_by(reservation):
-                    found[resource] = min(each, found.get(resource, each))
-        return found
+                    holders[resource] = min(holder, holders.get(resource, holder))
+        return holders

@@ -166,8 +166,8 @@ class ProviderRows:
     def has_ready(self, number: int, handler: str | None = None) -> bool:
         """Return whether rows of a batch wait for the lane to take them."""
         windows = filter(None, map(self._table.executor.windows.get, self._parked - self._awaits_job))
-        own = (each for each in windows if each.shard.batch == number and handler in {None, each.shard.handler})
-        return any(each.place() is not None for each in own)
+        own = (window for window in windows if window.shard.batch == number and handler in {None, window.shard.handler})
+        return any(window.place() is not None for window in own)
 
     def run(self, is_excluded: Callable[[int], bool]) -> None:
         """Switch the batches that are short of time to online calls, and let the parked windows be examined again.
@@ -178,7 +178,7 @@ class ProviderRows:
         table = self._table
         self.again_us = None
         self._watched &= table.batches.keys()
-        self.on_trial = {each for each in self.on_trial if self.is_untried(*each)}
+        self.on_trial = {trial for trial in self.on_trial if self.is_untried(*trial)}
         for number in sorted(self._watched):
             if not is_excluded(number) and not {"all:*", f"batch:{number}"} & table.paused:
                 self._check_time(table.batches[number])
@@ -226,7 +226,7 @@ class ProviderRows:
 
     def _free_of(self, calls: int, shard: Shard) -> int:
         """Return how many more online calls may start, if a shard may have so many at a time."""
-        return max(0, calls - sum(each.id == shard.id for each in self._table.executor.slots.shards()))
+        return max(0, calls - sum(running.id == shard.id for running in self._table.executor.slots.shards()))
 
     def _dispatch(self, window: ShardWindow, limit: int) -> None:
         table = self._table

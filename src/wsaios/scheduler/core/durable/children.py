@@ -86,7 +86,7 @@ class Children:
         batch = self._table.batches.setdefault(batch.id, batch)
         self._table.visited.append(batch.id)
         put_lineage(batch.meta, self._lineage_below(request))
-        if finished(batch) and not any(batch.ended.get(each) for each in _REPLAYABLE):
+        if finished(batch) and not any(batch.ended.get(state) for state in _REPLAYABLE):
             # There is nothing to replay. Writing the finished batch again makes `Functions.settle` end the step.
             self._table.touch_batch(batch)
         else:

@@ -42,13 +42,13 @@ class CleanUps:
         new.lineage = lineage if lineage.above else None
         self._admission.submit(Submit(None, [new]))
         if (task := self._table.tasks.get(new.id)) is not None:
-            meta = next((each.meta for each in batch.batches if definition_of(each.meta).renders), None)
+            meta = next((stored.meta for stored in batch.batches if definition_of(stored.meta).renders), None)
             self._store.enrol(task).cleans = CleanUp(outcome.id, len(body.then), shard.batch, meta)
 
     def if_cancelled(self, event: ReadSteps | WriteStep | Suspend, then: Callable[[Outcome], None]) -> None:
         """Call `then` if the request is of a call that was in memory when its task was cancelled. Else reply None."""
 
-        def found(answer: Answer) -> None:
+        def on_loaded(answer: Answer) -> None:
             for outcome in answer.outcomes:
                 ended_it = outcome.state == State.CANCELLED and outcome.fence == event.fence + 1
                 if ended_it and _was_in_memory(outcome) and outcome.id not in self._table.tasks:
@@ -56,7 +56,7 @@ class CleanUps:
                     return
             self._table.reply(event.token)
 
-        self._table.ask(self._store.tasks([event.task]), found)
+        self._table.ask(self._store.tasks([event.task]), on_loaded)
 
 
 def needs_clean_up(outcome: Outcome, *, has_open_wait: bool) -> bool:

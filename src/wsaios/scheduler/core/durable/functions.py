@@ -100,10 +100,10 @@ class Functions:
         Return whether any had finished.
         """
         closed = self._table.effects.closed
-        ends = [each for each in closed[self._seen :] if each.outcome.body.durable is not None]
+        ends = [end for end in closed[self._seen :] if end.outcome.body.durable is not None]
         self._seen = len(closed)
-        for each in ends:
-            self._notices.task_ended(each)
+        for end in ends:
+            self._notices.task_ended(end)
         for request in self.watchers.due():
             self._watch(request)
         self._parked.resume()
@@ -131,12 +131,12 @@ class Functions:
         queries = self._store.tasks([number]), self._store.under(STEPS, prefix_of(number))
         self._store.ask(queries, partial(self._replay_from, event))
 
-    def _replay_from(self, event: Act, found: Answer, answer: Answer) -> None:
+    def _replay_from(self, event: Act, loaded: Answer, answer: Answer) -> None:
         store = self._store
         number = event.scope.number
         name = event.scope.name
-        if found.outcomes and may_replay(found.outcomes[0]) and number not in self._table.tasks:
-            prefix = step_key(number, len(found.outcomes[0].body.then))
+        if loaded.outcomes and may_replay(loaded.outcomes[0]) and number not in self._table.tasks:
+            prefix = step_key(number, len(loaded.outcomes[0].body.then))
             steps = {key: decode_step(value) for key, value in store.records_in(answer, STEPS, number, prefix)}
             first = steps.get(prefix + name)
             if first is None:
@@ -147,7 +147,7 @@ class Functions:
             for key, step in steps.items():
                 if step.started_us >= first.started_us:
                     store.put(STEPS, number, key, None)
-        self._control.found(event, found)
+        self._control.found(event, loaded)
 
     def _watch(self, request: ev.WatchStep) -> None:
         self._waits.watch(request)
@@ -270,7 +270,7 @@ class Functions:
             table.reply(event.token, value=False)
             return
         waiting = [watchers[name] for name in event.names]
-        waits = [each.requests[0].wait for each in waiting]
+        waits = [watcher.requests[0].wait for watcher in waiting]
         durable = self._store.enrol(task)
         durable.waiting = describe(waiting)
         durable.waits = [StepWait(wait.name, wait.kind, wait.subject) for wait in waits]
@@ -278,7 +278,7 @@ class Functions:
         task.body.attempts -= 1
         task.body.deaths = task.body.losses = task.body.worker_deaths = 0
         table.move(task, State.PENDING, durable.waiting, fence=True)
-        times = [each.wake_us for each in waiting if each.wake_us is not None]
+        times = [watcher.wake_us for watcher in waiting if watcher.wake_us is not None]
         task.due_us = min(times, default=None)
         table.executor.due.add(task)
         self.watchers.dismiss(task.id)

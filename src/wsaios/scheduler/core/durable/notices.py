@@ -193,9 +193,11 @@ class Notices:
         queries = store.one(parent.step), store.under(BY_BATCH, Subtotal.prefix(batch.id))
         store.ask(queries, partial(self._batch_ended, key, notice.name, batch, parent))
 
-    def _batch_ended(self, key: str, stop: str, batch: Batch, parent: ParentStep, found: Answer, usage: Answer) -> None:
+    def _batch_ended(
+        self, key: str, stop: str, batch: Batch, parent: ParentStep, loaded: Answer, usage: Answer
+    ) -> None:
         self._done(key)
-        step = self._store.step_in(found, parent.task, parent.step)
+        step = self._store.step_in(loaded, parent.task, parent.step)
         if step is None or step.child != batch.id:
             return
         total = total_of(usage)
@@ -208,32 +210,33 @@ class Notices:
             step.error = None
         elif step.state != "cancelled":
             kind = MAX_COST_REACHED if stop in {"cap", CAP_ABOVE} else "RowsFailed"
-            step.state, step.error = "failed", StepError(kind, f"{failed} of {batch.rows} rows did not succeed")
+            step.state = "failed"
+            step.error = StepError(kind, f"{failed} of {batch.rows} rows did not succeed")
         self._end_step(parent.task, parent.step, step)
 
-    def _cancel_steps(self, key: str, number: int, found: Answer, steps: Answer) -> None:
+    def _cancel_steps(self, key: str, number: int, loaded: Answer, steps: Answer) -> None:
         """Cancel the steps that a finished task was waiting for, unless it has been replayed since."""
         store = self._store
         children = []
-        if store.live(found, number) is not None or not found.outcomes:
+        if store.live(loaded, number) is not None or not loaded.outcomes:
             self._done(key)
             return
-        outcome = found.outcomes[0]
+        outcome = loaded.outcomes[0]
         reason = f"its parent {encode(number)} is {State(outcome.state).word}"
         waited = False
         stage = step_key(number, len(outcome.body.then))
-        for each, value in store.records_in(steps, STEPS, number, prefix_of(number)):
+        for record_key, value in store.records_in(steps, STEPS, number, prefix_of(number)):
             step = decode_step(value)
             if step.state != "waiting":
                 continue
-            waited |= each.startswith(stage)
+            waited |= record_key.startswith(stage)
             if step.kind == "call":
                 children.append(step.child)
             elif step.kind == "wait_for":
-                store.put(APPROVALS, number, approval_key(self._table.shards[outcome.shard].tenant, each), None)
+                store.put(APPROVALS, number, approval_key(self._table.shards[outcome.shard].tenant, record_key), None)
             elif step.kind == "call_many":
                 step.state = "cancelled"
-                store.put_step(number, each, step)
+                store.put_step(number, record_key, step)
                 self._control.act(Act(None, "cancel", Scope("batch", step.child), reason))
         cleans = outcome if needs_clean_up(outcome, has_open_wait=waited) else None
         queries = store.tasks(children), BatchById(self._table.shards[outcome.shard].batch)

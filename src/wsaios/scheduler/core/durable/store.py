@@ -91,6 +91,8 @@ class Store:
 
     def records_in(self, answer: Answer, collection: str, task: int, prefix: str) -> list[tuple[str, bytes]]:
         """Return the records from the answer to an `under` query, ordered by key, with uncommitted writes applied."""
-        found: dict[str, bytes | None] = {record.key: record.value for record in answer.records}
-        found.update(each for each in self._written.get((collection, task), {}).items() if each[0].startswith(prefix))
-        return [(key, value) for key, value in sorted(found.items()) if value is not None]
+        values: dict[str, bytes | None] = {record.key: record.value for record in answer.records}
+        values.update(
+            written for written in self._written.get((collection, task), {}).items() if written[0].startswith(prefix)
+        )
+        return [(key, value) for key, value in sorted(values.items()) if value is not None]

@@ -112,13 +112,13 @@ class Waits:
             self._table.reply(request.token)
         return task
 
-    def _loaded(self, request: WatchStep, key: str, found: Answer, more: Answer | None = None) -> None:
+    def _loaded(self, request: WatchStep, key: str, loaded: Answer, more: Answer | None = None) -> None:
         task = self._holder(request)
         wait = request.wait
         if task is None:
             return
         durable = self._store.enrol(task)
-        step = self._store.step_in(found, task.id, key)
+        step = self._store.step_in(loaded, task.id, key)
         if not durable.has_waited:
             durable.has_waited = True
             self._table.touch(task)
@@ -190,10 +190,8 @@ class Waits:
             event = request.wait.subject
             if not self._take_signal(task, event, step, signals) and due:
                 waited_s = ((step.wake_us or 0) - step.started_us) / 1e6
-                step.state, step.error = (
-                    "failed",
-                    StepError("TimeoutError", f"no event {event!r} within {waited_s:g} s"),
-                )
+                step.state = "failed"
+                step.error = StepError("TimeoutError", f"no event {event!r} within {waited_s:g} s")
             self._list_wait(task, step.name, (event, step) if step.state == "waiting" else None)
         return step.state != "waiting"
 
@@ -229,11 +227,11 @@ class Waits:
         key = approval_key(shard.tenant, step_key(task.id, len(task.body.then), name))
         self._store.put(APPROVALS, task.id, key, value)
 
-    def _deliver(self, event: DeliverSignal, found: Answer, sent: Answer, keyed: Answer, *waiting: Answer) -> None:
+    def _deliver(self, event: DeliverSignal, loaded: Answer, sent: Answer, keyed: Answer, *waiting: Answer) -> None:
         table = self._table
-        task = self._store.live(found, event.task)
+        task = self._store.live(loaded, event.task)
         name = encode(event.task)
-        ended = found.outcomes[0].state if found.outcomes else table.ended_now.get(event.task)
+        ended = loaded.outcomes[0].state if loaded.outcomes else table.ended_now.get(event.task)
         waits = [] if task is None else self._event_waits(task)
         events = sorted({wait.subject for wait in waits})
         key = _key_of(event)
@@ -266,7 +264,7 @@ class Waits:
     def _event_waits(self, task: Task) -> list[StepWait]:
         """Return the steps of a task that wait for events, whether it is suspended or not."""
         suspended = [] if task.body.durable is None else task.body.durable.waits
-        in_memory = (each.requests[0].wait for each in self._watchers.of(task.id).values())
+        in_memory = (watcher.requests[0].wait for watcher in self._watchers.of(task.id).values())
         return [wait for wait in (*suspended, *in_memory) if wait.kind == "wait_for"]
 
     def _is_unanswered(self, event: DeliverSignal, waits: Answer, signals: Answer) -> bool:

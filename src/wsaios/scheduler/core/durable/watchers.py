@@ -41,7 +41,7 @@ class Watchers:
             heappush(self._timers, (wake_us, request.task, name))
             self._table.active.functions = True
             if len(self._timers) > self._compact_at:
-                self._timers = [each for each in self._timers if each[2] in self.of(each[1])]
+                self._timers = [timer for timer in self._timers if timer[2] in self.of(timer[1])]
                 heapify(self._timers)
                 self._compact_at = _STALE_TIMERS + 2 * len(self._timers)
 
@@ -70,8 +70,8 @@ class Watchers:
 
     def due(self) -> list[WatchStep]:
         """Remove and return the requests whose time has come."""
-        found: list[WatchStep] = []
+        requests: list[WatchStep] = []
         while self._timers and self._timers[0][0] <= self._table.now_us:
             _, task, name = heappop(self._timers)
-            found += self.take(task, name)
-        return found
+            requests += self.take(task, name)
+        return requests

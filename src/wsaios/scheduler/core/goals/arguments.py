@@ -38,15 +38,15 @@ class Binder:
     def bind(self, spec: HandlerSpec, params: Mapping[str, Any], before: object) -> dict[str, Any]:
         """Return the required arguments that are not parameters, given the previous result. A value may be MISSING."""
         names = [name for name in spec.required if name not in params]
-        found = {}
+        arguments = {}
         for name in names:
             if isinstance(before, dict) and name in before:
-                found[name] = before[name]
+                arguments[name] = before[name]
             elif before is not MISSING and (len(names) == 1 or self.unbound(spec, params) == [name]):
-                found[name] = before
+                arguments[name] = before
             else:
-                found[name] = self._last(spec.name, name)
-        return found
+                arguments[name] = self._last(spec.name, name)
+        return arguments
 
     def remember(self, action: str, bound: Mapping[str, Any]) -> None:
         """Store the arguments of an action that succeeded."""

@@ -37,7 +37,7 @@ class Candidates:
 
         `own` is True for one of the goal's own strategies. Only then is a parameter that no action takes a mistake.
         """
-        if any(each.key == strategy.key for each in self.feasible):
+        if any(other.key == strategy.key for other in self.feasible):
             return
         if mistake := self._mistake(strategy, own=own):
             self.reject(f"{strategy.name}: {mistake}")
@@ -56,7 +56,7 @@ class Candidates:
 
         If `searched` is False, each parameter is taken as a constant, even one that looks like a range of values.
         """
-        found: dict[str, Mapping[str, Any]] = {}
+        by_key: dict[str, Mapping[str, Any]] = {}
         for number, template in enumerate(templates, start=1):
             params = template["params"] if isinstance(template.get("params"), dict) else {}
             if not searched:
@@ -66,9 +66,9 @@ class Candidates:
             except InvalidInput as error:
                 self.reject(str(error))
             else:
-                found[strategy.key] = template
+                by_key[strategy.key] = template
                 self.add(strategy, own=False)
-        return found
+        return by_key
 
     def add_proposed(self) -> None:
         """Offer each registered action that the rules propose as a strategy."""
@@ -81,7 +81,9 @@ class Candidates:
         """Sort the feasible strategies by the sum of the ranks of their actions."""
         ranks = self.verdict.ranks
         self.notes += [f"the rules rank {action} at {rank:g}" for action, rank in ranks.items()]
-        self.feasible.sort(key=lambda each: -sum(ranks.get(name, 0) for name in each.actions or [each.workflow]))
+        self.feasible.sort(
+            key=lambda strategy: -sum(ranks.get(name, 0) for name in strategy.actions or [strategy.workflow])
+        )
 
     def _mistake(self, strategy: Strategy, *, own: bool) -> str:
         if strategy.workflow:
@@ -126,7 +128,7 @@ def has_ranges(template: Mapping[str, Any]) -> bool:
     """Return whether a template has a parameter that is written as a range or as `choices`."""
     params = template.get("params")
     values = params.values() if isinstance(params, dict) else ()
-    return any(isinstance(each, dict) and (each.keys() >= {"low", "high"} or "choices" in each) for each in values)
+    return any(isinstance(param, dict) and (param.keys() >= {"low", "high"} or "choices" in param) for param in values)
 
 
 def _narrowed(dimension: Dimension, by: Narrowing) -> Dimension | None:
@@ -136,10 +138,10 @@ def _narrowed(dimension: Dimension, by: Narrowing) -> Dimension | None:
         return (by.low is None or value >= by.low) and (by.high is None or value <= by.high)
 
     if isinstance(dimension, Choices):
-        values = [each for each in dimension.choices if by.choices is None or each in by.choices]
+        values = [choice for choice in dimension.choices if by.choices is None or choice in by.choices]
     elif by.choices is not None:
-        values = [each for each in by.choices if dimension.holds(each)]
+        values = [choice for choice in by.choices if dimension.holds(choice)]
     else:
         return dimension.within(by.low, by.high)
-    values = [each for each in values if in_bounds(each)]
+    values = [choice for choice in values if in_bounds(choice)]
     return Choices(values) if values else None

@@ -60,7 +60,7 @@ class Decisions:
         first = candidates.feasible[0]
         if not searches:
             self._start(tracked, candidates, *self._template(tracked, feasible, templates))
-        elif len(feasible) == 1 and all(each.count == 1 for each in first.space.values()):
+        elif len(feasible) == 1 and all(dimension.count == 1 for dimension in first.space.values()):
             self._start(tracked, candidates, first, _constants(first), "it is the only feasible setting")
         elif suggestion and suggestion.strategy in feasible and feasible[suggestion.strategy].holds(suggestion.params):
             self._start(tracked, candidates, feasible[suggestion.strategy], suggestion.params, suggestion.why)
@@ -69,9 +69,9 @@ class Decisions:
         else:
             options = tracked.goal.options
             known = [
-                each
-                for each in tracked.estimates
-                if each.strategy in feasible and feasible[each.strategy].holds(each.params)
+                estimate
+                for estimate in tracked.estimates
+                if estimate.strategy in feasible and feasible[estimate.strategy].holds(estimate.params)
             ]
             size = options.size or max(2, optimizer.size)
             tracked.question = Question(candidates.feasible, known, options.sampler, size)
@@ -106,7 +106,7 @@ class Decisions:
         optimizer = self._components.optimizer
 
         def find(template: Any) -> Strategy | None:
-            same = (each for key, each in feasible.items() if templates[key]["actions"] == template["actions"])
+            same = (strategy for key, strategy in feasible.items() if templates[key]["actions"] == template["actions"])
             return next(same, None)
 
         def usable(template: Any) -> bool:
@@ -135,8 +135,8 @@ class Decisions:
             notes=candidates.notes[:_MAX_NOTES],
             why=why,
             evidence=[
-                Evidence(each.strategy, each.params, each.reward, each.trials[-_EVIDENCE_CYCLES:])
-                for each in (tracked.estimates[:_EVIDENCE] if self.searches(tracked) else ())
+                Evidence(estimate.strategy, estimate.params, estimate.reward, estimate.trials[-_EVIDENCE_CYCLES:])
+                for estimate in (tracked.estimates[:_EVIDENCE] if self.searches(tracked) else ())
             ],
             strategy=strategy.key,
             actions=strategy.actions,
@@ -165,4 +165,4 @@ class Decisions:
 
 
 def _constants(strategy: Strategy) -> dict[str, Any]:
-    return {name: each.at(0) for name, each in strategy.space.items()}
+    return {name: dimension.at(0) for name, dimension in strategy.space.items()}

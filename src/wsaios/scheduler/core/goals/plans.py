@@ -116,7 +116,8 @@ class Plans:
                 plan.begun_us, plan.ended_us = (
                     min(at_us, self._table.now_us) for at_us in (plan.begun_us, plan.ended_us)
                 )
-                plan.cycle.actions, plan.cycle.begun_us = plan.actions, plan.begun_us
+                plan.cycle.actions = plan.actions
+                plan.cycle.begun_us = plan.begun_us
                 if plan.task or plan.run:
                     self._by_work[plan.task or plan.run] = plan
                 if plan.run and not self._runs.is_unfinished(plan.run):
@@ -147,14 +148,15 @@ class Plans:
             self._runs_seen = 0
         closed = effects.closed[self._tasks_seen :] if self._by_work else ()
         runs = effects.runs[self._runs_seen :] if self._by_work else ()
-        self._tasks_seen, self._runs_seen = len(effects.closed), len(effects.runs)
-        for each in closed:
-            step = each.outcome.body.step
-            plan = self._by_work.get(each.outcome.id if step is None else step[0])
+        self._tasks_seen = len(effects.closed)
+        self._runs_seen = len(effects.runs)
+        for end in closed:
+            step = end.outcome.body.step
+            plan = self._by_work.get(end.outcome.id if step is None else step[0])
             if plan is not None:
-                self._count(plan, each.outcome)
+                self._count(plan, end.outcome)
                 if step is None:
-                    self._task_ended(plan, each)
+                    self._task_ended(plan, end)
                 else:
                     self.store(plan)
         for run in runs:

@@ -44,10 +44,14 @@ class TrackedGoal:
 
     def update(self, goal: Goal, metric: Metric) -> None:
         """Apply new options. Measurements of another metric no longer count."""
-        self.goal, self.metric, progress = goal, metric, self.progress
-        self.strategies = [strategy_of(each, "strategy") for each in goal.options.strategies]
+        self.goal = goal
+        self.metric = metric
+        progress = self.progress
+        self.strategies = [strategy_of(strategy, "strategy") for strategy in goal.options.strategies]
         if progress.metric != goal.options.metric:
-            progress.metric, progress.since, progress.inputs = goal.options.metric, progress.cycles, {}
+            progress.metric = goal.options.metric
+            progress.since = progress.cycles
+            progress.inputs = {}
             progress.baseline = progress.value = progress.best = None
             self.cycles.clear()
 
@@ -115,15 +119,15 @@ class TrackedGoal:
         """Compute the estimates and the best setting from the cycles in memory."""
         self.estimates = optimizer.estimate(list(self.cycles), self.goal.options, self.progress.baseline)
         succeeded = {cycle.number: cycle for cycle in self.cycles if not cycle.error}
-        for each in self.estimates:
-            if cycle := next((succeeded[number] for number in each.trials if number in succeeded), None):
+        for estimate in self.estimates:
+            if cycle := next((succeeded[number] for number in estimate.trials if number in succeeded), None):
                 self.progress.best = {
                     "actions": cycle.actions,
                     "workflow": cycle.workflow,
-                    "params": each.params,
-                    "reward": each.reward,
-                    "value": each.value,
-                    "trials": len(each.trials),
+                    "params": estimate.params,
+                    "reward": estimate.reward,
+                    "value": estimate.value,
+                    "trials": len(estimate.trials),
                 }
                 return
 
@@ -135,10 +139,10 @@ class TrackedGoal:
         """Return the goal as the rules see it."""
         goal = self.goal
         progress = self.progress
-        found = {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "tenant": goal.tenant, "done": goal.done}
-        found |= {name: getattr(goal.options, name) for name in ("metric", "direction", "target", "weight")}
+        facts = {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "tenant": goal.tenant, "done": goal.done}
+        facts |= {name: getattr(goal.options, name) for name in ("metric", "direction", "target", "weight")}
         spent = {"seconds": progress.seconds, "tokens": progress.tokens, "cost": progress.cost}
-        return found | {"value": progress.value, "cycles": progress.cycles, "spent": spent}
+        return facts | {"value": progress.value, "cycles": progress.cycles, "spent": spent}
 
     def outcomes(self) -> list[dict[str, Any]]:
         """Return the latest cycles as the rules see them, newest first."""

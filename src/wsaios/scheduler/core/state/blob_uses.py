@@ -15,12 +15,12 @@ def record_blob_uses(commit: Commit, shards: Mapping[int, Shard]) -> None:
     Also move each model result that exceeds the payload limit into a blob, and leave a reference in its place.
     """
     mark = blobs.MARK
-    if referring := [each for each in commit.payloads if mark in each.data]:
+    if referring := [payload for payload in commit.payloads if mark in payload.data]:
         shard_of = {task.id: task.shard for task in commit.accepted}
         for payload in referring:
             tenant = shards[shard_of[payload.id]].tenant
             _use(commit, str(payload.id), [tenant_key(tenant, name) for name in blobs.names_in(payload.data)])
-    if large := [each for each in commit.results if len(each.data) > MAX_PAYLOAD_BYTES]:
+    if large := [result for result in commit.results if len(result.data) > MAX_PAYLOAD_BYTES]:
         outcomes = {outcome.id: outcome for outcome in commit.ended}
         for result in large:
             outcome = outcomes[result.id]

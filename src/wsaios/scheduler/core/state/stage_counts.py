@@ -32,7 +32,7 @@ class StageCounts:
         queue = queue_of(batch.meta, shard.handler) if batch is not None and THEN in batch.meta else None
         if batch is None or queue is None or queue.coming:
             return True
-        handlers = [batch.handler, *(each.handler for each in queues(batch.meta))]
+        handlers = [batch.handler, *(queue.handler for queue in queues(batch.meta))]
         spec = self._working_set.executor.handlers.get(handlers[handlers.index(queue.handler) - 1])
         return spec is not None and queue.room >= queue.least(spec.batch_size)
 

@@ -355,12 +355,12 @@ class TaskTable(WorkingSet):
         There can be several if the call is a micro-batch. The list is empty if the whole call is obsolete.
         """
         reservation = self.executor.slots.reservation(ref)
-        found = []
+        tasks = []
         for number, fence in (ref,) if reservation is None else reservation.refs:
             task = self.tasks.get(number)
             if task is not None and task.state == _RUNNING and task.fence == fence:
-                found.append(task)
-        return found
+                tasks.append(task)
+        return tasks
 
     def free(self, ref: Ref, ran_us: int | None = None, *, begun: bool = True) -> Reservation | None:
         """Release an attempt's slot and concurrency key. Return its reservation, or None if already released.

@@ -130,7 +130,7 @@ class WorkingSet:
         A record that is already in memory takes precedence. Tasks that have finished since the read are skipped, and so
         are the rows of unsealed batches, which are not visible yet.
         """
-        found = []
+        adopted = []
         for task in loaded:
             if task.id in self.ended_now or self._staged(task):
                 continue
@@ -138,8 +138,8 @@ class WorkingSet:
             if record is task:
                 self._settle_seal(task)
                 self._adopted.append(task)
-            found.append(record)
-        return found
+            adopted.append(record)
+        return adopted
 
     def touch(self, task: Task) -> None:
         """Include a task in the commit even though its state has not changed."""
@@ -180,7 +180,7 @@ class WorkingSet:
         if commit.passed and commit.saved:
             # A checkpoint is only valid for the handler that saved it.
             advanced = {one.id for one in commit.passed}
-            commit.saved = [each for each in commit.saved if each.id not in advanced]
+            commit.saved = [checkpoint for checkpoint in commit.saved if checkpoint.id not in advanced]
         self._settle_batches()
         record_blob_uses(commit, self.shards)
         commit.id_high = self.id_high

@@ -133,7 +133,7 @@ class Admission:
         live: dict[int, Task] = {}
         finished: dict[int, State] = {}
 
-        def found(answer: Answer) -> None:
+        def on_loaded(answer: Answer) -> None:
             self._found(answer, live, finished)
             for parent in parents - live.keys() - finished.keys():
                 # A parent with dependencies of its own may have been admitted in this step, after the ledger answered.
@@ -143,7 +143,7 @@ class Admission:
                     self._depths[parent] = task.body.depth
             then(live, finished)
 
-        self._table.ask(ById(tuple(sorted(parents))), found)
+        self._table.ask(ById(tuple(sorted(parents))), on_loaded)
 
     def _found(self, answer: Answer, live: dict[int, Task], finished: dict[int, State]) -> None:
         live.update((task.id, task) for task in self._table.adopt(answer.tasks))
@@ -164,7 +164,7 @@ class Admission:
         live: dict[int, Task] = {}
         finished: dict[int, State] = {}
 
-        def found(answer: Answer) -> None:
+        def on_loaded(answer: Answer) -> None:
             self._found(answer, live, finished)
 
         def keys_found(answer: Answer) -> None:
@@ -173,7 +173,7 @@ class Admission:
             self._accept(event, live, finished)
 
         if parents:
-            self._table.ask(ById(tuple(sorted(parents))), found)
+            self._table.ask(ById(tuple(sorted(parents))), on_loaded)
         self._table.ask(IdempotencyOf(tuple(sorted(pairs)), self._table.now_us), keys_found)
 
     def _accept_plain(self, event: Submit) -> None:

@@ -39,21 +39,21 @@ class BatchKeys:
         pair = BATCH + event.tenant, event.key
         self._look_up(pair, partial(self._seal, event, pair))
 
-    def _seal(self, event: SealKeyedBatch, pair: Pair, found: Batch | None) -> None:
+    def _seal(self, event: SealKeyedBatch, pair: Pair, keyed: Batch | None) -> None:
         table = self._table
         batch = self._batches.staging(event.token, "seal", event.batch)
         if batch is None:
             return
-        if found is None:
+        if keyed is None:
             self._batches.seal(SealBatch(None, batch.id))
             batch.meta[DIGEST] = event.digest
-            found = self._given[pair] = batch
+            keyed = self._given[pair] = batch
             # Store the key without a digest. Its batch may be pruned before the key expires, and the ledger lets a new
             # batch replace an unexpired key only if that has no digest.
             table.commit.keys.append(IdempotencyRow(*pair, batch.id, "", table.now_us + event.window_us))
         else:
             self._batches.discard(batch)
-        table.reply(event.token, found)
+        table.reply(event.token, keyed)
 
     def _look_up(self, pair: Pair, then: _Then) -> None:
         self._open += 1
@@ -68,8 +68,8 @@ class BatchKeys:
     def _batch_loaded(self, pair: Pair, then: _Then, answer: Answer) -> None:
         self._finish(pair, then, next(iter(answer.batches), None))
 
-    def _finish(self, pair: Pair, then: _Then, found: Batch | None) -> None:
-        then(self._given.get(pair, found))
+    def _finish(self, pair: Pair, then: _Then, keyed: Batch | None) -> None:
+        then(self._given.get(pair, keyed))
         self._open -= 1
         if not self._open:
             self._given.clear()

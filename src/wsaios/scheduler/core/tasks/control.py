@@ -195,8 +195,8 @@ class TaskControl:
         if shard is None:
             return []
         scopes = Scope("all"), Scope("lane", name=self._lane(number)), Scope("batch", shard.batch)
-        found = [sweep for scope in scopes for sweep in known.get(scope.key, ())]
-        return [sweep for sweep in found if self._covers(sweep, number)]
+        in_scope = [sweep for scope in scopes for sweep in known.get(scope.key, ())]
+        return [sweep for sweep in in_scope if self._covers(sweep, number)]
 
     def _lane(self, number: int) -> str:
         return lane_of(self._table.shards[number], self._table.executor.handlers)
@@ -412,7 +412,7 @@ class TaskControl:
         if verb == "replay" and scope.kind != "batch":
             # Such a replay does not restore cancelled tasks, so it does not conflict with a cancel.
             return
-        for sweep in [each for each in self._sweeps.values() if each.verb != verb]:
+        for sweep in [other for other in self._sweeps.values() if other.verb != verb]:
             if scope.kind == "all" or scope == sweep.scope:
                 self._end(sweep)
             elif scope.kind != sweep.scope.kind and scope not in sweep.but:

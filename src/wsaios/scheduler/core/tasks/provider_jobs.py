@@ -136,8 +136,8 @@ class ProviderJobs:
         margin = 0
         price = table.executor.handlers[job.handler].price
         measured = measured_of(table.batches[job.batch], job.handler)
-        own = [each for each in self._rows.jobs.values() if (each.batch, each.handler) == (job.batch, job.handler)]
-        sent = sum(each.rows - each.settled for each in own)
+        own = [other for other in self._rows.jobs.values() if (other.batch, other.handler) == (job.batch, job.handler)]
+        sent = sum(other.rows - other.settled for other in own)
         others = self._rows.reserved(job.batch) or NOTHING
         for count, row in enumerate(rows):
             trusted = measured.covers(sent + count)
@@ -181,13 +181,13 @@ class ProviderJobs:
                 if report.verdict == Verdict.SUCCEEDED:
                     self._kept.keep(job.handler, report, spend)
                     self._table.commit.entries.append(answered_entry(job.batch, job.handler, report, is_result=False))
-        self._reports.take([each for each in reports if self._rows.is_live((each.task, each.fence))])  # type: ignore[union-attr]
+        self._reports.take([report for report in reports if self._rows.is_live((report.task, report.fence))])  # type: ignore[union-attr]
 
     def _show(self, job: pb.Job, *, hide: bool) -> None:
         batch = self._table.batches.get(job.batch)
         if batch is None:
             return
-        shown = {each["token"]: each for each in batch.meta.get(pb.SHOWN, ())}
+        shown = {view["token"]: view for view in batch.meta.get(pb.SHOWN, ())}
         shown[job.token] = msgspec.to_builtins(pb.ProviderBatchView(job.token, job.id, job.state, job.rows, job.done))
         if hide:
             del shown[job.token]

@@ -87,7 +87,8 @@ class SharedJitter:
     def of(self, reservation: Reservation | None) -> None:
         """Switch to the call with this reservation. A new number is drawn unless it is the same call as before."""
         if reservation is None or reservation is not self._reservation:
-            self._reservation, self._drawn = reservation, self._rng.random()
+            self._reservation = reservation
+            self._drawn = self._rng.random()
 
     def random(self) -> float:
         """Return the number drawn for the current call."""
@@ -113,10 +114,8 @@ class Reports:
         self._jitter = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
-    def take(self, reports: Sequence[Report]) -> None:  # noqa: C901, PLR0912  # a success takes no further call
+    def take(self, reports: Sequence[Report]) -> None:
         """Apply reports. A slot is freed exactly once, and an outcome counts only under the task's current fence."""
-        table = self._table
-        breakers = self._breakers
         checks_caps = self._caps.active
         for report in reports:
             if type(report) is not Ended:
@@ -124,31 +123,36 @@ class Reports:
                 continue
             if report.spend is not None or report.thinking:
                 self._record_answer(report)
-            if report.verdict == _SUCCEEDED:
-                if checks_caps:
-                    self._caps.record_success(report)
-                ref = (report.task, report.fence)
-                if report.freed:
-                    table.free(ref, report.ran_us)
-                task = self._holder(ref)
-                if task is None:
-                    continue
-                if breakers.active:
-                    breakers.answered(task, succeeded=True)
-                if report.origin is not None:
-                    table.note_version(task, report.origin)
-                if task.looked_up:
-                    self.record_in_index(task, report)
-                if task.body.cascade is not None and table.cascade_rows.succeeded(task, report.result):
-                    continue
-                if task.body.then:
-                    self._first_rows.clear(table.shards[task.shard])
-                    self._stages.pass_on(task, report.result)
-                else:
-                    reason = f"Output: {storable(report.output).rstrip()}" if report.output else None
-                    table.close(task, _DONE, reason, result=report.result)
-            else:
+            if report.verdict != _SUCCEEDED:
                 self._ended(report)
+                continue
+            if checks_caps:
+                self._caps.record_success(report)
+            self._succeeded(report)
+
+    def _succeeded(self, report: Ended) -> None:
+        """Give an attempt's result to its cascade or its next stage, or else finish the task with it."""
+        table = self._table
+        ref = (report.task, report.fence)
+        if report.freed:
+            table.free(ref, report.ran_us)
+        task = self._holder(ref)
+        if task is None:
+            return
+        if self._breakers.active:
+            self._breakers.answered(task, succeeded=True)
+        if report.origin is not None:
+            table.note_version(task, report.origin)
+        if task.looked_up:
+            self.record_in_index(task, report)
+        if task.body.cascade is not None and table.cascade_rows.succeeded(task, report.result):
+            return
+        if task.body.then:
+            self._first_rows.clear(table.shards[task.shard])
+            self._stages.pass_on(task, report.result)
+        else:
+            reason = f"Output: {storable(report.output).rstrip()}" if report.output else None
+            table.close(task, _DONE, reason, result=report.result)
 
     def _record_answer(self, report: Ended) -> None:
         """Record what an attempt used, and a model's thinking, whatever the verdict."""
@@ -166,7 +170,7 @@ class Reports:
         """
         if self._table.executor.slots.limiters.learns:
             reports = [report for event in events if type(event) is Reported for report in event.reports]
-            for report in {(each.task, each.fence): each for each in reports if type(each) is Ended}.values():
+            for report in {(end.task, end.fence): end for end in reports if type(end) is Ended}.values():
                 self._learn(report)
 
     def _learn(self, report: Ended) -> None:
@@ -225,7 +229,8 @@ class Reports:
             assert type(report) is Started
             self._table.counts["started"] += 1
 
-    def _ended(self, report: Ended) -> None:  # noqa: C901, PLR0912  # one branch per verdict
+    def _ended(self, report: Ended) -> None:
+        """Apply an attempt that did not succeed: retry its task, or fail it."""
         ref = (report.task, report.fence)
         reservation = (
             self._table.free(ref, report.ran_us) if report.freed else self._table.executor.slots.reservation(ref)
@@ -247,12 +252,9 @@ class Reports:
         excused = self._excuse(task, report, failure)
         if report.failed_steps and (durable := task.body.durable) is not None:
             durable.retry = list(dict.fromkeys((*durable.retry, *report.failed_steps)))
-        if (outage_s := self._outage_wait_s(task, report, options)) is not None:
+        if (free_retry := self._free_retry(task, report, options, failure, excused=excused)) is not None:
             task.body.attempts -= 1
-            self._retry(task, outage_s, f"the provider failed: {failure}")
-        elif report.verdict == Verdict.FAILED and excused:
-            task.body.attempts -= 1
-            self._retry(task, MIN_REFUSED_WAIT_S, f"the provider failed: {failure}")
+            self._retry(task, *free_retry)
         elif report.verdict == Verdict.FAILED:
             # The next attempt may join a full-size micro-batch again.
             task.body.cap = 0
@@ -263,19 +265,30 @@ class Reports:
             self._requeue(task, "timed out while running in quarantine; retrying")
         elif report.verdict == Verdict.TIMED_OUT:
             self._timed_out(task, options, failure, size)
-        elif report.verdict == Verdict.RETRY_AFTER:
-            task.body.attempts -= 1
-            cause = "it could not be placed" if failure.kind == "NoWorker" else "the handler asked to be called again"
-            self._retry(task, report.retry_after_s, f"{cause}: {failure.message}")
-        elif report.verdict == Verdict.REFUSED and not options.at_most_once and not self._refusal_counts(task, report):
-            task.body.attempts -= 1
-            wait_s = refused_wait_s(report.retry_after_s, task.fence, self._jitter)
-            self._retry(task, wait_s, f"a service was overloaded: {failure.message}")
         elif report.verdict == Verdict.GIVEN_UP:
             self._table.close(task, State.FAILED, f"given up: {failure.message}", failure=failure)
         else:
             self._failed(task, options, failure if report.failure else _SELF_CANCELLED)
         self._first_rows.ended(task, report, failure)
+
+    def _free_retry(
+        self, task: Task, report: Ended, options: Effective, failure: Failure, *, excused: bool
+    ) -> tuple[float, str] | None:
+        """Return the wait in seconds and the reason for a retry that uses up no attempt, if the task gets one.
+
+        It gets one when the task is not to blame: the provider failed or was overloaded, or the handler asked for it.
+        """
+        if (outage_s := self._outage_wait_s(task, report, options)) is not None:
+            return outage_s, f"the provider failed: {failure}"
+        if report.verdict == Verdict.FAILED and excused:
+            return MIN_REFUSED_WAIT_S, f"the provider failed: {failure}"
+        if report.verdict == Verdict.RETRY_AFTER:
+            cause = "it could not be placed" if failure.kind == "NoWorker" else "the handler asked to be called again"
+            return report.retry_after_s, f"{cause}: {failure.message}"
+        if report.verdict == Verdict.REFUSED and not options.at_most_once and not self._refusal_counts(task, report):
+            wait_s = refused_wait_s(report.retry_after_s, task.fence, self._jitter)
+            return wait_s, f"a service was overloaded: {failure.message}"
+        return None
 
     def _excuse(self, task: Task, report: Ended, failure: Failure) -> bool:
         """Report a failed call to the circuit breakers. Return True if the failure should not use up an attempt.

@@ -136,7 +136,7 @@ class Reuse:
 
     def index_earlier(self, event: IndexEarlier) -> None:
         """Store the entries of an earlier release's rows, unless one has left its provider since it was read."""
-        tasks = (self._table.tasks.get(each.task) for each in event.entries if each.job)
+        tasks = (self._table.tasks.get(entry.task) for entry in event.entries if entry.job)
         is_current = all(task is not None and at_provider(task) for task in tasks)
         if is_current:
             self._table.commit.entries += event.entries
@@ -181,7 +181,7 @@ class Reuse:
         if fingerprints not in self._recorded:
             self._recorded.add(fingerprints)
             model = model_in(fingerprints)[0]
-            ids = [each.id for each in split_serving(fingerprints)[1].endpoints]
+            ids = [endpoint.id for endpoint in split_serving(fingerprints)[1].endpoints]
             if len(ids) > 1:
                 self._table.commit.facts.append((ENDPOINT_SETS, f"{model}/{'/'.join(ids):.400}", [model, ids]))
 

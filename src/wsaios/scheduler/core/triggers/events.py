@@ -77,7 +77,7 @@ class Events:
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
         """Queue the stored events that a previous owner could not deliver."""
         stored = [msgspec.convert(value, EmittedEvent) for component, _, value in facts if component == _UNDELIVERED]
-        for event in sorted(stored, key=lambda each: each.id):
+        for event in sorted(stored, key=lambda event: event.id):
             if self._fires or not event.heard:
                 self._queue.append(PendingEvent(event, None))
                 self._table.active.events = True
@@ -178,7 +178,7 @@ class Events:
             self._firing.fire(trigger, Occurrence(event.at_us, f"{trigger.spec.name}!{event.id}", event=details))
 
     def _matching(self, event: EmittedEvent, *, may_refuse: bool) -> list[RegisteredTrigger]:
-        found = []
+        matching = []
         tenant = event.tenant or DEFAULT_TENANT
         until = self._registry.spent + MAX_FILTER_STEPS
         for trigger in self._registry.on_event(event.name):
@@ -189,5 +189,5 @@ class Events:
             if self._registry.passes(
                 trigger, {"event": {"name": event.name, "id": encode(event.id, "event"), "data": event.data}}
             ):
-                found.append(trigger)
-        return found
+                matching.append(trigger)
+        return matching

@@ -142,7 +142,7 @@ class Firing:
             hint = f"{MAX_QUEUED_FIRINGS} firings are already queued; emit again later, or pause or remove the trigger"
             raise NotPossible("deliver the event to", f"trigger {full[0].spec.name!r}", "full", hint)
         if owned := [trigger.spec for trigger in active if trigger.spec.owner]:
-            queued_bytes = sum(each.waiting_bytes for each in self._registry if each.spec.owner == owned[0].owner)
+            queued_bytes = sum(other.waiting_bytes for other in self._registry if other.spec.owner == owned[0].owner)
             if queued_bytes + len(owned) * len(msgspec.json.encode(event.data)) > MAX_QUEUED_BYTES:
                 hint = f"a tenant's triggers may hold {MAX_QUEUED_BYTES >> 20} MiB of events; emit less data, or later"
                 raise NotPossible("deliver the event to", f"trigger {owned[0].name!r}", "full", hint)
@@ -165,10 +165,10 @@ class Firing:
             self._runs_seen = 0
         closed = effects.closed[self._tasks_seen :] if self._tasks else ()
         self._tasks_seen = len(effects.closed)
-        for each in closed:
-            name = self._tasks.pop(each.outcome.id, None)
+        for end in closed:
+            name = self._tasks.pop(end.outcome.id, None)
             if name is not None:
-                started = self._finished(name, each.outcome.id, encode(each.outcome.id)) or started
+                started = self._finished(name, end.outcome.id, encode(end.outcome.id)) or started
         for number, name in list(self._batches.items()) if self._batches else ():
             batch = self._table.batches.get(number)
             if batch is None or finished(batch):

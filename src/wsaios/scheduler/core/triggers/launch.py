@@ -125,7 +125,8 @@ class Launcher:
         new = NewTask(what.handler, b"{}", tenant=tenant, id=table.ids.one(table.now_us))
         new.callback = what.options.get("callback") or ""
         task = make(table, new)
-        task.state, task.body.reason = int(State.PENDING), _by(name)
+        task.state = int(State.PENDING)
+        task.body.reason = _by(name)
         begin(task, table.now_us)
         table.add(task, Payload(task.id, new.codec, new.payload))
         table.close(task, State.FAILED, reason, failure=Failure(type(error).__name__, reason))

@@ -50,11 +50,11 @@ class PlanCache:
     def flaw(self, name: str) -> str:
         """Return why no run of a workflow can start, or an empty string. One usable version on its route is enough."""
         shares = self._catalog.shares(name)
-        found = [self._compiled_workflows.get(version) for version in shares]
+        versions = [self._compiled_workflows.get(version) for version in shares]
         if not shares:
             return str(UnknownWorkflow(name))
-        flaws = [each for each in found if isinstance(each, str)]
-        return str(UnknownWorkflow(name, flaws[0])) if len(flaws) == len(found) else ""
+        flaws = [compiled for compiled in versions if isinstance(compiled, str)]
+        return str(UnknownWorkflow(name, flaws[0])) if len(flaws) == len(versions) else ""
 
     def choose(self, name: str) -> CompiledWorkflow:
         """Pick the version for a new run at random, weighted by the workflow's route.
@@ -87,8 +87,8 @@ class PlanCache:
     def _found(self, version: str, answer: Answer) -> None:
         self._asked.discard(version)
         if any(version in self._catalog.shares(name) for name in self._names):
-            found = answer.definitions
-            self._compiled_workflows[version] = self._read(version, found[0].content) if found else _GONE
+            definitions = answer.definitions
+            self._compiled_workflows[version] = self._read(version, definitions[0].content) if definitions else _GONE
             self.changed()
 
     def _read(self, version: str, content: bytes) -> CompiledWorkflow | str:

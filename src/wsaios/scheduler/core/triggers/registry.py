@@ -93,10 +93,10 @@ class TriggerRegistry:
         Raises:
             UnknownTrigger: No trigger has this name.
         """
-        found = self._triggers.get(name)
-        if found is None:
+        trigger = self._triggers.get(name)
+        if trigger is None:
             raise UnknownTrigger(name, list(self._triggers))
-        return found
+        return trigger
 
     def on_event(self, event: str) -> list[RegisteredTrigger]:
         """Return the compiled triggers that fire on events with this name."""
@@ -109,8 +109,8 @@ class TriggerRegistry:
 
     def on_change(self) -> list[tuple[RegisteredTrigger, str]]:
         """Return the compiled triggers that fire on state changes, each with its key pattern."""
-        found = [trigger for trigger in self._triggers.values() if trigger.compiled is not None]
-        return [(trigger, trigger.spec.when.key) for trigger in found if isinstance(trigger.spec.when, OnChange)]
+        working = [trigger for trigger in self._triggers.values() if trigger.compiled is not None]
+        return [(trigger, trigger.spec.when.key) for trigger in working if isinstance(trigger.spec.when, OnChange)]
 
     def passes(self, trigger: RegisteredTrigger, context: Mapping[str, JsonValue]) -> bool:
         """Return whether the trigger's `where` condition holds. An evaluation error is recorded and counts as false."""
@@ -127,11 +127,11 @@ class TriggerRegistry:
     def load(self, facts: Sequence[tuple[str, str, Any]]) -> None:
         """Load the stored triggers and their queued firings."""
         specs = {key: value for component, key, value in facts if component == SPECS}
-        found: list[RegisteredTrigger] = []
+        stored: list[RegisteredTrigger] = []
         for component, name, value in facts:
             if component == _STATES:
                 try:
-                    found.append(
+                    stored.append(
                         RegisteredTrigger(
                             msgspec.convert(specs[name], TriggerSpec), msgspec.convert(value, TriggerState)
                         )
@@ -139,29 +139,29 @@ class TriggerRegistry:
                 except msgspec.ValidationError as error:
                     # A newer version may have written a kind of trigger that is unknown here. Leave it unchanged.
                     self._table.warn("a trigger cannot be read", trigger=name, reason=str(error))
-        for trigger in sorted(found, key=lambda each: (each.status.since_us, each.spec.name)):
+        for trigger in sorted(stored, key=lambda trigger: (trigger.status.since_us, trigger.spec.name)):
             self._triggers[trigger.spec.name] = self._compile(trigger)
         waiting = [msgspec.convert(value, PendingFiring) for component, _, value in facts if component == _WAITING]
-        for each in sorted(waiting, key=lambda one: one.place):
-            if each.trigger in self._triggers:
-                self._triggers[each.trigger].waiting.append(each)
-                self._triggers[each.trigger].count_bytes(each, 1)
+        for firing in sorted(waiting, key=lambda firing: firing.place):
+            if firing.trigger in self._triggers:
+                self._triggers[firing.trigger].waiting.append(firing)
+                self._triggers[firing.trigger].count_bytes(firing, 1)
 
     def put(self, spec: TriggerSpec) -> RegisteredTrigger:
         """Add or update a trigger. An existing one keeps its state, and a new schedule applies from now on."""
-        found = self._triggers.get(spec.name)
+        existing = self._triggers.get(spec.name)
         now_us = self._table.now_us
-        if found is not None and found.spec == spec:
-            return found
-        if found is None:
+        if existing is not None and existing.spec == spec:
+            return existing
+        if existing is None:
             trigger = RegisteredTrigger(spec, TriggerState(now_us, first_through_us(spec.when, now_us)))
         else:
-            trigger = RegisteredTrigger(spec, found.status)
-            trigger.waiting = found.waiting
-            trigger.waiting_bytes = found.waiting_bytes
+            trigger = RegisteredTrigger(spec, existing.status)
+            trigger.waiting = existing.waiting
+            trigger.waiting_bytes = existing.waiting_bytes
         self._triggers[spec.name] = self._compile(trigger)
-        if found is not None:
-            self._renew(found, trigger)
+        if existing is not None:
+            self._renew(existing, trigger)
         self._table.commit.facts.append((SPECS, spec.name, msgspec.to_builtins(spec)))
         self.touch(trigger)
         return trigger
@@ -171,7 +171,7 @@ class TriggerRegistry:
         trigger = self._triggers.pop(name)
         self._by_event = None
         self._dirty.pop(name, None)
-        gone = [(SPECS, name), (_STATES, name), *((_WAITING, each.moment.key) for each in trigger.waiting)]
+        gone = [(SPECS, name), (_STATES, name), *((_WAITING, firing.moment.key) for firing in trigger.waiting)]
         self._table.commit.facts.extend((component, key, None) for component, key in gone)
 
     def touch(self, trigger: RegisteredTrigger) -> None:
@@ -211,7 +211,7 @@ class TriggerRegistry:
             return
         if type(when) is not type(before.spec.when):
             status.since_us = now_us
-        old, new = (None if each.compiled is None else each.compiled.cron for each in (before, trigger))
+        old, new = (None if version.compiled is None else version.compiled.cron for version in (before, trigger))
         if old is not None and new is not None:
             status.through_us = through_after_edit(old, new, status.through_us, now_us)
         else:
@@ -233,8 +233,14 @@ def view(trigger: RegisteredTrigger) -> TriggerView:
     """Return the public view of a trigger."""
     spec = trigger.spec
     status = trigger.status
-    over = isinstance(spec.when, OnTime) and status.through_us >= spec.when.at_us
-    state = "paused" if status.paused else "broken" if trigger.fault else "done" if over else "active"
+    if status.paused:
+        state = "paused"
+    elif trigger.fault:
+        state = "broken"
+    elif isinstance(spec.when, OnTime) and status.through_us >= spec.when.at_us:
+        state = "done"
+    else:
+        state = "active"
     return TriggerView(
         spec.name,
         spec,

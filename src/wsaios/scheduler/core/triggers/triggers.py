@@ -78,15 +78,15 @@ class TriggerManager:
         """Add or update a trigger, after processing the firings that were due under its previous schedule."""
         self._due()
         spec = event.spec
-        found = self._registry.get(event.spec.name)
-        if found is not None and found.spec.owner != spec.owner:
+        existing = self._registry.get(event.spec.name)
+        if existing is not None and existing.spec.owner != spec.owner:
             if _is_a_tenants(spec):
                 error = NotPossible("declare", f"the trigger {spec.name!r}", "the owner's", "choose another name")
                 self._table.reply(event.token, error=error)
                 return
-            if _is_a_tenants(found.spec):
+            if _is_a_tenants(existing.spec):
                 # Neither the tenant's pause nor its queued events carry over to the owner's trigger.
-                self._firing.forget(found)
+                self._firing.forget(existing)
                 self._registry.remove(spec.name)
         trigger = self._registry.put(spec)
         self._table.active.triggers = True
@@ -120,11 +120,11 @@ class TriggerManager:
     def ask(self, event: QueryTriggers) -> None:
         """Reply with the view of the named trigger, or of all triggers."""
         try:
-            found = [self._registry.named(event.name)] if event.name else list(self._registry)
+            triggers = [self._registry.named(event.name)] if event.name else list(self._registry)
         except UnknownTrigger as error:
             self._table.reply(event.token, error=error)
             return
-        self._table.reply(event.token, [view(trigger) for trigger in found])
+        self._table.reply(event.token, [view(trigger) for trigger in triggers])
 
     def run(self, facts: Facts) -> None:
         """Process finished work, then fire the triggers that match the changed `facts` or are due."""

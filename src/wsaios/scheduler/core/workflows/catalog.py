@@ -36,8 +36,8 @@ class Catalog:
         known = self._names.get(name)
         if known is None:
             return {}
-        found = {known.numbered(number): share for number, share in known.route.items()}
-        return {each.version: share for each, share in found.items() if each is not None}
+        routed = {known.numbered(number): share for number, share in known.route.items()}
+        return {published.version: share for published, share in routed.items() if published is not None}
 
     def route_of(self, name: str) -> dict[int, int]:
         """Return the percentage of new runs by version number. Empty if the name was never published."""
@@ -54,9 +54,9 @@ class Catalog:
             error = NotPossible("publish", f"the workflow {stored.name!r}", "the owner's", "choose another name")
             table.reply(event.token, error=error)
             return
-        found = next((each for each in known.versions if each.version == stored.version), None)
-        number = found.number if found is not None else len(known.versions) + 1
-        if found is None:
+        existing = next((published for published in known.versions if published.version == stored.version), None)
+        number = existing.number if existing is not None else len(known.versions) + 1
+        if existing is None:
             made = PublishedVersion(number, stored.version, event.note, event.who, table.now_us)
             known.versions = [*known.versions, made]
         if event.routed or not known.route:
@@ -73,7 +73,7 @@ class Catalog:
             return
         missing = [number for number in event.shares if known.numbered(number) is None]
         if missing:
-            available = ", ".join(f"v{each.number}" for each in known.versions)
+            available = ", ".join(f"v{published.number}" for published in known.versions)
             reason = f"it has no version {missing[0]}; available versions: {available}"
             self._table.reply(event.token, error=UnknownWorkflow(event.name, reason))
         elif sum(event.shares.values()) != ALL or min(event.shares.values()) < 0:

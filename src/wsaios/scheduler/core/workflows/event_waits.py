@@ -123,16 +123,16 @@ class EventWaits:
         table = self._table
         deferred = self._deferred
         self._deferred = []
-        for each in deferred:
-            heappush(self._times, each)
+        for timeout in deferred:
+            heappush(self._times, timeout)
         for _ in range(_MAX_PER_STEP):
             due = self.next_us()
             if due is None or due > table.now_us:
                 return
-            each = heappop(self._times)
-            _, run, number = each
+            timeout = heappop(self._times)
+            _, run, number = timeout
             if self.matcher.busy(run) or (self._arrived_us and due > self._arrived_us[0]):
-                self._deferred.append(each)
+                self._deferred.append(timeout)
                 continue
             live_run = self._live_runs[run]
             wait_for = live_run.plan.steps[number].wait_for
@@ -222,14 +222,14 @@ class EventWaits:
             raise InvalidInput("data", f"{reason}; pass a reference to the data instead")
         quotas.take(tenant, 0, size_bytes)
 
-    def find_recipients(self, event: EmittedEvent, found: Callable[[list[StepRef] | None], None]) -> None:
-        """Call `found` with the steps that were waiting when the event was emitted and whose filters accept it."""
-        self._for_all(self._find_recipients(event, found), event.at_us)
+    def find_recipients(self, event: EmittedEvent, deliver: Callable[[list[StepRef] | None], None]) -> None:
+        """Call `deliver` with the steps that were waiting when the event was emitted and whose filters accept it."""
+        self._for_all(self._find_recipients(event, deliver), event.at_us)
 
-    def _find_recipients(self, event: EmittedEvent, found: Callable[[list[StepRef] | None], None]) -> Search:
+    def _find_recipients(self, event: EmittedEvent, deliver: Callable[[list[StepRef] | None], None]) -> Search:
         waiting = self._by_event.get(event.name, {})
         refs = [ref for ref, since_us in waiting.items() if since_us <= event.at_us and self._in_time(ref, event.at_us)]
-        found((yield from self._recipients(refs, event.data, event.tenant)))
+        deliver((yield from self._recipients(refs, event.data, event.tenant)))
 
     def _for_all(self, search: Search, arrived_us: int) -> None:
         """Queue a search over all runs. Until it completes, waits that expire after `arrived_us` do not time out."""
@@ -257,7 +257,9 @@ class EventWaits:
         """
         until = self._filter_steps + MAX_FILTER_STEPS
         if tenant:
-            refs = [ref for ref in refs if (each := self._waiting(ref)) is not None and each.run.tenant == tenant]
+            refs = [
+                ref for ref in refs if (live_run := self._waiting(ref)) is not None and live_run.run.tenant == tenant
+            ]
         recipients: list[StepRef] = []
         for first in range(0, len(refs), _CHUNK):
             if tenant and self._table.quotas is not None and self._filter_steps > until:
@@ -317,7 +319,10 @@ class EventWaits:
             hint = "the step's filter rejects the event"
         elif len(live_run.early) >= EARLY_EVENTS:
             hint = f"its buffer is full at {len(live_run.early):,} events; send more after its steps consume some"
-        elif len(event.data.encode()) + sum(len(each.data.encode()) for each in live_run.early.values()) > EARLY_BYTES:
+        elif (
+            len(event.data.encode()) + sum(len(buffered.data.encode()) for buffered in live_run.early.values())
+            > EARLY_BYTES
+        ):
             hint = f"it can buffer at most {EARLY_BYTES >> 20} MiB of events; send this one when the step is waiting"
         if hint:
             state = RunState(live_run.run.state).word

@@ -89,10 +89,10 @@ class CompiledWorkflow:
 
     def prepared(self, number: int, language: Expressions) -> PreparedStep:
         """Return a compiled step, compiling it on first use."""
-        found = self._prepared.get(number)
-        if found is None:
-            found = self._prepared[number] = PreparedStep(self.plan.steps[number], language)
-        return found
+        prepared = self._prepared.get(number)
+        if prepared is None:
+            prepared = self._prepared[number] = PreparedStep(self.plan.steps[number], language)
+        return prepared
 
     def plain(self, number: int) -> bool:
         """Return whether a step needs no evaluation, which is true of most steps in large workflows."""
@@ -176,7 +176,7 @@ class LiveRun:
         self.plan = plan = compiled.plan
         self.name = encode(run.id, "run")
         self.states = bytearray(len(plan.steps))
-        self.left = [len(each) for each in plan.parents]
+        self.left = [len(parents) for parents in plan.parents]
         self.tasks: dict[int, int] = {}
         self.fan_outs: dict[int, FanOut] = {}
         self.data: dict[int, str] = {}
@@ -255,7 +255,7 @@ class LiveRun:
         self, reads: frozenset[str], cache: ResultCache, fetched: dict[int, bytes] | None
     ) -> tuple[dict[str, Any], list[int]]:
         """Return these steps as expressions see them, and the ids of the task results that must be fetched first."""
-        found: dict[str, Any] = {}
+        steps: dict[str, Any] = {}
         missing: list[int] = []
 
         def result(task: int) -> Any:
@@ -278,5 +278,5 @@ class LiveRun:
             elif state == StepState.SUCCEEDED:
                 encoded = self.data.get(number)
                 value = result(self.tasks[number]) if encoded is None else msgspec.json.decode(encoded)
-            found[name] = {"result": value, "state": _READ_AS.get(state, "pending")}
-        return found, missing
+            steps[name] = {"result": value, "state": _READ_AS.get(state, "pending")}
+        return steps, missing

@@ -110,7 +110,7 @@ def _count(live_run: LiveRun) -> None:
 
 def ready_again(live_run: LiveRun) -> list[int]:
     """Return the steps that can proceed immediately."""
-    found = []
+    ready = []
     for number, state in enumerate(live_run.states):
         fan_out = live_run.fan_outs.get(number)
         if (
@@ -118,8 +118,8 @@ def ready_again(live_run: LiveRun) -> list[int]:
             or state == StepState.TOLD
             or (state == StepState.LIST and fan_out is not None and fan_out.todo)
         ):
-            found.append(number)
-    return found
+            ready.append(number)
+    return ready
 
 
 def waiting_at_once(run: Run, plan: WorkflowPlan) -> list[StepRow]:

@@ -57,19 +57,19 @@ def rows_to_keep(
 
 def _earlier_children(plan: WorkflowPlan, rows: list[StepRow]) -> list[StepRow]:
     """Return the row that lists the child runs that have not succeeded, if there are any."""
-    found: dict[str, list[int]] = {}
+    children: dict[str, list[int]] = {}
     for row in rows:
         if row.number == EARLIER_CHILDREN:
-            found = msgspec.json.decode(row.data or "")
+            children = msgspec.json.decode(row.data or "")
     for row in rows:
         if row.task and plan.steps[row.number].workflow:
             key = child_key(plan.steps[row.number], row.item)
-            before = found.pop(key, [])
+            before = children.pop(key, [])
             if state_of(row) in UNSUCCESSFUL:
-                found[key] = [row.task, *before]
-    if not found:
+                children[key] = [row.task, *before]
+    if not children:
         return []
-    return [StepRow(rows[0].run, EARLIER_CHILDREN, 0, 0, StepState.SKIPPED, rows[0].at_us, _sorted(found).decode())]
+    return [StepRow(rows[0].run, EARLIER_CHILDREN, 0, 0, StepState.SKIPPED, rows[0].at_us, _sorted(children).decode())]
 
 
 def _unchanged(before: NewRun, after: NewRun, language: Expressions) -> dict[int, int]:
@@ -99,11 +99,11 @@ def _work(step: Step) -> str:
 
 def _reached(links: Links, roots: Iterable[int]) -> set[int]:
     """Return all steps reachable from `roots` over one or more links."""
-    found: set[int] = set()
+    reached: set[int] = set()
     waiting = list(roots)
     while waiting:
         for other in links[waiting.pop()]:
-            if other not in found:
-                found.add(other)
+            if other not in reached:
+                reached.add(other)
                 waiting.append(other)
-    return found
+    return reached

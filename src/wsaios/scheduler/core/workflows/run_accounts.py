@@ -46,7 +46,7 @@ class RunAccounts:
     def load(self, run: int) -> None:
         """Query the terms of a run. They arrive before the answers of later queries."""
 
-        def found(answer: Answer) -> None:
+        def on_loaded(answer: Answer) -> None:
             terms = statement_of(answer.records).terms
             early = self.by_run.pop(run, None)
             if terms is not None:
@@ -55,7 +55,7 @@ class RunAccounts:
             if early is not None and early.started_work:
                 self.note_started_work(run)
 
-        self._table.ask(RecordsByKey(ACCOUNTS, (terms_key(encode(run, "run")),), 0), found)
+        self._table.ask(RecordsByKey(ACCOUNTS, (terms_key(encode(run, "run")),), 0), on_loaded)
 
     def change_cap(self, changed: Callable[[str], None], event: CapRun) -> None:
         """Change the cap of a run, finished or not, and call `changed` with the name of its account."""
@@ -84,7 +84,7 @@ class RunAccounts:
 
     def stopped_batches(self) -> dict[int, tuple[str, str]]:
         """Return, for each run that waits for the batch of a step which has paused by itself, that batch and why."""
-        found: dict[int, tuple[str, str]] = {}
+        reasons: dict[int, tuple[str, str]] = {}
         for key in sorted(key for key in self._table.paused if key.startswith("batch:")):
             batch = self._table.batches.get(int(key.removeprefix("batch:")))
             if batch is None or (stop := stop_of(batch.meta)) is None:
@@ -92,9 +92,9 @@ class RunAccounts:
             name = encode(batch.id, "batch")
             above = lineage_in(batch.meta).above
             if above and kind_of(above[-1]) == "run" and not over(batch):
-                runs = (decode(each, "run") for each in above if kind_of(each) == "run")
-                found.update(dict.fromkeys(runs, (name, f"{name} has stopped: {stop}")))
-        return found
+                runs = (decode(account, "run") for account in above if kind_of(account) == "run")
+                reasons.update(dict.fromkeys(runs, (name, f"{name} has stopped: {stop}")))
+        return reasons
 
     def waits_for_batch(self, run: int) -> bool:
         """Return whether a stopped run waits for the batch of a step, and not for the cap of work above it."""

@@ -27,10 +27,10 @@ class RunTraces:
     def load(self, run: int) -> None:
         """Query the context of a run. It arrives before the answers of later queries."""
 
-        def found(answer: Answer) -> None:
+        def on_loaded(answer: Answer) -> None:
             self.by_run.update((run, record.value.decode()) for record in answer.records)
 
-        self._table.ask(RecordsByKey(_COLLECTION, (str(run),), self._table.now_us), found)
+        self._table.ask(RecordsByKey(_COLLECTION, (str(run),), self._table.now_us), on_loaded)
 
     def end(self, run: int) -> None:
         """Add the trace context of a finished run to the effects, for the trace exporter, and let its record expire."""

@@ -143,8 +143,12 @@ class Runs:
 
     def lineages(self) -> list[tuple[Run, Lineage]]:
         """Return the loaded runs that other work has started, each with its lineage."""
-        terms = [(self._live_runs.get(number), each) for number, each in self.accounts.by_run.items()]
-        return [(live_run.run, each.lineage) for live_run, each in terms if live_run is not None and each.lineage.above]
+        terms = [(self._live_runs.get(number), run_terms) for number, run_terms in self.accounts.by_run.items()]
+        return [
+            (live_run.run, run_terms.lineage)
+            for live_run, run_terms in terms
+            if live_run is not None and run_terms.lineage.above
+        ]
 
     def can_continue(self, number: int) -> bool:
         """Return whether a run is neither finished, nor failing or being cancelled."""
@@ -161,8 +165,8 @@ class Runs:
 
     def stopped(self) -> list[tuple[int, str]]:
         """Return each loaded run that has paused at a cap, with the account."""
-        loaded = (each for each in self.accounts.stopped.items() if each[0] in self._live_runs)
-        return [each for each in loaded if not self.accounts.waits_for_batch(each[0])]
+        loaded = (stop for stop in self.accounts.stopped.items() if stop[0] in self._live_runs)
+        return [stop for stop in loaded if not self.accounts.waits_for_batch(stop[0])]
 
     def end_stop(self, number: int) -> None:
         """Resume a run that has paused at a cap."""
@@ -277,15 +281,15 @@ class Runs:
     def _apply_outcomes(self) -> None:
         closed = self._table.effects.closed
         while self._outcomes_seen < len(closed):
-            each = closed[self._outcomes_seen]
+            end = closed[self._outcomes_seen]
             self._outcomes_seen += 1
-            step = each.outcome.body.step
+            step = end.outcome.body.step
             live_run = self._live_runs.get(step[0]) if step is not None else None
             if live_run is not None and step is not None:
-                each.step = live_run.id_of(step[1])
-                self._steps.ended(live_run, each.outcome, each.result)
-            if step is not None and each.handler == WORKFLOW_HANDLER:
-                self.end(each.outcome.id, f"its step in {encode(step[0], 'run')} has ended")
+                end.step = live_run.id_of(step[1])
+                self._steps.ended(live_run, end.outcome, end.result)
+            if step is not None and end.handler == WORKFLOW_HANDLER:
+                self.end(end.outcome.id, f"its step in {encode(step[0], 'run')} has ended")
 
     def _update_requeued(self) -> None:
         """Cancel or pause requeued tasks, and tasks at a new stage, if their run is now stopping or paused."""
@@ -307,7 +311,7 @@ class Runs:
         if self._steps.more() or self._loading or self.matcher.more():
             return self._table.now_us
         times = (self._waits.next_us(), self._steps.quotas.retry_us)
-        return min((each for each in times if each is not None), default=None)
+        return min((time_us for time_us in times if time_us is not None), default=None)
 
     def settle(self) -> None:
         """Add all changed definitions, runs and step rows to the commit."""
@@ -448,18 +452,20 @@ class Runs:
         version = run.version
         compiled_workflows = self._compiled_workflows
         # Keep a reference until the answer arrives: the last other run of this version may finish before then.
-        found: CompiledWorkflow | str = compiled_workflows.get(version) or "its definition is not in the ledger"
+        compiled_or_flaw: CompiledWorkflow | str = (
+            compiled_workflows.get(version) or "its definition is not in the ledger"
+        )
 
         def defined(answer: Answer) -> None:
-            nonlocal found
+            nonlocal compiled_or_flaw
             if version not in compiled_workflows and answer.definitions:
                 try:
-                    found = CompiledWorkflow(plan_of(answer.definitions[0].content))
+                    compiled_or_flaw = CompiledWorkflow(plan_of(answer.definitions[0].content))
                 except Exception as error:  # noqa: BLE001  # a bad definition must not crash the scheduler
-                    found = f"its definition cannot be read: {type(error).__name__}: {error}"
+                    compiled_or_flaw = f"its definition cannot be read: {type(error).__name__}: {error}"
 
         def steps_found(answer: Answer) -> None:
-            then(compiled_workflows.get(version) or found, answer.steps)
+            then(compiled_workflows.get(version) or compiled_or_flaw, answer.steps)
 
         if version not in compiled_workflows:
             self._table.ask(DefinitionOf(version), defined)
@@ -556,8 +562,8 @@ class Runs:
             self._touched[run.id] = alive
             self._table.reply(event.token, alive.state)
             self._activate(live_run, waiting)
-        for each in deferred:
-            self._handle(each)
+        for request in deferred:
+            self._handle(request)
 
     def _plan_retry(
         self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]
@@ -591,7 +597,9 @@ class Runs:
         return number
 
     def _refuse(self, event: Act | Signal, run: Run, hint: str) -> None:
-        verb = "signal" if isinstance(event, Signal) else "retry" if event.verb == "replay" else event.verb
+        verb = "signal" if isinstance(event, Signal) else event.verb
+        if verb == "replay":
+            verb = "retry"
         state = RunState(run.state).word
         self._table.reply(event.token, error=NotPossible(verb, encode(run.id, "run"), state, hint))
 
@@ -673,8 +681,8 @@ class Runs:
         self._end(live_run, RunState.SUCCEEDED, None)
 
     def _results_fetched(self, live_run: LiveRun, missing: list[int], before: FetchedResults, answer: Answer) -> None:
-        found = {payload.id: payload.data for payload in answer.results}
-        self._finish(live_run, {**(before or {}), **dict.fromkeys(missing, b"null"), **found})
+        results = {payload.id: payload.data for payload in answer.results}
+        self._finish(live_run, {**(before or {}), **dict.fromkeys(missing, b"null"), **results})
 
     def _end(self, live_run: LiveRun, state: RunState, failure: Failure | None) -> None:
         live_run.over = True
@@ -686,7 +694,9 @@ class Runs:
         self._forget(live_run)
 
     def _close(self, run: Run, state: RunState, failure: Failure | None) -> None:
-        run.state, run.ended_us, run.failure = int(state), max(1, self._table.now_us), failure
+        run.state = int(state)
+        run.ended_us = max(1, self._table.now_us)
+        run.failure = failure
         self._table.active.workflows = True
         self._touched[run.id] = run
         self._table.effects.runs.append(run)

@@ -299,14 +299,14 @@ class Steps:
                 tasks.update(dict.fromkeys(missing))
         self._wanting = []
 
-        def found(answer: Answer) -> None:
+        def on_loaded(answer: Answer) -> None:
             fetched = {payload.id: payload.data for payload in answer.results}
             for live_run, number, missing, before in wanting:
                 # Keep the results fetched earlier, which the cache may not hold.
                 mine = {task: fetched.get(task, b"null") for task in missing}
                 self._ready.appendleft((live_run, number, {**(before or {}), **mine}))
 
-        self._table.ask(ResultsOf(tuple(sorted(tasks))), found)
+        self._table.ask(ResultsOf(tuple(sorted(tasks))), on_loaded)
 
     def _advance(self, live_run: LiveRun, number: int, fetched: FetchedResults, room: int) -> int:
         """Advance one step as far as possible, and return how much of `room` it used."""
@@ -551,8 +551,10 @@ class Steps:
         defaults = {} if spec is None else spec.calls
         priority = defaults.get("priority", 0) if step.priority is None else step.priority
         new = NewTask(name, payload, 0, step.lane, run.tenant, run.priority + priority)
-        new.options, new.concurrency_key = step.options, step.concurrency_key or defaults.get("concurrency_key", "")
-        new.traceparent, new.lineage = self.traces.by_run.get(run.id), self.accounts.lineage_of_steps(run.id)
+        new.options = step.options
+        new.concurrency_key = step.concurrency_key or defaults.get("concurrency_key", "")
+        new.traceparent = self.traces.by_run.get(run.id)
+        new.lineage = self.accounts.lineage_of_steps(run.id)
         if step.deadline_s is not None:
             new.deadline_us = run.created_us + round(step.deadline_s * 1e6)
         if step.then:
@@ -574,7 +576,9 @@ class Steps:
 
 
 def _field(step: Step) -> str:
-    return "http" if step.http is not None else "command" if step.command else "args"
+    if step.http is not None:
+        return "http"
+    return "command" if step.command else "args"
 
 
 def _decode_event(prepared: PreparedStep, event_json: str) -> Any:

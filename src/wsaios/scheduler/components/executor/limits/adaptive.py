@@ -56,5 +56,6 @@ class AdaptiveLimit:
         """Take over the requested wait of a previous limit, and its learned value if the settings are the same."""
         self.closed_us = old.closed_us
         if old.how == self.how:
-            self._allowed, self._cut_us = old._allowed, old._cut_us  # noqa: SLF001  # same class
+            self._allowed = old._allowed  # noqa: SLF001  # same class
+            self._cut_us = old._cut_us  # noqa: SLF001  # same class
             self._refused_level = old._refused_level  # noqa: SLF001  # same class

@@ -104,7 +104,7 @@ class LimitArbiter:
         # Stay below MANY, which would tell the caller that no limit applies. The caller has to know that one does,
         # because the tasks behind the first may need other amounts.
         options = self._options(head, window.shard.handler)
-        found = MANY - 1
+        allowed = MANY - 1
         together = _together(window, options, spec.batch_size)
         for limiter in limiters:
             if limiter.rates or options.resources:
@@ -122,8 +122,8 @@ class LimitArbiter:
             if rows <= 0:
                 self._wait(limiter, window, head, together, now_us)
                 return 0
-            found = min(found, rows)
-        return found
+            allowed = min(allowed, rows)
+        return allowed
 
     def fits(
         self, shard: Shard, lane: str, options: Effective, now_us: int, *, after: Collection[Reservation] = ()
@@ -182,10 +182,10 @@ class LimitArbiter:
             return
         self._pass_on(number, _MAX_ROUNDS)
         window = self._windows.get(number)
-        for each in self.limiters.of(window.shard, window.lane) if window is not None else ():
-            if number in each.loose and len(each.queue) > 1:
+        for shared in self.limiters.of(window.shard, window.lane) if window is not None else ():
+            if number in shared.loose and len(shared.queue) > 1:
                 # Other waiters may have deferred to this shard, even if it was not among those woken.
-                self.limiters.dirty[each.name] = None
+                self.limiters.dirty[shared.name] = None
                 self.moved = True
 
     def wake(self, now_us: int) -> list[ShardWindow]:
@@ -204,17 +204,17 @@ class LimitArbiter:
             if self._timed.get(name) == at_us:
                 del self._timed[name]
                 dirty[name] = None
-        found: list[Place] = []
+        woken: list[Place] = []
         for name in list(dirty):
             limiter = self.limiters.limiters.get(name)
             if limiter is None or not limiter.queue:
                 del dirty[name]
             else:
-                found += self._woken(limiter, now_us)
-        for _, number in found:
+                woken += self._woken(limiter, now_us)
+        for _, number in woken:
             self.waiting.remove(number)
-        self._woke = {number for _, number in found}
-        return [self._windows[number] for _, number in sorted(found)]
+        self._woke = {number for _, number in woken}
+        return [self._windows[number] for _, number in sorted(woken)]
 
     def defer_checks(self, now_us: int) -> None:
         """Defer the pending checks to a later step, because no window could use the free capacity in this one."""
@@ -290,16 +290,16 @@ class LimitArbiter:
 
     def _lack_of_better(self, limiter: Limiter, window: ShardWindow, head: Task, now_us: int) -> str:
         """Describe what the first window ahead of this one in the limit's queue waits for; "" if none is ahead."""
-        found = [
+        ahead = [
             (best.key, best.id, other, best)
             for number in limiter.queue
             if (other := self._windows.get(number)) is not None
             and (best := other.head()) is not None
             and self._goes_first(other, best, window, head)
         ]
-        if not found:
+        if not ahead:
             return ""
-        *_, other, best = min(found)
+        *_, other, best = min(ahead)
         at = self._at.get(other.shard.id) if other.parked == LIMIT else None
         lack = "" if at is None else blocked_reason(at, self._needs(at, other, best), now_us)
         return lack or f"a slot of lane {other.lane!r}"
@@ -322,7 +322,8 @@ class LimitArbiter:
         self._pass_on(number, _MAX_ROUNDS if lacks else _MAX_ROUNDS_DEFERRING)
         if lacks and wait.passed:
             # A backfilled call did not finish in time.
-            wait.passed, wait.caution = False, 2 * wait.caution
+            wait.passed = False
+            wait.caution = 2 * wait.caution
         if not lacks:
             # The window only defers to an earlier one, which may be slow to start, so check the limit again.
             self.limiters.dirty[limiter.name] = None
@@ -384,14 +385,14 @@ class LimitArbiter:
         """Return each window's group: its lane, its priority class and the magnitude of its handler's run time."""
         windows = self._windows
         took = dict[str, int]()
-        found = []
+        groups = []
         for number in numbers:
             window = windows[number]
             handler = window.shard.handler
             if handler not in took:
                 took[handler] = self.limiters.run_us(handler).bit_length() // 2
-            found.append((window.lane, window.shard.grade, took[handler]))
-        return found
+            groups.append((window.lane, window.shard.grade, took[handler]))
+        return groups
 
     def _fair_order(self, waiting: list[Place]) -> list[Place]:
         """Sort the waiters in the order in which repeated calls of `LaneQueue.best` would choose them."""
@@ -404,20 +405,21 @@ class LimitArbiter:
             shard = window.shard
             served = of_lane(window.lane)(shard.tenant)
             classes.setdefault((window.lane, -shard.grade), []).append((served, shard.tenant, place))
-        for each in classes.values():
-            each.sort(reverse=True)
-        found: list[Place] = []
+        for members in classes.values():
+            members.sort(reverse=True)
+        ordered: list[Place] = []
         for _, group in groupby(sorted(classes), key=itemgetter(0)):
-            left = [classes[each] for each in group]
+            left = [classes[key] for key in group]
             while left:
                 first = left[0]
                 for other in left[1:]:
-                    (served, _, (mine, _)), (above_served, _, (above, _)) = other[-1], first[-1]
+                    (served, _, (mine, _)) = other[-1]
+                    (above_served, _, (above, _)) = first[-1]
                     if passes(mine, served, above, above_served):
                         first = other
-                found.append(first.pop()[2])
-                left = [each for each in left if each]
-        return found
+                ordered.append(first.pop()[2])
+                left = [members for members in left if members]
+        return ordered
 
     def _goes_first(self, other: ShardWindow, best: Task, window: ShardWindow, head: Task) -> bool:
         """Return whether `best`, the head of `other`, starts before `head`, the head of `window`."""

@@ -119,20 +119,22 @@ class Limiter:
         for unit, rate in self.rates.items():
             cost = cost_of(options, unit)
             room = rate.room(now_us)
-            fit = room // cost if cost else MANY if room > 0 else 0
+            fit = MANY if room > 0 else 0
+            if cost:
+                fit = room // cost
             calls = min(calls, fit)
             rows = rows if unit == REQUESTS else min(rows, fit)
         return calls if single or calls <= 0 else rows
 
     def lacks(self, options: Effective, now_us: int) -> list[str]:
         """Return the units of which too little is free for one task with these options."""
-        found = [TASKS] if self.running >= self.most else []
+        lacking = [TASKS] if self.running >= self.most else []
         for unit, amount in options.resources:
             capacity = self.capacities.get(unit)
             if capacity is not None and self.used.get(unit, 0) + amount > capacity:
-                found.append(unit)
-        found += [unit for unit, rate in self.rates.items() if rate.room(now_us) < max(1, cost_of(options, unit))]
-        return found
+                lacking.append(unit)
+        lacking += [unit for unit, rate in self.rates.items() if rate.room(now_us) < max(1, cost_of(options, unit))]
+        return lacking
 
     def never(self, options: Effective) -> str | None:
         """Return a unit of which a task with these options needs more than the total capacity, or None."""

@@ -72,8 +72,8 @@ class Limiters:
         Callbacks are exempt from their tenant's limit; otherwise a receiver that hangs would block the tenant's tasks.
         """
         under = lane, shard.handler, shard.tenant, shard.concurrency_key
-        found = self._of.get(under)
-        if found is None:
+        applying = self._of.get(under)
+        if applying is None:
             if len(self._of) >= _KEPT:
                 self._prune()
             names = [f"lane:{lane}", f"handler:{shard.handler}"]
@@ -82,8 +82,8 @@ class Limiters:
             if shard.concurrency_key:
                 names.append(f"key:{shard.concurrency_key}")
             limiters = [self._limiter(name) for name in names]
-            found = self._of[under] = tuple(limiter for limiter in limiters if limiter is not None)
-        return found
+            applying = self._of[under] = tuple(limiter for limiter in limiters if limiter is not None)
+        return applying
 
     def reserved(self, limiter: Limiter) -> int:
         """Return how many calls the limit keeps free for the interactive class; never all of them."""

@@ -87,19 +87,20 @@ class TokenBucket:
     def _missing_at(self, now_us: int) -> int:
         if now_us < self._at_us:
             # Usage inherited from a sliding window is dated at the end of its cell, which may be in the future.
-            self._at_us, self._layers = now_us, [(now_us, self._missing)]
+            self._at_us = now_us
+            self._layers = [(now_us, self._missing)]
         return max(0, self._missing - (now_us - self._at_us) * self.amount)
 
     def _take_off(self, wanted: int, upto_us: int) -> None:
         """Remove `wanted` from the layers taken up to `upto_us`, newest first."""
         layers = self._layers
         first = end = bisect_right(layers, upto_us, key=itemgetter(0))
-        found = 0
-        while first and found < wanted:
+        taken = 0
+        while first and taken < wanted:
             first -= 1
-            found += layers[first][1]
-        layers[first:end] = [(layers[first][0], found - wanted)] if found > wanted else []
-        self._missing -= min(found, wanted)
+            taken += layers[first][1]
+        layers[first:end] = [(layers[first][0], taken - wanted)] if taken > wanted else []
+        self._missing -= min(taken, wanted)
 
 
 def _up(dividend: int, divisor: int) -> int:

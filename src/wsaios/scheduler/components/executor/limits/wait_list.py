@@ -146,8 +146,8 @@ class WaitList:
         """Stop a shard that has become empty from waiting for any limit, so that a later task in it starts afresh."""
         window = self._windows.get(number)
         others = () if window is None else self._limiters.of(window.shard, window.lane)
-        for each in (limiter, self.at.get(number, limiter), *others):
-            each.forget(number)
+        for affected in (limiter, self.at.get(number, limiter), *others):
+            affected.forget(number)
         self.remove(number)
         if window is not None and window.parked == LIMIT:
             window.parked = ""

@@ -114,7 +114,7 @@ class LaneQueue:
 
         `room` returns how many slots a priority class may take now; None means no restriction.
         """
-        found = None
+        best = None
         least = 0.0
         # Highest class first.
         for grade in sorted(self._groups, reverse=True):
@@ -122,12 +122,12 @@ class LaneQueue:
             if room is not None and room(grade) <= 0:
                 continue
             head = group.best()
-            if head is not None and (found is None or passes(head[:2], group.served, self._place, least)):
-                found = head
+            if head is not None and (best is None or passes(head[:2], group.served, self._place, least)):
+                best = head
                 least = group.served
                 self._at = grade
                 self._place = head[:2]
-        return found
+        return best
 
     def others(self) -> Iterator[int]:
         """With fair sharing, yield the shard of each other class that `best` compared its choice with.

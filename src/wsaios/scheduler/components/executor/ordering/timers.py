@@ -56,7 +56,7 @@ class TimerWindow:
     def leave(self, task: Task) -> None:
         """Remove a task, and rebuild the heap if most of its entries are stale."""
         if self._tasks.pop(task.id, None) is not None and len(self._heap) > LOW_WATER + 2 * len(self._tasks):
-            self._heap = [(self._time_of(each) or 0, each.id) for each in self._tasks.values()]
+            self._heap = [(self._time_of(timed) or 0, timed.id) for timed in self._tasks.values()]
             heapify(self._heap)
 
     def extend(self, tasks: Iterable[Task], bound: tuple[int, int] | None) -> None:

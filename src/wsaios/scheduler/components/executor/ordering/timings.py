@@ -93,7 +93,8 @@ class Timings:
         timing = self._handlers.get(shard.handler)
         if timing is None:
             timing = self._handlers[shard.handler] = HandlerTiming(lane)
-        timing.lane, timing.count = lane, timing.count + 1
+        timing.lane = lane
+        timing.count = timing.count + 1
         weight = _WEIGHT if timing.count > _PLAIN_MEAN_CALLS else 1.0 / timing.count
         timing.mean += (used_us - timing.mean) * weight
         timing.held += (held_us - timing.held) * weight

@@ -198,12 +198,12 @@ class ShardWindow:
 
     def front(self, most: int) -> list[Task]:
         """Return the first ready tasks in memory, up to `most`, without removing them."""
-        found: list[Task] = []
+        ready: list[Task] = []
         for at in range(self._at, len(self._rows), most):
-            found += [task for _, _, task in self._rows[at : at + most] if task.state == _READY]
-            if len(found) >= most:
+            ready += [task for _, _, task in self._rows[at : at + most] if task.state == _READY]
+            if len(ready) >= most:
                 break
-        return found[:most]
+        return ready[:most]
 
     def __iter__(self) -> Iterator[tuple[int, int]]:
         """Iterate over the positions of the ready tasks in memory, in order."""
