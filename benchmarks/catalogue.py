@@ -84,6 +84,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_service(512 if quick else 40_000), _round_trip(quick=quick), _sequential(400 if quick else 4_000)]
     measures += [_online(kind, 200 if quick else 10_000) for kind in ("local", "server")]
     measures.append(_gateway(2_000 if quick else 20_000))
+    measures.append(_streams(20, 50, 50) if quick else _streams(300, 50, 300))
     measures.append(_openai_batch(200 if quick else 50_000))
     measures.append(_noisy_neighbour(quick=quick))
     measures.append(_simulator(2_000 if quick else 1_000_000))
@@ -380,6 +381,18 @@ def _gateway(n: int) -> Measure:
         Figure("relay_added_ms", f"added latency, {relay}", "ms", detail=True),
     )
     return Measure("service.gateway", "gateway", figures, {"n": n})
+
+
+def _streams(tokens: int, few: int, many: int) -> Measure:
+    """The targets are at most 1.7 times the relay's CPU time, and 1.2 times its time."""
+    relay = "bare aiohttp relay"
+    figures = (
+        Figure("cpu_us", f"CPU time of a streamed token, {few} streams", "µs", Baseline(relay, key="relay_cpu_us")),
+        Figure("many_s", f"{many} streams of {tokens} tokens, 20 ms each", "s", Baseline(relay, key="relay_many_s")),
+        Figure("relay_cpu_us", f"CPU time of a token, {relay}", "µs", detail=True),
+        Figure("relay_many_s", f"{many} streams, {relay}", "s", detail=True),
+    )
+    return Measure("service.streams", "streams", figures, {"tokens": tokens, "few": few, "many": many})
 
 
 def _openai_batch(n: int) -> Measure:

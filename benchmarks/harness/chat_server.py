@@ -1,4 +1,7 @@
-"""A chat endpoint on 127.0.0.1 that answers every request after a fixed delay, at little cost in CPU time."""
+"""A chat endpoint on 127.0.0.1 that answers every request after a fixed delay, at little cost in CPU time.
+
+A streamed answer has the request's ``max_tokens`` tokens, each after that delay.
+"""
 
 import asyncio
 import json
@@ -28,7 +31,23 @@ _RESPONSE: Final = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconten
     len(_BODY),
     _BODY,
 )
+TOKEN: Final = " word"  # noqa: S105  # a piece of an answer
+_STREAM_HEAD: Final = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
+_STREAMED: Final = re.compile(rb'"stream": *true')
 _LENGTH: Final = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
+
+
+def _http_chunk(data: bytes) -> bytes:
+    return b"%x\r\n%b\r\n" % (len(data), data)
+
+
+def _event(delta: dict[str, str], finish_reason: str | None = None, **fields: object) -> bytes:
+    choice = {"index": 0, "delta": delta, "logprobs": None, "finish_reason": finish_reason}
+    shared = {"id": "chatcmpl-0", "object": "chat.completion.chunk", "created": 1_700_000_000, "model": "gpt-4o-mini"}
+    return _http_chunk(b"data: %b\n\n" % json.dumps(shared | {"choices": [choice]} | fields).encode())
+
+
+_TOKEN_EVENT: Final = _event({"content": TOKEN})
 
 
 @contextmanager
@@ -54,7 +73,25 @@ class _Connection(asyncio.Protocol):
         length = _LENGTH.search(head)
         if blank and len(body) >= (int(length[1]) if length else 0):
             self._received = b""
-            asyncio.get_running_loop().call_later(self._latency_s, self._answer)
+            loop = asyncio.get_running_loop()
+            if _STREAMED.search(body):
+                self._transport.write(_STREAM_HEAD + _event({"role": "assistant", "content": ""}))
+                self._stream(loop.time(), 0, json.loads(body)["max_tokens"])
+            else:
+                loop.call_later(self._latency_s, self._answer)
+
+    def _stream(self, begun_s: float, sent: int, tokens: int) -> None:
+        if self._transport.is_closing():
+            return
+        if sent:
+            self._transport.write(_TOKEN_EVENT)
+        if sent < tokens:
+            # The times count from the start, so that delays do not add up.
+            due_s = begun_s + (sent + 1) * self._latency_s
+            asyncio.get_running_loop().call_at(due_s, self._stream, begun_s, sent + 1, tokens)
+        else:
+            last = _event({}, "stop", usage={"prompt_tokens": 20, "completion_tokens": tokens})
+            self._transport.write(last + _http_chunk(b"data: [DONE]\n\n") + _http_chunk(b""))
 
     def _answer(self) -> None:
         if not self._transport.is_closing():

@@ -36,7 +36,7 @@ def measure(job: Job) -> Values:
     """
     config, each = Path(job.folder) / "wsaios.toml", max(1, job.number("n") // _ROUNDS // _CALLERS)
     os.environ["NO_PROXY"] = os.environ["no_proxy"] = "127.0.0.1"
-    with chat_server(0) as url, _relay(url) as (relay_port, relay_pid):
+    with chat_server(0) as url, bare_relay(url) as (relay_port, relay_pid):
         config.write_text(f'[models.m]\nbase_url = "{url}"\nrunning = {2 * _CALLERS}\n')
         others = set(tree(os.getpid()))
         with served(job, "--config", str(config)) as admin:
@@ -64,7 +64,7 @@ def measure(job: Job) -> Values:
 
 
 @contextmanager
-def _relay(url: str) -> Iterator[tuple[int, int]]:
+def bare_relay(url: str) -> Iterator[tuple[int, int]]:
     """Run the relay, and yield its port and its process id."""
     command = [sys.executable, ROOT / "benchmarks" / "peers" / "aiohttp_relay.py", url]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
