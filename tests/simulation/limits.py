@@ -226,7 +226,7 @@ class Limited:
         learner = None if limiter is None else limiter.adaptive
         if limiter is None or learner is None:
             return True
-        return learner.closed_us <= after.now_us and limiter.running < limiter.most
+        return learner.opens_us(limiter.running) <= after.now_us and limiter.running < limiter.most
 
     def free_us(self, after: After, task: Task, shard: Shard, lane: str) -> int | None:
         """By when time alone lets a task start that lacks something of rates and nothing else; None: it does not."""

@@ -1,6 +1,7 @@
 """Choose among the endpoints of a model by weight, with a circuit breaker for each."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final
 
 FAILURES_TO_OPEN: Final = 5
@@ -12,10 +13,15 @@ class Balancer:
 
     A circuit opens after `FAILURES_TO_OPEN` consecutive failures. One request in every `OPEN_S` seconds then probes the
     endpoint, and a success closes the circuit. Requests are spread by smooth weighted round robin, as in nginx.
+
+    Endpoints with the same model and the same weight are interchangeable, so among them the one with the fewest calls
+    in flight comes first. Together they keep their share of the requests.
     """
 
-    def __init__(self, weights: Sequence[float], now_s: Callable[[], float]) -> None:
+    def __init__(self, weights: Sequence[float], models: Sequence[str], now_s: Callable[[], float]) -> None:
         self._weights = weights
+        self._groups = list(zip(models, weights, strict=True))
+        self._in_flight = [0] * len(weights)
         self._now_s = now_s
         self._credit = [0.0] * len(weights)
         self._failures = [0] * len(weights)
@@ -36,7 +42,16 @@ class Balancer:
             first = max(weighted, key=self._credit.__getitem__)
             self._credit[first] -= sum(weights[index] for index in weighted)
             available.sort(key=lambda index: index != first)
-        return available, unavailable
+        return self._least_busy_first(available), unavailable
+
+    @contextmanager
+    def in_flight(self, index: int) -> Iterator[None]:
+        """Count a call at an endpoint during the block."""
+        self._in_flight[index] += 1
+        try:
+            yield
+        finally:
+            self._in_flight[index] -= 1
 
     def started(self, index: int) -> None:
         """Record that a request is being sent. If it is a probe, other requests keep avoiding the endpoint."""
@@ -52,6 +67,13 @@ class Balancer:
         self._failures[index] += 1
         self._probe_at_s[index] = self._now_s() + OPEN_S
         return self._failures[index] == FAILURES_TO_OPEN
+
+    def _least_busy_first(self, order: list[int]) -> list[int]:
+        """Sort the endpoints of each group among the places that the group has in `order`."""
+        members: dict[tuple[str, float], list[int]] = {}
+        for index in sorted(order, key=self._in_flight.__getitem__):
+            members.setdefault(self._groups[index], []).append(index)
+        return [members[self._groups[index]].pop(0) for index in order]
 
     def _is_open(self, index: int) -> bool:
         return self._failures[index] >= FAILURES_TO_OPEN

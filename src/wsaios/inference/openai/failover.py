@@ -3,6 +3,7 @@
 import hashlib
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Final, TypeVar
@@ -61,7 +62,7 @@ class Failover:
         self, servers: Sequence[Server], weights: Sequence[float], warn: Warn, cause_of: CauseOf, health: HealthConfig
     ) -> None:
         self._servers = servers
-        self._balancer = Balancer(weights, time.monotonic)
+        self._balancer = Balancer(weights, [server.model for server in servers], time.monotonic)
         self._warn = warn
         self._cause_of = cause_of
         targets = [Target(server.url("/models"), server.key.headers, server.proxy, server.tls) for server in servers]
@@ -83,6 +84,10 @@ class Failover:
         except ApiError as error:
             hide_credentials(error, [given.params for given in inputs])
             raise
+
+    def in_flight(self, server: Server) -> AbstractContextManager[None]:
+        """Return a block during which a call counts at its server, for a stream that outlasts `call`."""
+        return self._balancer.in_flight(next(at for at, known in enumerate(self._servers) if known is server))
 
     async def _call_several(
         self, send: Callable[[Server], Awaitable[T]], inputs: Sequence[ModelInput], *, at_most_once: bool
@@ -114,7 +119,8 @@ class Failover:
                 break
             self._balancer.started(index)
             try:
-                result = await send(self._servers[index])
+                with self._balancer.in_flight(index):
+                    result = await send(self._servers[index])
             except (ApiError, ConnectionError, TimeoutError) as error:
                 cause = self._cause_of(error)
                 if _is_request_error(error, cause):

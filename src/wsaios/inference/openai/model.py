@@ -166,14 +166,15 @@ class OpenAiModel(Backend, Instance):
             pieces = self._pieces(given, server, path, sent, StreamedAnswer())
             return await anext(pieces), pieces
 
-        async def begin(server: Server) -> tuple[ModelOutput, AsyncGenerator[ModelOutput, None]]:
-            return await self.adapters.of(server).send(partial(open_stream, server), body)
+        async def begin(server: Server) -> tuple[Server, ModelOutput, AsyncGenerator[ModelOutput, None]]:
+            return server, *await self.adapters.of(server).send(partial(open_stream, server), body)
 
-        first, rest = await self._failover.call(begin, [given], at_most_once=given.at_most_once)
-        async with aclosing(rest):
-            yield first
-            async for piece in rest:
-                yield piece
+        server, first, rest = await self._failover.call(begin, [given], at_most_once=given.at_most_once)
+        with self._failover.in_flight(server):
+            async with aclosing(rest):
+                yield first
+                async for piece in rest:
+                    yield piece
 
     async def relay(self, given: ModelInput, on_chunk: OnChunk) -> ModelOutput | Exception:
         """Stream a whole request, and pass on the server's own chunks. Failover is possible only before the first."""

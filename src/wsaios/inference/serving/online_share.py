@@ -5,6 +5,7 @@ from typing import Final
 from wsaios.config.models import ModelConfig
 
 _CALLS_PER_RESERVED: Final = 8
+_FEWEST_WITH_RESERVE: Final = 4
 
 
 def online_calls(config: ModelConfig, running: int, *, remote: bool) -> int:
@@ -14,4 +15,6 @@ def online_calls(config: ModelConfig, running: int, *, remote: bool) -> int:
     """
     if config.online_reserved is not None:
         return config.online_reserved
-    return running // _CALLS_PER_RESERVED if remote else 0
+    if not remote or running < _FEWEST_WITH_RESERVE:
+        return 0
+    return max(1, running // _CALLS_PER_RESERVED)

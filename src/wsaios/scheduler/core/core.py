@@ -24,6 +24,7 @@ from wsaios.scheduler.core.accounts.upgrade import Upgrade
 from wsaios.scheduler.core.cascade.cascades import STARTING, Cascades
 from wsaios.scheduler.core.degraded_mode import DegradedMode
 from wsaios.scheduler.core.dispatch.cycle import LOOKING_UP, Cycle
+from wsaios.scheduler.core.dispatch.learning import learn_limits
 from wsaios.scheduler.core.dispatch.limits import LimitSettings
 from wsaios.scheduler.core.dispatch.provider_rows import SENDING, at_provider
 from wsaios.scheduler.core.dispatch.reorder import Reordering
@@ -223,7 +224,7 @@ class Core:
             self._apply_answers(answer)
         if table.active.workflows:
             self.runs.matcher.run()
-        self._reports.learn(events)
+        learn_limits(table, events)
         for event in events:
             token = getattr(event, "token", None)
             if token is not None:

@@ -77,7 +77,7 @@ class Executor(ReadyIndex):
         self.handlers[spec.name] = spec
         self._effective.clear()
         name = f"handler:{spec.name}"
-        self.slots.limiters.reserved_shares[name] = spec.reserved_share
+        self.slots.limiters.reserve(name, spec.reserved_share)
         self._own(Limit(name) if spec.limit is None else spec.limit)
         windows = [window for window in self.windows.values() if window.shard.handler == spec.name]
         for window in windows:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.limit import REFUSALS, millionths
+from wsaios.kernel.limit import millionths
 from wsaios.kernel.policy import Mlfq
 from wsaios.kernel.ports.engine import (
     AttemptRef,
@@ -30,7 +30,6 @@ from wsaios.kernel.ports.engine import (
     WorkerLost,
     Yielded,
 )
-from wsaios.kernel.ports.events import Event, Reported
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.retry import (
     CALL_OUTAGE_S,
@@ -58,7 +57,6 @@ from wsaios.scheduler.core.tasks.spending import Spending
 from wsaios.scheduler.core.tasks.stages import Stages
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
-_ASKED_TO_WAIT: Final = frozenset({Verdict.RETRY_AFTER, Verdict.REFUSED})
 _FOR_ALL_ROWS: Final = frozenset({Cause.OUTAGE, Cause.ACCOUNT})
 _PASSING: Final = frozenset({Cause.OUTAGE, Cause.OVERLOAD})
 _DONE: Final = State.SUCCEEDED
@@ -66,7 +64,6 @@ _RUNNING: Final = int(State.RUNNING)
 _INTERRUPTED: Final = "its program was interrupted"
 _MAX_INTERRUPTS: Final = 3
 _MAX_DOUBLINGS: Final = 4
-_LONGEST_SHARED_WAIT_S: Final = 120.0
 _SELF_CANCELLED: Final = Failure("Cancelled", "the attempt cancelled itself")
 GIVEN_BACK: Final = "given back before it began"
 """The history reason of an attempt that the engine returned unstarted.
@@ -161,39 +158,6 @@ class Reports:
         task = self._table.tasks.get(report.task)
         if report.thinking and task is not None and task.fence == report.fence:
             task.body.thinking = storable(report.thinking)
-
-    def learn(self, events: Sequence[Event]) -> None:
-        """Feed all of a step's finished attempts to the adaptive limits, before any report is applied.
-
-        Attempts that finished together ran together. Freeing their slots first would make concurrency appear to fall
-        from one report to the next.
-        """
-        if self._table.executor.slots.limiters.learns:
-            reports = [report for event in events if type(event) is Reported for report in event.reports]
-            for report in {(end.task, end.fence): end for end in reports if type(end) is Ended}.values():
-                self._learn(report)
-
-    def _learn(self, report: Ended) -> None:
-        """Report a success, or a service's rejection for overload, to the adaptive limits."""
-        limiters = self._table.executor.slots.limiters
-        now_us = self._table.now_us
-        if report.verdict == _SUCCEEDED:
-            limiters.record_outcome((report.task, report.fence), None, now_us)
-        elif report.verdict in _ASKED_TO_WAIT:
-            limiters.record_outcome((report.task, report.fence), wait_us(self._shared_wait_s(report)), now_us)
-        elif report.failure is not None and report.failure.kind in REFUSALS:
-            limiters.record_outcome((report.task, report.fence), 0, now_us)
-
-    def _shared_wait_s(self, report: Ended) -> float:
-        """Return how long all tasks under the same limit should wait, when this one was told to retry later.
-
-        A very long wait from a model is not shared. A provider may tell one request that exceeds its token quota to
-        wait for a day, while it serves all others. If the wait does apply to the whole account, each row is refused
-        once and then waits on its own.
-        """
-        task = self._table.tasks.get(report.task)
-        of_model = task is not None and self._table.shards[task.shard].handler.startswith(MODEL)
-        return 0.0 if of_model and report.retry_after_s > _LONGEST_SHARED_WAIT_S else report.retry_after_s
 
     def _other(self, report: Report) -> None:
         if type(report) is ProgressReport:

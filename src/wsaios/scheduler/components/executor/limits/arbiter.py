@@ -115,7 +115,7 @@ class LimitArbiter:
             if 0 < rows < together and limiter.lacks(gathered(limiter, options, together), now_us):
                 rows = 0
             if spec.reserved_share and window.shard.grade < len(GRADES) - 1:
-                calls = limiter.most - limiter.running - self.limiters.reserved(limiter)
+                calls = limiter.most - limiter.running - limiter.reserved
                 rows = min(rows, calls) if spec.batch_size == 1 or calls <= 0 else rows
             if rows > 0 and limiter.queue:
                 rows = self._rows_beside_waiters(limiter, window, head, rows, now_us, single=spec.batch_size == 1)
@@ -283,7 +283,7 @@ class LimitArbiter:
         refs = [ref for reservation in limiter.reservations for ref in reservation.refs]
         detail = blocked_reason(limiter, options, now_us)
         exhausted = bool(detail)
-        if not exhausted and limiter.most - limiter.running <= self.limiters.reserved(limiter):
+        if not exhausted and limiter.most - limiter.running <= limiter.reserved:
             detail = f"the rest of limit {limiter.name!r} is reserved for online calls"
         detail = detail or behind_reason(limiter, self._lack_of_better(limiter, window, head, now_us))
         return LimitBlock(limiter.name, detail, tuple(dict.fromkeys(task for task, _ in refs)), exhausted)

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.limit import MANY, MILLION, REQUESTS, TASKS, Limit, Rate, millionths
-from wsaios.kernel.task import Effective
+from wsaios.kernel.task import GRADES, Effective
 from wsaios.scheduler.components.executor.limits.adaptive import AdaptiveLimit
 from wsaios.scheduler.components.executor.limits.sliding_window import SlidingWindow, Used
 from wsaios.scheduler.components.executor.limits.token_bucket import TokenBucket
@@ -18,6 +18,8 @@ HOLD_US: Final = 1_000_000
 """How long a task waits for a slot or another limit before its part of this limit is held for it."""
 GATHER_US: Final = 5_000_000
 """A micro-batch waits for a token bucket to cover more rows, but only for as many as it refills in this time."""
+_INTERACTIVE: Final = len(GRADES) - 1
+_ROUNDING: Final = 1e-6
 
 
 class LimitWait:
@@ -45,6 +47,7 @@ class Limiter:
 
     Attributes:
         running: The number of calls that count as running.
+        reserved: How many calls are kept free for the interactive class; never all of them.
         used: The amount in use of each resource in `capacities`.
         rates: The counter of each rate, by unit.
         adaptive: The adaptive concurrency limit, if there is one.
@@ -60,6 +63,8 @@ class Limiter:
         self.name = name
         self.limit = Limit(name)
         self.running = 0
+        self.reserved = 0
+        self._below_interactive = 0
         self.used: dict[str, int] = {}
         self.rates: dict[str, SlidingWindow | TokenBucket] = {}
         self.adaptive: AdaptiveLimit | None = None
@@ -92,6 +97,22 @@ class Limiter:
         self.adaptive = adaptive
         self.returns = self._tasks < MANY or adaptive is not None or bool(self.capacities)
 
+    def reserve(self, share: float) -> None:
+        """Keep a share of the calls free for the interactive class. An adaptive limit cannot take those away."""
+        calls = self._tasks if self.adaptive is None else min(self._tasks, self.adaptive.how.most)
+        self.reserved = max(0, min(int(calls * share + _ROUNDING), calls - 1))
+        if self.adaptive is not None:
+            self.adaptive.keep_at_least(self.reserved + 1)
+
+    def clear_calls(self) -> None:
+        """Forget the running calls and what they hold."""
+        self.running = 0
+        self._below_interactive = 0
+        self.used = {}
+        self.reservations = {}
+        for rate in self.rates.values():
+            rate.held = 0
+
     def forget(self, number: int) -> bool:
         """Remove a shard from the queue; return whether it was in it."""
         self.loose.pop(number, None)
@@ -100,7 +121,13 @@ class Limiter:
     @property
     def most(self) -> int:
         """The number of calls that may run at once."""
-        return self._tasks if self.adaptive is None else min(self._tasks, self.adaptive.allowed)
+        if self.adaptive is None:
+            return self._tasks
+        allowed = self.adaptive.allowed
+        if self.reserved:
+            # After a cut, the other classes may still run more calls than their part of the new limit.
+            allowed = max(allowed, self._below_interactive + self.reserved)
+        return min(self._tasks, allowed)
 
     def capacity(self, unit: str) -> int | None:
         """Return the capacity of a resource, or None if this limit does not restrict it."""
@@ -108,9 +135,12 @@ class Limiter:
 
     def rows(self, options: Effective, now_us: int, *, single: bool = True) -> int:
         """Return how many tasks with these options may start now: one per call if `single`, else all in one call."""
-        if self.adaptive is not None and self.adaptive.closed_us > now_us:
-            return 0
         calls = self.most - self.running
+        if self.adaptive is not None:
+            if self.adaptive.opens_us(self.running) > now_us:
+                return 0
+            if self.adaptive.is_probing(now_us):
+                calls = min(calls, 1)
         rows = MANY
         for unit, amount in options.resources:
             capacity = self.capacities.get(unit)
@@ -152,7 +182,7 @@ class Limiter:
         """
         times = [rate.when_us(max(1, cost_of(options, unit)), now_us) for unit, rate in self.rates.items()]
         if self.adaptive is not None:
-            times.append(self.adaptive.closed_us)
+            times.append(self.adaptive.opens_us(self.running))
         known = [time for time in times if time is not None]
         return max(known) if known and len(known) == len(times) and max(known) > now_us else None
 
@@ -160,6 +190,7 @@ class Limiter:
         """Count a call and its resources against the limit."""
         self.reservations[reservation] = None
         self.running += _counted(self, reservation)
+        self._below_interactive += reservation.shard.grade < _INTERACTIVE
         for unit, amount in reservation.options.resources:
             if unit in self.capacities:
                 self.used[unit] = self.used.get(unit, 0) + amount
@@ -177,6 +208,7 @@ class Limiter:
         if reservation.left or reservation not in self.reservations:
             return
         self.running -= _counted(self, reservation)
+        self._below_interactive -= reservation.shard.grade < _INTERACTIVE
         del self.reservations[reservation]
         for unit, amount in reservation.options.resources:
             if unit in self.capacities:

@@ -1,17 +1,17 @@
 """The registry of all limits: which apply to a task, and how much of each is in use."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from wsaios.kernel.limit import EACH, MILLION, TASKS, Limit, LimitView
 from wsaios.kernel.task import CALLBACK_HANDLER, Shard
+from wsaios.scheduler.components.executor.limits.adaptive import AdaptiveLimit
 from wsaios.scheduler.components.executor.limits.limiter import Limiter, cost_of
 from wsaios.scheduler.components.executor.limits.usage import Usage
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 
 _KEPT: Final = 4096
-_ROUNDING: Final = 1e-6
 Under = tuple[str, str, str, str]
 
 
@@ -26,7 +26,6 @@ class Limiters:
         limiters: The limiters by name, created on first use.
         dirty: The names of the limits whose waiters must be checked because capacity may be free.
         usage: The rate usage to store in the ledger.
-        reserved_shares: The share of its calls that a limit keeps free for the interactive class, by name.
     """
 
     def __init__(self, reservations: Mapping[Ref, Reservation], run_us: Callable[[str], int]) -> None:
@@ -42,7 +41,7 @@ class Limiters:
         self._former: dict[str, Limiter] = {}
         self._of: dict[Under, tuple[Limiter, ...]] = {}
         self.usage = Usage(self.limiters)
-        self.reserved_shares: dict[str, float] = {}
+        self._reserved_shares: dict[str, float] = {}
 
     def set(self, limits: Iterable[Limit]) -> None:
         """Add or replace limits. An empty limit removes the one with the same name."""
@@ -85,10 +84,11 @@ class Limiters:
             applying = self._of[under] = tuple(limiter for limiter in limiters if limiter is not None)
         return applying
 
-    def reserved(self, limiter: Limiter) -> int:
-        """Return how many calls the limit keeps free for the interactive class; never all of them."""
-        share = self.reserved_shares.get(limiter.name)
-        return min(int(limiter.most * share + _ROUNDING), limiter.most - 1) if share else 0
+    def reserve(self, name: str, share: float) -> None:
+        """Let a limit keep a share of its calls free for the interactive class."""
+        self._reserved_shares[name] = share
+        if (limiter := self.limiters.get(name)) is not None:
+            limiter.reserve(share)
 
     def timed(self, shard: Shard, lane: str) -> bool:
         """Return whether a rate or an adaptive limit applies to the shard, so that the start time of a call matters."""
@@ -142,29 +142,18 @@ class Limiters:
             if released and limiter.queue and limiter.returns:
                 self.dirty[limiter.name] = None
 
-    def record_outcome(self, ref: Ref, wait_us: int | None, now_us: int) -> None:
-        """Report to the adaptive limits that a call succeeded (`wait_us` is None) or was refused with that wait."""
-        reservation = self._reservations.get(ref)
-        if reservation is None or (wait_us is None and ref != reservation.refs[0]):
-            return
+    def learning(self, reservation: Reservation) -> Iterator[tuple[Limiter, AdaptiveLimit]]:
+        """Yield the adaptive limits of a finished call, for the caller to update. Their waiters are checked again."""
         for limiter in self.of(reservation.shard, reservation.lane):
-            if limiter.adaptive is None:
-                continue
-            if wait_us is None:
-                limiter.adaptive.succeeded(limiter.running + self.reserved(limiter))
-            else:
-                limiter.adaptive.refused(reservation.since_us, now_us, wait_us)
-            if limiter.queue:
-                self.dirty[limiter.name] = None
+            if limiter.adaptive is not None:
+                if limiter.queue:
+                    self.dirty[limiter.name] = None
+                yield limiter, limiter.adaptive
 
     def recount(self) -> None:
         """Rebuild all call and resource counts from the reservations."""
         for limiter in self.limiters.values():
-            limiter.running = 0
-            limiter.used = {}
-            limiter.reservations = {}
-            for rate in limiter.rates.values():
-                rate.held = 0
+            limiter.clear_calls()
         for reservation in dict.fromkeys(self._reservations.values()):
             for limiter in self.of(reservation.shard, reservation.lane):
                 limiter.acquire(reservation)
@@ -239,6 +228,7 @@ class Limiters:
         if limiter is None:
             limiter = self.limiters[name] = Limiter(name)
         limiter.change(limit, lambda unit: self.usage.take(f"{name} {unit}"))
+        limiter.reserve(self._reserved_shares.get(name, 0.0))
         if (former := self._former.pop(name, None)) is not None:
             _take_over(limiter, former)
         return limiter

@@ -1,0 +1,73 @@
+"""Tell the adaptive limits how calls have ended, and log what that changes."""
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from wsaios.kernel.limit import REFUSALS
+from wsaios.kernel.ports.engine import Cause, Ended, Verdict
+from wsaios.kernel.ports.events import Event, Reported
+from wsaios.kernel.retry import wait_us
+from wsaios.kernel.task import MODEL
+from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_ASKED_TO_WAIT: Final = frozenset({Verdict.RETRY_AFTER, Verdict.REFUSED})
+_LONGEST_SHARED_WAIT_S: Final = 120.0
+
+
+def learn_limits(table: TaskTable, events: Sequence[Event]) -> None:
+    """Feed all of a step's finished attempts to the adaptive limits, before any report is applied.
+
+    Attempts that finished together ran together. Freeing their slots first would make concurrency appear to fall from
+    one report to the next.
+    """
+    slots = table.executor.slots
+    if not slots.limiters.learns:
+        return
+    reports = [report for event in events if type(event) is Reported for report in event.reports]
+    ends = {(end.task, end.fence): end for end in reports if type(end) is Ended}
+    failed = {ref for ref, end in ends.items() if end.verdict != Verdict.SUCCEEDED}
+    for ref, end in ends.items():
+        reservation = slots.reservation(ref)
+        if reservation is None:
+            continue
+        if ref in failed:
+            _learn_from_failure(table, reservation, end, failed)
+        elif ref == reservation.refs[0]:
+            for limiter, adaptive in slots.limiters.learning(reservation):
+                adaptive.succeeded(limiter.running + limiter.reserved, reservation.since_us)
+
+
+def _learn_from_failure(table: TaskTable, reservation: Reservation, end: Ended, failed: Collection[Ref]) -> None:
+    if end.verdict in _ASKED_TO_WAIT:
+        asked_us = wait_us(_shared_wait_s(reservation, end))
+    elif end.failure is not None and end.failure.kind in REFUSALS:
+        asked_us = 0
+    else:
+        return
+    now_us = table.now_us
+    for limiter, adaptive in table.executor.slots.limiters.learning(reservation):
+        before = adaptive.allowed
+        if end.cause == Cause.OVERLOAD:
+            alone = limiter.running <= len(failed) and all(call.refs[0] in failed for call in limiter.reservations)
+            adaptive.overloaded(reservation.since_us, now_us, asked_us, alone=alone)
+        else:
+            adaptive.rate_limited(reservation.since_us, now_us, asked_us)
+        if adaptive.allowed < before and adaptive.report_cut(now_us):
+            message = "a service refuses calls, so fewer run at a time"
+            table.warn(message, limit=limiter.name, running=adaptive.allowed, before=before)
+        elif adaptive.allowed > before:
+            message = "a service refuses all calls, which counts as an outage; the limit is restored"
+            table.warn(message, limit=limiter.name, running=adaptive.allowed)
+
+
+def _shared_wait_s(reservation: Reservation, end: Ended) -> float:
+    """Return how long all tasks under the same limit should wait, when this one was told to retry later.
+
+    A very long wait from a model is not shared. A provider may tell one request that exceeds its token quota to wait
+    for a day, while it serves all others. If the wait does apply to the whole account, each row is refused once and
+    then waits on its own.
+    """
+    of_model = reservation.shard.handler.startswith(MODEL)
+    return 0.0 if of_model and end.retry_after_s > _LONGEST_SHARED_WAIT_S else end.retry_after_s
