@@ -9,9 +9,11 @@ _OPTIONAL_FOR_CLIENTS: Final = {
     ("sqlite", 5),
     ("sqlite", 6),
     ("sqlite", 7),
+    ("sqlite", 8),
     ("postgres", 11),
     ("postgres", 12),
     ("postgres", 13),
+    ("postgres", 14),
 }
 """Migrations that only add tables, indexes and columns that only an owner reads.
 
