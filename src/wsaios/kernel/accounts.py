@@ -4,6 +4,7 @@ An account is named by the id of its work, such as ``run_01hx…``. A cycle of a
 """
 
 from collections.abc import Iterable, Mapping
+from itertools import islice
 from typing import Any, Final
 
 import msgspec
@@ -17,31 +18,51 @@ LINEAGE: Final = "started_by"
 """The key of `Lineage` in the metadata of a batch, and in the options of a submission."""
 STARTED_WORK: Final = "started_work"
 """Is set in the metadata of a batch once one of its rows has started other work."""
+NEEDS_PRICES: Final = "needs_prices"
+"""Is set in the metadata of a batch whose cap has `Terms.needs_prices`."""
 MAX_CAPS: Final = 100
 """How many accounts with a cap may be nested."""
 _TERMS: Final = "terms"
 _OWN: Final = "own"
 _KEPT_ANCESTORS: Final = 16
 """A lineage keeps this many of the first ancestors, and of the last. Handlers may submit each other without end."""
+_KEPT_MICRO_BATCHED: Final = 4
+"""A lineage keeps this many tasks of a micro-batch. One would do, except that a call can fail some of its tasks."""
 
 
-class Lineage(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Where a piece of work comes from. Both lists begin with the outermost work.
+class Lineage(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
+    """Where a piece of work comes from. The lists begin with the outermost work.
 
     Attributes:
         above: The work that started it, and the work that started that. The last is its parent.
         accounts: Those of them that have a cap, or can still be given one.
+        micro_batched: Tasks of the micro-batches in between, which `above` leaves out. Each follows the name of the
+            work that is above its whole micro-batch.
     """
 
     above: tuple[str, ...] = ()
     accounts: tuple[str, ...] = ()
+    micro_batched: tuple[tuple[str, str], ...] = ()
 
     def below(self, name: str, *, capped: bool) -> "Lineage":
         """Return the lineage of what the work `name` starts, if this is the lineage of that work."""
         above = (*self.above, name)
         if len(above) > 2 * _KEPT_ANCESTORS:
             above = above[:_KEPT_ANCESTORS] + above[-_KEPT_ANCESTORS:]
-        return Lineage(above, (*self.accounts, name) if capped else self.accounts)
+        return Lineage(above, (*self.accounts, name) if capped else self.accounts, self.micro_batched)
+
+    def below_micro_batch(self, tasks: Iterable[str]) -> "Lineage":
+        """Return the lineage of what a micro-batch starts, if this is what the lineages of its tasks have in common."""
+        if not self.above:
+            return self
+        added = [(self.above[-1], task) for task in islice(tasks, _KEPT_MICRO_BATCHED)]
+        return Lineage(self.above, self.accounts, (*self.micro_batched, *added)[-_KEPT_ANCESTORS:])
+
+    def between(self, ancestor: str) -> tuple[str, ...]:
+        """Return the work through which one of `above` has started this work."""
+        place = self.above.index(ancestor)
+        micro_batched = (task for parent, task in self.micro_batched if parent in self.above[place:])
+        return *self.above[place + 1 :], *micro_batched
 
     @property
     def charged(self) -> tuple[str, ...]:
@@ -58,13 +79,14 @@ NO_LINEAGE: Final = Lineage()
 
 
 class Terms(msgspec.Struct, omit_defaults=True):
-    """The stored part of an account that is not usage. All but the caps is only for runs.
+    """The stored part of an account that is not usage. All but the caps and `needs_prices` is only for runs.
 
     Attributes:
         max_cost, token_budget: The caps. Those of a batch are a copy, for the work that outlasts the batch's record.
         stopped_by: The account at whose cap the run has paused.
         stop: The same in a sentence.
         started_work: One of its steps has started other work.
+        needs_prices: No model without a price may be called under its `max_cost`. That holds for every run anyway.
     """
 
     max_cost: float | None = None
@@ -73,6 +95,7 @@ class Terms(msgspec.Struct, omit_defaults=True):
     stop: str = ""
     started_work: bool = False
     token_budget: int | None = None
+    needs_prices: bool = False
 
     @property
     def cap(self) -> Cap | None:

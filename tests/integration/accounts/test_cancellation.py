@@ -2,13 +2,14 @@
 
 import asyncio
 import threading
+from contextlib import suppress
 
 import pytest
 
 from tests.integration.accounts.conftest import asking
 from tests.integration.accounts.handlers import WAYS, start, with_keys, with_keys_elsewhere
 from tests.integration.durable.conftest import LIMIT_S, until
-from wsaios import GiveUp, errors
+from wsaios import Context, GiveUp, Scheduler, errors
 
 UNFINISHED = ("pending", "ready", "running", "retrying", "paused")
 RUN = {"name": "job", "steps": [{"id": "step", "handler": "parent"}]}
@@ -86,31 +87,179 @@ async def test_a_retry_finishes_the_subtasks_with_keys_that_were_cancelled_with_
     assert len(await scheduler.tasks(handler="model/chat")) == 4
 
 
-@pytest.mark.parametrize("fails", [False, True])
-async def test_subtasks_outlast_a_task_that_ends_but_not_the_run_that_is_cancelled(scheduler, fails):
+async def test_subtasks_outlast_a_task_that_fails_but_not_the_run_that_is_cancelled(scheduler):
     subtasks = asyncio.Queue()
 
     @scheduler.handler()
     async def parent():
         subtasks.put_nowait(await scheduler.submit("later", delay_s=3600))
-        return GiveUp("no") if fails else None
+        return GiveUp("no")
 
-    steps = [
-        {"id": "a", "handler": "parent", "on_failure": "continue"},
-        {"id": "b", "depends_on": ["a"], "wait_for": {"event": "go"}},
-    ]
-    run = await scheduler.run_workflow({"name": "job", "steps": steps})
+    run = await waiting_after_parent(scheduler)
     subtask = await subtasks.get()
-
-    async def waiting():
-        return (await run.steps())[1].state == "waiting"
-
-    await until(waiting)
     status = await subtask.status()
     assert (status.state, status.parent) == ("pending", (await run.steps())[0].task)
     await run.cancel()
     with pytest.raises(errors.TaskFailed, match=f"the work that started it was cancelled: {run.id}"):
         await subtask.result(LIMIT_S)
+
+
+async def waiting_after_parent(scheduler):
+    """Return a run whose step `parent` has ended, and that waits for an event."""
+    steps = [
+        {"id": "a", "handler": "parent", "on_failure": "continue"},
+        {"id": "b", "depends_on": ["a"], "wait_for": {"event": "go"}},
+    ]
+    run = await scheduler.run_workflow({"name": "job", "steps": steps})
+
+    async def waiting():
+        return (await run.steps())[1].state == "waiting"
+
+    await until(waiting)
+    return run
+
+
+async def cancellations_done(scheduler):
+    async def done():
+        return not scheduler._wiring.loop.core._cancellations.pending  # noqa: SLF001  # nothing else shows it
+
+    await until(done)
+
+
+async def test_below_a_task_that_succeeded_only_model_calls_batches_and_runs_are_cancelled(scheduler):
+    started = {}
+
+    @scheduler.handler()
+    async def follow_up():
+        started["its subtask"] = await scheduler.submit("later", delay_s=3600)
+        await asyncio.Event().wait()
+
+    @scheduler.handler()
+    async def durable(context: Context):
+        with suppress(errors.TaskFailed):
+            await context.call("ask", "model/chat", {"prompt": "hello"}, delay_s=3600)
+        started["its call"] = "failed"
+        await context.sleep("rest", 3600)
+
+    @scheduler.handler()
+    async def parent():
+        started["plain"] = await scheduler.submit("follow_up")
+        started["durable"] = await scheduler.submit("durable")
+        started["model"] = await scheduler.submit("model/chat", {"prompt": "hello"}, delay_s=3600)
+        started["stage"] = await scheduler.submit("later", then=["model/chat"], delay_s=3600)
+        (started["row"],) = await scheduler.submit_many("later", [{}], delay_s=3600)
+        started["run"] = await scheduler.run_workflow({"name": "w", "steps": [{"id": "a", "wait_for": {"event": "x"}}]})
+
+    async def all_started():
+        return "its subtask" in started and len(await scheduler.tasks(handler="model/chat")) == 2
+
+    async def call_failed():
+        return "its call" in started
+
+    run = await waiting_after_parent(scheduler)
+    await until(all_started)
+    await run.cancel()
+    await cancellations_done(scheduler)
+    await until(call_failed)
+    del started["its call"]
+    cancelled = {name for name, work in started.items() if (await work.status()).state == "cancelled"}
+    assert cancelled == {"model", "stage", "row", "run"}
+
+
+@pytest.mark.parametrize("batch_size", [1, 2])
+async def test_a_cancelled_batch_keeps_the_follow_ups_of_its_finished_rows_only(scheduler, batch_size):
+    receipts = {}
+
+    async def charge(order: int):
+        receipts[order] = await scheduler.submit("receipt", delay_s=3600)
+        if order >= 2:
+            await asyncio.Event().wait()
+
+    async def charge_several(rows: list[dict]):
+        await charge(rows[0]["order"])
+        return [None] * len(rows)
+
+    async def all_scheduled():
+        return len(receipts) == 4 // batch_size
+
+    if batch_size == 1:
+        scheduler.add_handler("charge", charge)
+    else:
+        scheduler.add_handler("charge", charge_several, batch_size=batch_size)
+    batch = await scheduler.submit_many("charge", [{"order": order} for order in range(4)])
+    await until(all_scheduled)
+    await asyncio.gather(*(row.result(LIMIT_S) for row in list(batch)[:2]))
+    await scheduler.cancel(batch.id)
+    await cancellations_done(scheduler)
+    states = {order: (await receipt.status()).state for order, receipt in receipts.items()}
+    assert states == {order: "pending" if order < 2 else "cancelled" for order in receipts}
+
+
+class SharedIndex:
+    """Handlers `answer`, which all submit the same work with one key. That work calls the model in an hour."""
+
+    def __init__(self, scheduler, kind):
+        self._scheduler = scheduler
+        self._kind = kind
+        self._joined = asyncio.Queue()
+        scheduler.add_handler("answer", self._answer)
+        scheduler.add_handler("parent", self._build)
+
+    async def _build(self):
+        call = await self._scheduler.submit("model/chat", {"prompt": "hello"}, delay_s=3600)
+        await call.result()
+
+    async def _answer(self):
+        if self._kind == "task":
+            await self._scheduler.submit("parent", idempotency_key="index")
+        elif self._kind == "batch":
+            await self._scheduler.submit_many("parent", [{}], idempotency_key="index")
+        else:
+            await self._scheduler.run_workflow(RUN, idempotency_key="index")
+        self._joined.put_nowait(None)
+        await asyncio.Event().wait()
+
+    async def join(self):
+        task = await self._scheduler.submit("answer")
+        await self._joined.get()
+        await until(lambda: self._scheduler.tasks(UNFINISHED, handler="model/chat"))
+        return task
+
+    async def cancel(self, task):
+        """Cancel a task, and return the handlers of the shared work's unfinished tasks."""
+        await task.cancel()
+        await cancellations_done(self._scheduler)
+        return {task.handler for task in await self._scheduler.tasks(UNFINISHED)} - {"answer"}
+
+
+@pytest.mark.parametrize("kind", ["task", "batch", "run"])
+@pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0)])
+async def test_shared_work_is_cancelled_with_the_last_task_that_has_joined_it(scheduler, kind, order):
+    index = SharedIndex(scheduler, kind)
+    callers = [await index.join() for _ in order]
+    unfinished = [await index.cancel(callers[place]) for place in order]
+    assert unfinished == [{"parent", "model/chat"}, {"parent", "model/chat"}, set()]
+
+
+async def test_a_join_is_kept_across_a_restart(url):
+    async with Scheduler(url, grace_s=0) as scheduler:
+        index = SharedIndex(scheduler, "task")
+        first = await index.join()
+        second = await index.join()
+    async with Scheduler(url) as scheduler:
+        await scheduler.cancel(first.id)
+        await cancellations_done(scheduler)
+        assert len(await scheduler.tasks(UNFINISHED)) == 3
+        await scheduler.cancel(second.id)
+        await cancellations_done(scheduler)
+        assert not await scheduler.tasks(UNFINISHED)
+
+
+async def test_a_subtask_that_was_cancelled_with_its_parent_continues_for_the_next_task_that_submits_its_key(scheduler):
+    index = SharedIndex(scheduler, "task")
+    assert not await index.cancel(await index.join())
+    await index.join()
+    assert len(await scheduler.tasks(UNFINISHED, handler="parent")) == 1
 
 
 async def test_a_run_ends_when_the_budget_of_the_goal_above_it_stops_its_batch(scheduler):

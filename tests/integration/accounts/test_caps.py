@@ -127,25 +127,55 @@ async def test_a_run_with_a_cap_calls_no_model_without_a_price(scheduler, servic
     assert not service.requests
 
 
-@pytest.mark.parametrize("kind", ["task", "batch", "goal", "tokens"])
-async def test_no_model_without_a_price_is_called_below_a_cap_on_cost(scheduler, service, kind):
-    outcomes = asyncio.Queue()
+@pytest.mark.parametrize("kind", ["durable", "task", "batch", "goal", "tokens"])
+async def test_a_model_without_a_price_is_called_below_these_caps_with_one_warning(scheduler, service, kind, capfd):
+    answers = asyncio.Queue()
 
     @scheduler.handler()
     async def asks(context: Context):
-        task = await scheduler.submit("model/unpriced", {"prompt": "hello"})
-        outcomes.put_nowait(await asyncio.gather(task.result(), return_exceptions=True))
+        for step in "ab":
+            if kind == "durable":
+                answers.put_nowait(await context.call(step, "model/unpriced", {"prompt": "hello"}))
+            else:
+                answers.put_nowait(await (await scheduler.submit("model/unpriced", {"prompt": "hello"})).result())
 
     scheduler.add_model("unpriced", base_url=service.url)
-    if kind == "task":
+    if kind in {"durable", "task"}:
         await scheduler.submit("asks", max_cost=5)
     elif kind == "goal":
         scheduler.goals.add("ask", budget={"cost": 5}, strategies=[{"actions": ["asks"]}])
     else:
-        await scheduler.submit_many("asks", [{}], **{"max_cost" if kind == "batch" else "token_budget": 50})
+        await scheduler.submit_many("asks", [{}], **{"max_cost" if kind == "batch" else "token_budget": 500})
+    assert [await asyncio.wait_for(answers.get(), LIMIT_S) for _ in "ab"] == ["HELLO", "HELLO"]
+    warnings = [line for line in capfd.readouterr().err.splitlines() if "cannot count a model" in line]
+    assert ["unpriced" in line for line in warnings] == ([] if kind == "tokens" else [True])
+
+
+@pytest.mark.parametrize("kind", ["task without a context", "run", "triggered task", "triggered batch"])
+async def test_no_model_without_a_price_is_called_below_the_other_caps(scheduler, service, kind):
+    outcomes = asyncio.Queue()
+
+    @scheduler.handler()
+    async def plain():
+        task = await scheduler.submit("model/unpriced", {"prompt": "hello"})
+        outcomes.put_nowait(await asyncio.gather(task.result(), return_exceptions=True))
+
+    @scheduler.handler()
+    async def asks(context: Context):
+        await plain()
+
+    scheduler.add_model("unpriced", base_url=service.url)
+    if kind == "task without a context":
+        await scheduler.submit("plain", max_cost=5)
+    elif kind == "run":
+        await scheduler.run_workflow({"name": "job", "steps": [{"id": "a", "handler": "asks"}]}, max_cost=5)
+    else:
+        rows = {"rows": [{}]} if kind == "triggered batch" else {}
+        await scheduler.triggers.on_event("go", "asks", max_cost=5, **rows)
+        await scheduler.emit("go")
     (outcome,) = await asyncio.wait_for(outcomes.get(), LIMIT_S)
-    assert ("HELLO" if kind == "tokens" else "model/unpriced has no price") in str(outcome)
-    assert len(service.requests) == (kind == "tokens")
+    assert "model/unpriced has no price" in str(outcome)
+    assert not service.requests
 
 
 async def test_a_run_without_a_cap_shows_its_usage_and_cannot_be_given_one(scheduler):

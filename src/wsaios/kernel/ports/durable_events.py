@@ -1,7 +1,7 @@
 """The events of durable functions. One that has a `fence` is answered with None if that attempt is over."""
 
 from datetime import datetime
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 
@@ -102,6 +102,9 @@ class DeliverSignal(msgspec.Struct):
     sender: str = ""
 
 
+Subtask = Literal["task", "batch", "run"]
+
+
 class KeepSubtask(msgspec.Struct):
     """Keep a task, batch or run, and its idempotency key, as long as the task `parent`. The reply is None.
 
@@ -112,6 +115,7 @@ class KeepSubtask(msgspec.Struct):
     parent: int
     tenant: str
     key: str
+    kind: Subtask = "task"
 
 
 DurableEvent = ReadSteps | WriteStep | WatchStep | UnwatchStep | Suspend | Park | DeliverSignal | KeepSubtask

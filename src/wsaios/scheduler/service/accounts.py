@@ -46,7 +46,8 @@ class AccountReader:
         if len(lineages[0].accounts) >= MAX_CAPS and options.get("max_cost") is not None:
             raise InvalidInput("max_cost", f"{MAX_CAPS} caps already bound the work that submits this; omit it")
         above = tuple(name for name in lineages[0].above if all(name in lineage.above for lineage in lineages))
-        return {**options, LINEAGE: Lineage(above, accounts)}
+        common = Lineage(above, accounts, lineages[0].micro_batched)
+        return {**options, LINEAGE: common if len(lineages) == 1 else common.below_micro_batch(map(encode, call.tasks))}
 
     async def _below(self, number: int) -> Lineage:
         core = self._core()

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 import msgspec
 
@@ -48,7 +48,6 @@ _REFUSED: Final = {
     "transient": "a child is not an online call",
     "tenant": "a child belongs to the tenant of its parent",
 }
-Subtask = Literal["task", "batch", "run"]
 _KEY_SPACES: Final = {"task": "", "batch": BATCH, "run": RUN}
 _WRITER: Final = JsonWriter(MAX_PAYLOAD_BYTES)
 
@@ -122,14 +121,14 @@ class DurableService:
         allowed: bool | None = await self._post(lambda token: ev.Park(token, task, fence, back))
         return allowed
 
-    async def keep(self, parent: int, kind: Subtask, options: Mapping[str, Any]) -> None:
+    async def keep(self, parent: int, kind: ev.Subtask, options: Mapping[str, Any]) -> None:
         """Protect a subtask and its idempotency key from pruning for as long as the task `parent` exists.
 
         `options` are those that the subtask was submitted with. Without an idempotency key, this does nothing.
         """
         if key := options.get("idempotency_key"):
             tenant = _KEY_SPACES[kind] + (options.get("tenant") or DEFAULT_TENANT)
-            await self._post(lambda token: ev.KeepSubtask(token, parent, tenant, key))
+            await self._post(lambda token: ev.KeepSubtask(token, parent, tenant, key, kind))
 
     async def signal(
         self, task: int, event: str, data: object, sent: ClientToken, since: datetime | None, *, key: str, sender: str

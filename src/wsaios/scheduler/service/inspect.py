@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.definitions.batch_options import changeable_part
 from wsaios.definitions.credentials import shown_arguments
-from wsaios.kernel.accounts import LINEAGE, STARTED_WORK, lineage_in
+from wsaios.kernel.accounts import LINEAGE, NEEDS_PRICES, STARTED_WORK, lineage_in
 from wsaios.kernel.batch_definition import (
     DEFINITION,
     DIGEST,
@@ -493,6 +493,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         PROMPT_START,
         LINEAGE,
         STARTED_WORK,
+        NEEDS_PRICES,
         MODEL_VERSIONS,
     }
     meta = {name: value for name, value in batch.meta.items() if name not in internal}

@@ -1,4 +1,4 @@
-"""Replays the subtasks with an idempotency key that were cancelled with work that now runs again."""
+"""Replays the subtasks with an idempotency key that were cancelled with other work, and are submitted again."""
 
 import asyncio
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ _CHUNK_ROWS: Final = 1000
 
 
 class SubtaskReplay:
-    """Lets a retried handler have the subtasks that it submits again, although its cancellation ended them."""
+    """Lets a handler have the subtasks that it submits, although the cancellation of their parent has ended them."""
 
     def __init__(self, accounts: AccountReader, waits: WaitService, control: ControlService) -> None:
         self._accounts = accounts
@@ -29,18 +29,18 @@ class SubtaskReplay:
     async def after_submit(self, work: int | Batch, options: Mapping[str, Any]) -> None:
         """Replay the task, or the rows of the batch, that a submission with these options has returned.
 
-        They must have been cancelled with work above the submitting handler, and be bound by all of its caps.
+        They must have been cancelled with work above them, and be bound by all caps of the submitting handler.
         """
         if not (options.get("idempotency_key") and LINEAGE in options):
             return
         if isinstance(work, Batch) and not work.ended.get(State.CANCELLED):
             return
         caller: Lineage = (await self._accounts.resolved(options))[LINEAGE]
-        reasons = {CANCELLED_ABOVE + name for name in caller.above}
 
         def is_due(outcome: Outcome) -> bool:
             lineage = lineage_in(work.meta) if isinstance(work, Batch) else outcome.body.lineage or Lineage()
-            return outcome.body.reason in reasons and set(caller.accounts) <= set(lineage.accounts)
+            is_cancelled_above = (outcome.body.reason or "").startswith(CANCELLED_ABOVE)
+            return is_cancelled_above and set(caller.accounts) <= set(lineage.accounts)
 
         ranges = work.ranges if isinstance(work, Batch) else [(work, 1)]
         tasks = [outcome.id async for outcome, _ in self._waits.outcomes(ranges) if is_due(outcome)]

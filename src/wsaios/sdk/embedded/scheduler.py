@@ -24,6 +24,7 @@ from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare
+from wsaios.kernel.ports.durable_events import Subtask
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.states import State
@@ -44,7 +45,6 @@ from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore
 from wsaios.scheduler.components.rules import RuleEngine
 from wsaios.scheduler.components.state import StateStore
-from wsaios.scheduler.service.durable import Subtask
 from wsaios.scheduler.service.service import Importers
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.embedded.actions import Actions

@@ -1,15 +1,16 @@
 """Cancels the tasks, batches and runs that cancelled work has started, directly or through other work."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Literal, NamedTuple
 
-from wsaios.kernel.accounts import LINEAGE, Lineage, lineage_in
+from wsaios.kernel.accounts import LINEAGE, Lineage, kind_of, lineage_in
 from wsaios.kernel.durable import PARENT
-from wsaios.kernel.ids import EPOCH_MS, join
+from wsaios.kernel.ids import EPOCH_MS, decode, encode, join
 from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.ports.ledger import Answer, ById, LiveAfter
-from wsaios.kernel.task import BatchState, Task
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL, Batch, BatchState, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.core.tasks.batches import Batches
@@ -22,6 +23,27 @@ _FACT: Final = "cancelled_work"
 _CHUNK: Final = 1000
 _CLOCK_SKEW_MS: Final = 60_000
 """The ids of tasks that came through the intake follow the database's clock, which may be behind the owner's."""
+_Outcomes = Mapping[int, int]
+"""The states of tasks, by id."""
+
+
+class _Cause(NamedTuple):
+    """Why some work is to be cancelled.
+
+    Attributes:
+        unknown: The tasks between the cancelled work and this work that may have succeeded. Only the ledger knows.
+    """
+
+    reason: str
+    unknown: list[int]
+
+    def is_below_success(self, outcomes: _Outcomes) -> bool:
+        """Return whether one of those tasks has succeeded. One that has been pruned counts as such."""
+        return any(outcomes.get(number, State.SUCCEEDED) == State.SUCCEEDED for number in self.unknown)
+
+
+def _outcomes_in(answer: Answer) -> _Outcomes:
+    return {task.id: task.state for task in answer.tasks} | {outcome.id: outcome.state for outcome in answer.outcomes}
 
 
 class Cancellations:
@@ -30,6 +52,13 @@ class Cancellations:
     A cancellation is stored as a fact until a scan has completed, so it continues after a crash. Work that is started
     or replayed after the cancellation, for example to clean up, is left alone. So are the steps of a run, the rows of a
     batch and the children of a durable function: they are cancelled with that work.
+
+    Two kinds of descendants are spared:
+
+    - Below a task that has succeeded, the tasks that call no model. That task keeps its result, so the follow-ups that
+      it has scheduled are due. Model calls, batches and runs there are cancelled.
+    - Work with an idempotency key that another unfinished task has joined, with all that is below it. It is cancelled
+      with the last of those tasks.
     """
 
     def __init__(self, table: TaskTable, control: TaskControl, batches: Batches, runs: Runs) -> None:
@@ -55,11 +84,13 @@ class Cancellations:
         """Cancel the descendants that are in memory, so that none of them starts, and begin a scan for the others."""
         table = self._table
         self._take()
+        if table.lineages.joins:
+            self._cancel_abandoned()
         self._cancel_tasks(list(table.tasks.values()))
         self._cancel_batches()
         for run, lineage in self._runs.lineages():
-            if reason := self._reason(lineage, run.created_us):
-                self._runs.end(run.id, reason)
+            if cause := self._cause(encode(run.id, "run"), lineage, run.created_us):
+                self._runs.end(run.id, cause.reason)
         if not self._scanning and not self._runs.loading:
             self._scanning = True
             first_ms = min(created_us for created_us, _ in self.pending.values()) // 1000 - EPOCH_MS - _CLOCK_SKEW_MS
@@ -72,33 +103,94 @@ class Cancellations:
             table.commit.facts.append((_FACT, name, [created_us, table.now_us]))
         table.lineages.cancelled = {}
 
-    def _reason(self, lineage: Lineage, created_us: int, task: Task | None = None) -> str:
-        """Return why work with this lineage is to be cancelled, or an empty string."""
-        for name in filter(self.pending.__contains__, lineage.above):
-            at_us = self.pending[name][1]
-            if created_us <= at_us and not (task is not None and replayed_since(task, at_us)):
-                return CANCELLED_ABOVE + name.partition(".")[0]
-        return ""
+    def _cancel_abandoned(self) -> None:
+        """Cancel the work that was only spared for tasks that have now been cancelled too."""
+        for name in self.pending:
+            for work in self._table.lineages.joins.release(name):
+                reason = CANCELLED_ABOVE + name
+                if kind_of(work) == "run":
+                    self._runs.end(decode(work, "run"), reason)
+                else:
+                    kind: Literal["task", "batch"] = "task" if kind_of(work) == "task" else "batch"
+                    self._control.act(Act(None, "cancel", Scope(kind, decode(work, kind)), reason))
 
-    def _cancel_tasks(self, tasks: list[Task]) -> None:
+    def _cause(self, name: str, lineage: Lineage, created_us: int, task: Task | None = None) -> _Cause | None:
+        """Return the cancellation that reaches some work. Work that another task has joined is handed over instead."""
+        cancelled = [
+            ancestor
+            for ancestor in filter(self.pending.__contains__, lineage.above)
+            if created_us <= (at_us := self.pending[ancestor][1]) and not (task and replayed_since(task, at_us))
+        ]
+        if not cancelled:
+            return None
+        between = lineage.between(cancelled[-1])
+        joins = self._table.lineages.joins
+        if joins and any(joins.hand_over(work, lineage.above) for work in (*between, name)):
+            return None
+        tasks = [decode(work) for work in between if kind_of(work) == "task"]
+        return _Cause(CANCELLED_ABOVE + cancelled[0].partition(".")[0], list(filter(self._may_have_succeeded, tasks)))
+
+    def _may_have_succeeded(self, number: int) -> bool:
+        table = self._table
+        return number not in table.tasks and table.ended_now.get(number, State.SUCCEEDED) == State.SUCCEEDED
+
+    def _cancel_tasks(self, tasks: list[Task], outcomes: _Outcomes | None = None) -> None:
+        """Cancel those of the tasks that a cancellation reaches.
+
+        Where that depends on how the tasks above have ended, ask the ledger, and continue with its `outcomes`.
+        """
+        undecided: set[int] = set()
         for task in tasks:
             body = task.body
-            if body.lineage is None or body.step is not None:
+            if body.lineage is None or body.step is not None or (body.durable is not None and body.durable.cleans):
                 continue
-            is_durable_part = body.durable is not None and (body.durable.parent or body.durable.cleans)
-            if not is_durable_part and (reason := self._reason(body.lineage, body.accepted_us, task)):
-                self._control.cancel(task, reason)
+            is_child = body.durable is not None and bool(body.durable.parent)
+            calls_model = self._calls_model(task)
+            if is_child and not calls_model:
+                continue
+            cause = self._cause(encode(task.id), body.lineage, body.accepted_us, task)
+            if cause is None:
+                continue
+            if calls_model and not is_child:
+                self._control.cancel(task, cause.reason)
+            elif cause.unknown and outcomes is None:
+                undecided.update(cause.unknown, (task.id,))
+            # Below a success, a durable function is spared, so its model calls have to be cancelled without it.
+            elif cause.is_below_success(outcomes or {}) == is_child:
+                self._control.cancel(task, cause.reason)
+        if undecided:
+            self._table.ask(ById(tuple(sorted(undecided))), self._decide_tasks)
 
-    def _cancel_batches(self) -> None:
+    def _decide_tasks(self, answer: Answer) -> None:
+        self._cancel_tasks(self._table.adopt(answer.tasks), _outcomes_in(answer))
+
+    def _calls_model(self, task: Task) -> bool:
+        return any(handler.startswith(MODEL) for handler in (self._table.shards[task.shard].handler, *task.body.then))
+
+    def _cancel_batches(self, outcomes: _Outcomes | None = None) -> None:
+        """Cancel the batches that a cancellation reaches. `outcomes` is as in `_cancel_tasks`."""
+        undecided: set[int] = set()
         for batch in list(self._table.batches.values()):
-            if LINEAGE not in batch.meta or PARENT in batch.meta or over(batch) or batch.id in self._cancelled_batches:
+            if LINEAGE not in batch.meta or over(batch) or batch.id in self._cancelled_batches:
                 continue
-            if reason := self._reason(lineage_in(batch.meta), batch.created_us):
-                self._cancelled_batches.add(batch.id)
-                if batch.state == BatchState.STAGING:
-                    self._batches.discard(batch)
-                else:
-                    self._control.act(Act(None, "cancel", Scope("batch", batch.id), reason))
+            cause = self._cause(encode(batch.id, "batch"), lineage_in(batch.meta), batch.created_us)
+            if cause is None:
+                continue
+            if PARENT not in batch.meta:
+                self._cancel_batch(batch, cause.reason)
+            elif outcomes is None:
+                undecided.update(cause.unknown)
+            elif outcomes.keys() >= set(cause.unknown) and cause.is_below_success(outcomes):
+                self._cancel_batch(batch, cause.reason)
+        if undecided:
+            self._table.ask(ById(tuple(sorted(undecided))), lambda answer: self._cancel_batches(_outcomes_in(answer)))
+
+    def _cancel_batch(self, batch: Batch, reason: str) -> None:
+        self._cancelled_batches.add(batch.id)
+        if batch.state == BatchState.STAGING:
+            self._batches.discard(batch)
+        else:
+            self._control.act(Act(None, "cancel", Scope("batch", batch.id), reason))
 
     def _scan(self, covered: dict[str, tuple[int, int]], after: int, upto: int) -> None:
         self._table.ask(LiveAfter(after, upto, _CHUNK), partial(self._scanned, covered, upto))
@@ -107,7 +199,11 @@ class Cancellations:
         self._cancel_tasks(self._table.adopt(task for task in answer.tasks if task.body.lineage is not None))
         if len(answer.tasks) >= _CHUNK:
             self._scan(covered, answer.tasks[-1].id, upto)
-            return
+        else:
+            # The empty query is answered after the one about the undecided tasks, which needs `pending`.
+            self._table.ask(ById(()), lambda _: self._complete(covered))
+
+    def _complete(self, covered: dict[str, tuple[int, int]]) -> None:
         self._scanning = False
         self._cancelled_batches.clear()
         for name, times in covered.items():

@@ -47,6 +47,7 @@ class Book:
         self._open: dict[str, tuple[str, Spend]] = {}
         self._opened = 0
         self._caps: dict[str, Cap | None] = {}
+        self._needing_prices: set[str] = set()
         self.unwritten: dict[str, None] = {}
         self.loaded: dict[str, CapAccount] = {}
         self.goal_budget: Callable[[str], tuple[Cap | None, Spend]] = lambda _: (None, NOTHING)
@@ -97,10 +98,15 @@ class Book:
             self._caps[name] = definition_of(batch.meta).cap
         return account, self._caps.get(name)
 
+    def needs_prices(self, name: str) -> bool:
+        """Return whether a model without a price must not be called under the cap on cost of a loaded account."""
+        return kind_of(name) == "run" or name in self._needing_prices
+
     def forget(self, name: str) -> None:
         """Remove an account from memory, so that its cap and usage are loaded again when they are needed."""
         self.loaded.pop(name, None)
         self._caps.pop(name, None)
+        self._needing_prices.discard(name)
 
     def _new_key(self, name: str) -> str:
         self._opened += 1
@@ -121,6 +127,8 @@ class Book:
             return
         statement = statement_of(answer.records)
         account.spent = statement.below + statement.own
+        if statement.terms is not None and statement.terms.needs_prices:
+            self._needing_prices.add(name)
         if of_batch:
             copied = None if statement.terms is None else statement.terms.cap
             self._caps[name] = next((definition_of(batch.meta).cap for batch in of_batch[0].batches), copied)

@@ -10,7 +10,7 @@ from wsaios.kernel.durable import MAX_COST_REACHED
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
-from wsaios.kernel.task import COMMAND_HANDLER, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
+from wsaios.kernel.task import COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
 from wsaios.kernel.usage import NOTHING, Cap, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.account_book import Book
@@ -70,6 +70,7 @@ class Chain:
         self._stops = stops
         self.waiting: set[int] = set()
         self._most_loaded = _KEPT
+        self._warned: set[str] = set()
         self.book = Book(table)
         self.reserved: Callable[[str], Spend | None] = lambda _: None
         self.goal_stopped: Callable[[str, str], None] = lambda _goal, _reason: None
@@ -83,6 +84,7 @@ class Chain:
         elif (stop := self._reached(shard.handler, capped)) is not None:
             most = self._rows_at_cap(window, stop)
         elif self._may_spend(shard.handler):
+            self._warn_if_uncounted(shard.handler, capped)
             most = min([most, *(self._rows(name, account, cap, shard.handler) for name, account, cap in capped)])
         if not most:
             window.parked = RESERVED
@@ -178,15 +180,28 @@ class Chain:
             if cap.reached(account.spent or NOTHING)
             and (handler is None or kind_of(name) == "task" or self._may_spend(handler))
         ]
-        spec = self._table.executor.handlers.get(handler or "")
-        if spec is not None and spec.unpriced and not spec.free:
-            why = f"{handler} has no price (give it one, or 0 if it is free), so it cannot run under the cap of "
-            stops += [
-                Reached(name, why + name, final=True, unpriced=True)
-                for name, _, cap in capped
-                if cap.nanocost is not None
-            ]
+        for name in filter(self.book.needs_prices, self._unable_to_count(handler, capped)):
+            why = f"{handler} has no price (give it one, or 0 if it is free), so it cannot run under the cap of {name}"
+            stops.append(Reached(name, why, final=True, unpriced=True))
         return max(stops, key=lambda stop: stop.final, default=None)
+
+    def _unable_to_count(self, handler: str | None, capped: list[tuple[str, CapAccount, Cap]]) -> list[str]:
+        """Return the accounts with a cap on cost, if the handler is a model without a price."""
+        spec = self._table.executor.handlers.get(handler or "")
+        if spec is None or not spec.unpriced or spec.free:
+            return []
+        return [name for name, _, cap in capped if cap.nanocost is not None]
+
+    def _warn_if_uncounted(self, handler: str, capped: list[tuple[str, CapAccount, Cap]]) -> None:
+        """Warn, once for each model, that it is called under a cap that cannot count it."""
+        if handler not in self._warned and (accounts := self._unable_to_count(handler, capped)):
+            self._warned.add(handler)
+            self._table.warn(
+                "a cap on cost cannot count a model that has no price",
+                model=handler.removeprefix(MODEL),
+                cap=accounts[0],
+                reason="give it a price, or 0 if it is free",
+            )
 
     def _can_pause(self, name: str) -> bool:
         if kind_of(name) == "batch":

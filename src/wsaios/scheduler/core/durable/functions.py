@@ -299,6 +299,7 @@ class Functions:
         """
         table = self._table
         for row in answer.keys:
+            table.lineages.note_key(event.parent, event.kind, row.task)
             usual = msgspec.structs.replace(row, until_us=table.now_us + int(IDEMPOTENCY_WINDOW_S * 1e6))
             table.commit.keys.append(msgspec.structs.replace(row, until_us=NEVER_US))
             table.commit.records.append(

@@ -1,13 +1,26 @@
 """Which work started the tasks and batches that the core holds, and what it has started itself."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from wsaios.kernel.accounts import LINEAGE, NO_LINEAGE, STARTED_WORK, Lineage, Terms, kind_of, lineage_in, storing_terms
+from wsaios.kernel.accounts import (
+    LINEAGE,
+    NEEDS_PRICES,
+    NO_LINEAGE,
+    STARTED_WORK,
+    Lineage,
+    Terms,
+    kind_of,
+    lineage_in,
+    storing_terms,
+)
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.durable_events import Subtask
+from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Body, Flag, Shard, Task
 from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.state.joins import Joins
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
 
@@ -29,6 +42,7 @@ class Lineages:
     """Gives the lineages of tasks, and notes which work has started other work and which of that was cancelled.
 
     Attributes:
+        joins: The tasks that have joined a subtask of other work.
         outliving: For each call that goes on after its attempt is over, the lineage of what it starts and uses.
         cancelled: The cancelled work whose descendants have yet to be cancelled, with the time of its creation.
         admitted: The shards with accounts that have got tasks, and that the accounts have yet to look at.
@@ -36,8 +50,9 @@ class Lineages:
         adopt_budget: Called with a task that starts other work, if release 0.4.0 or earlier stored its `max_cost`.
     """
 
-    def __init__(self, table: WorkingSet) -> None:
+    def __init__(self, table: WorkingSet, facts: Iterable[tuple[str, str, Any]]) -> None:
         self._table = table
+        self.joins = Joins(table, facts)
         self.outliving: dict[Ref, Lineage] = {}
         self.cancelled: dict[str, int] = {}
         self.admitted: set[int] = set()
@@ -60,16 +75,17 @@ class Lineages:
         batch = self._table.batches.get(shard.batch)
         return lineage_in(batch.meta).accounts if batch is not None and LINEAGE in batch.meta else ()
 
-    def open_account(self, task: Task, max_cost: float) -> None:
+    def open_account(self, task: Task, max_cost: float, *, needs_prices: bool = False) -> None:
         """Store the cap of a task."""
         task.body.flags |= Flag.CAPPED
-        self._table.commit.records.append(storing_terms(encode(task.id), Terms(max_cost)))
+        self._table.commit.records.append(storing_terms(encode(task.id), Terms(max_cost, needs_prices=needs_prices)))
 
     def copy_caps(self, batch: Batch) -> None:
         """Store the caps of a batch that has started other work. They still bind that work once the batch is gone."""
         if STARTED_WORK in batch.meta:
             definition = definition_of(batch.meta)
-            terms = Terms(definition.max_cost, token_budget=definition.token_budget)
+            needs_prices = NEEDS_PRICES in batch.meta
+            terms = Terms(definition.max_cost, token_budget=definition.token_budget, needs_prices=needs_prices)
             self._table.commit.records.append(storing_terms(encode(batch.id, "batch"), terms))
 
     def note_child(self, lineage: Lineage) -> None:
@@ -90,6 +106,24 @@ class Lineages:
                     self.copy_caps(batch)
             elif kind == "run":
                 self.run_started_work(decode(name, "run"))
+
+    def note_key(self, submitter: int, kind: Subtask, number: int) -> None:
+        """Note that a task has submitted the idempotency key of this task, batch or run."""
+        tasks = self._table.tasks
+        name = encode(number, kind)
+        if submitter not in tasks or name in self.below(tasks[submitter]).above:
+            return
+        subtask = tasks.get(number) if kind == "task" else None
+        if subtask is None or self.of(subtask).parent != encode(submitter):
+            self.joins.add(submitter, name)
+
+    def note_end(self, task: Task, state: State) -> None:
+        """Note that a task which has started other work has ended."""
+        if state == State.CANCELLED:
+            # `Cancellations` releases its joins.
+            self.cancelled[encode(task.id)] = task.body.accepted_us
+        elif self.joins:
+            self.joins.release(encode(task.id))
 
     def note_outliving(self, task: Task) -> None:
         """Note that the current attempt of a task is about to end, although its call may go on."""

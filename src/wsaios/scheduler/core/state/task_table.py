@@ -77,7 +77,7 @@ class TaskTable(WorkingSet):
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:
         super().__init__(executor, opening)
         self.stage_counts = StageCounts(self)
-        self.lineages = Lineages(self)
+        self.lineages = Lineages(self, opening.facts)
         self.online_call_made: Callable[[NewTask], None] = lambda _: None
 
     def add(self, task: Task, payload: Payload) -> None:
@@ -306,8 +306,8 @@ class TaskTable(WorkingSet):
             self.commit.releases.append(task.id)
             if task.id in self.commit.releases_done:
                 self.commit.releases_done.remove(task.id)
-        if body.flags & _STARTED_WORK and state == State.CANCELLED:
-            self.lineages.cancelled[encode(task.id)] = body.accepted_us
+        if body.flags & _STARTED_WORK:
+            self.lineages.note_end(task, state)
         if shard.batch:
             self._count(shard, state, ran=was == _RUNNING)
 

@@ -299,7 +299,9 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
 
 def _account_for(table: TaskTable, task: Task, new: NewTask) -> None:
     if new.max_cost is not None:
-        table.lineages.open_account(task, new.max_cost)
+        # Release 0.4.0 accepted a cap for any handler that takes a context, and called models without a price under it.
+        spec = table.executor.handlers.get(new.handler)
+        table.lineages.open_account(task, new.max_cost, needs_prices=spec is not None and not spec.reports_usage)
     if new.lineage is not None:
         task.body.lineage = new.lineage
         table.lineages.note_child(new.lineage)

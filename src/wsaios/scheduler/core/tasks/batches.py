@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from wsaios.definitions.batch_definitions import changed
 from wsaios.definitions.batch_options import fixed_part
 from wsaios.definitions.workflow.batches import Draft
-from wsaios.kernel.accounts import LINEAGE, lineage_in, put_lineage
+from wsaios.kernel.accounts import LINEAGE, NEEDS_PRICES, lineage_in, put_lineage
 from wsaios.kernel.batch_definition import (
     CAPS,
     OPERATOR_CAPS,
@@ -64,7 +64,9 @@ class Batches:
         self._table.reply(event.token, batch.id)
 
     def accept(self, draft: Draft) -> list[Task]:
-        """Accept a whole batch in the current commit. Return its rows, which share one body."""
+        """Accept the batch of a step or a trigger in the current commit. Return its rows, which share one body."""
+        if draft.definition.max_cost is not None:
+            draft.batch.meta[NEEDS_PRICES] = True
         self.open(OpenBatch(None, draft.batch))
         rows = self._stage(draft.batch, draft.template, draft.rows) if draft.rows else []
         self.seal(SealBatch(None, draft.batch.id))

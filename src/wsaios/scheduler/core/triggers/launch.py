@@ -78,7 +78,10 @@ class Launcher:
         except (InvalidInput, ExpressionFailed, UnknownLane, QuotaExceeded) as error:
             return self._record_rejected(start, error, name), str(error)
         self._admission.submit(Submit(None, [new], client_token=f"trigger {moment.key}"))
-        history = self._table.tasks[new.id].body.history
+        task = self._table.tasks[new.id]
+        if new.max_cost is not None:
+            self._table.lineages.open_account(task, new.max_cost, needs_prices=True)
+        history = task.body.history
         state, at_us, fence, reason = history[0]
         history[0] = (state, at_us, fence, "; ".join(filter(None, (_by(name), reason))))
         return encode(new.id), ""
