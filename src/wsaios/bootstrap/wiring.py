@@ -137,6 +137,7 @@ class Wiring:
             failpoint=failpoint,
             state_watchers=self.state_watchers,
         )
+        self.engine.deliver_chunk = self.loop.chunks.deliver
         self.changes = Changes(self.loop.wake, self.clock.now_us)
         self.components = DefaultComponents(self.changes, self.state_watchers)
         self.reader = reader = CallThread("wsaios-reader")

@@ -1,11 +1,11 @@
 """Decode task payloads into the arguments of a handler."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import msgspec
 
-from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.context import Context, refuse_chunk
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
@@ -13,7 +13,7 @@ from wsaios.engines.invoke.owner import Owner
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ports.engine import Attempt
+from wsaios.kernel.ports.engine import Attempt, Chunk
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.task import Codec
 
@@ -106,7 +106,14 @@ def _is_one_model(value: dict[str, Any], handler: Handler) -> bool:
 class Arguments:
     """Builds a handler's keyword arguments: those in the payload, plus a `Context` if the handler takes one."""
 
-    def __init__(self, contexts: Mailbox[Context], writer: JsonWriter, owner: Owner) -> None:
+    def __init__(
+        self,
+        contexts: Mailbox[Context],
+        writer: JsonWriter,
+        owner: Owner,
+        send_chunk: Callable[[Chunk], None] = refuse_chunk,
+    ) -> None:
+        self._send_chunk = send_chunk
         self._owner = owner
         self._contexts = contexts
         self._writer = writer
@@ -130,4 +137,13 @@ class Arguments:
         name = run.handler.context
         if name is None:
             return {}
-        return {name: Context(run, attempts, run.handler.name, self._contexts.post, self._writer, owner=self._owner)}
+        context = Context(
+            run,
+            attempts,
+            run.handler.name,
+            self._contexts.post,
+            self._writer,
+            owner=self._owner,
+            send_chunk=self._send_chunk,
+        )
+        return {name: context}

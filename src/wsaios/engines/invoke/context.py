@@ -48,6 +48,11 @@ class CallState(Protocol):
         """Suspend the call if it is due to yield and its lane supports that."""
 
 
+def refuse_chunk(_chunk: Chunk) -> None:
+    """Raise `TypeError`. It takes the place of `send_chunk` outside the event loop."""
+    raise TypeError("only a coroutine handler can stream its answer")
+
+
 class Context:
     """Gives a running handler its task's ids, progress reporting, checkpoints and cancellation state.
 
@@ -62,7 +67,6 @@ class Context:
         "_attempts",
         "_call",
         "_call_state",
-        "_chunks",
         "_dirty",
         "_handler",
         "_journal",
@@ -71,6 +75,7 @@ class Context:
         "_owner",
         "_post",
         "_saved",
+        "_send_chunk",
         "_sent",
         "_used",
         "_writer",
@@ -86,6 +91,7 @@ class Context:
         call_state: Callable[[ComponentCall], bytes] | None = None,
         *,
         owner: Owner = NO_OWNER,
+        send_chunk: Callable[[Chunk], None] = refuse_chunk,
     ) -> None:
         self._call = call
         self._call_state = call_state
@@ -102,7 +108,7 @@ class Context:
         self._dirty = False
         self._logger: Any = None
         self._journal: Journal | None = None
-        self._chunks: list[Chunk] = []
+        self._send_chunk = send_chunk
 
     def progress(self, fraction: float | None = None, note: str = "") -> None:
         """Report the progress of this call.
@@ -394,17 +400,11 @@ class Context:
     def _emit(self, row: int, address: str, number: int, data: bytes) -> None:
         """Send a `Chunk` of a row's answer. Only for coroutine handlers, on the event loop."""
         attempt = self._attempts[row]
-        self._chunks.append(Chunk(attempt.task, attempt.fence, address, number, data))
-        self._mark()
+        self._send_chunk(Chunk(attempt.task, attempt.fence, address, number, data))
 
     def _charge(self, row: int, charge: Charge) -> None:
         """Record a request to a model for one row. Only for coroutine handlers, whose call is an `Execution`."""
         cast("Any", self._call).add_charge(self._attempts[row].task, charge)
-
-    def _take_chunks(self) -> list[Chunk]:
-        chunks = self._chunks
-        self._chunks = []
-        return chunks
 
     def _is_cancelled(self, row: int) -> bool:
         """Return whether one row was cancelled. Its call goes on for the other rows."""

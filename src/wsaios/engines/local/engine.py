@@ -25,6 +25,7 @@ from wsaios.kernel.blobs import MODEL_BYTES, RAISE_LIMIT
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import (
     AttemptRef,
+    Chunk,
     Engine,
     OutcomeSink,
     Receipt,
@@ -81,6 +82,8 @@ class LocalEngine:
         self._now_us = now_us
         self._warn = warn
         self.connect: Callable[[Tracker], Owner] = lambda _: NO_OWNER
+        self.deliver_chunk: Callable[[Chunk], None] | None = None
+        """Passes a chunk to a caller in this process. Without it, as on a worker, chunks are reported to the sink."""
         self._tracker: Tracker | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
         self._gpu_queues: dict[str, GpuQueue] = {}
@@ -92,6 +95,7 @@ class LocalEngine:
         capture_records()
         self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn)
         tracker.owner = self.connect(tracker)
+        tracker.send_chunk = self.deliver_chunk or tracker.send_chunk
         base = contextvars.copy_context()
         base.run(OWNER.set, tracker.owner)
         for name, spec in self._specs.items():

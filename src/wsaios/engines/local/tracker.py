@@ -19,6 +19,7 @@ from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
+    Chunk,
     Ended,
     Freed,
     OutcomeSink,
@@ -56,6 +57,7 @@ class Tracker:
         self.warn = warn
         self.owner: Owner = NO_OWNER
         self.draining = 0
+        self.send_chunk: Callable[[Chunk], None] = lambda chunk: self.report([chunk])
         self.before_flush: list[Callable[[], None]] = []
         self.thread_waits: SlotReleasingLane | None = None
         self._pid = os.getpid()
@@ -316,7 +318,6 @@ class Tracker:
 
     def _note(self, context: Context) -> None:
         self.report_progress(context.unsent())
-        self.report(context._take_chunks())  # noqa: SLF001  # not part of its public API
 
 
 def _overdue(run: Execution) -> None:

@@ -1,6 +1,6 @@
 """Build the chunks of a streamed OpenAI response: from pieces of text, a provider's chunks, or a whole response."""
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable
 from typing import Any
 
@@ -46,7 +46,7 @@ class ChunkWriter:
             "created": created_s,
             "model": model,
         }
-        self._written = Counter[int]()
+        self._written = defaultdict[int, int](int)
         self._begun: set[int] = set()
         self._usage: Any = None
 
@@ -61,13 +61,15 @@ class ChunkWriter:
         """Write a provider's chunk, or its whole response if it did not stream. Its usage is kept for the end."""
         self._usage = chunk.get("usage") or self._usage
         choices = chunk.get("choices") or []
-        if any("message" in choice and "delta" not in choice for choice in choices):
-            self._complete(choices)
-        elif choices:
-            for at, choice in enumerate(choices):
-                # A last chunk may have the whole message again.
-                self._written[choice.get("index", at)] += len((choice.get("delta") or {}).get("content") or "")
-            self._write({name: value for name, value in chunk.items() if name != "usage"})
+        for choice in choices:
+            if "message" in choice and "delta" not in choice:
+                self._complete(choices)
+                return
+        for at, choice in enumerate(choices):
+            # A last chunk may have the whole message again.
+            self._written[choice.get("index", at)] += len((choice.get("delta") or {}).get("content") or "")
+        if choices:
+            self._write(chunk)
 
     def finish(self, response: dict[str, Any]) -> None:
         """Write what has not been written of the whole response, which is empty after `relay`, and any usage."""
@@ -98,4 +100,9 @@ class ChunkWriter:
         self._write({"choices": [{"index": index, "logprobs": None, "finish_reason": None, **fields}]})
 
     def _write(self, chunk: dict[str, Any]) -> None:
-        self._emit(chunk | self._shared | ({"usage": None} if self._with_usage else {}))
+        written = chunk | self._shared
+        if self._with_usage:
+            written["usage"] = None
+        else:
+            written.pop("usage", None)
+        self._emit(written)

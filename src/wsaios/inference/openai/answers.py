@@ -133,6 +133,15 @@ def summary_of(document: dict[str, Any]) -> ModelOutput:
     return replace(output, origin=completion.origin)
 
 
+def has_summary(chunk: dict[str, Any]) -> bool:
+    """Return whether a chunk may have a finish reason or token counts, as few do. Raises `UnusableAnswer`."""
+    completion = _convert(chunk, _Completion)
+    for choice in completion.choices or ():
+        if choice.finish_reason or choice.error or choice.usage:
+            return True
+    return bool(completion.usage)
+
+
 def vectors_of(document: object, texts: Sequence[str], *, packed: bool = False) -> list[ModelOutput]:
     """Return one output per text. The API counts tokens per request, so they are divided by the texts' lengths.
 

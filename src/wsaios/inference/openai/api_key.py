@@ -58,6 +58,7 @@ class ApiKey:
 
     def _hide(self, secrets: Collection[str], private: Collection[str]) -> None:
         self._secrets = _longest_first(secret for secret in secrets if len(secret) >= _SECRET_CHARS)
+        self._encoded_secrets = [secret.encode() for secret in self._secrets]
         patterns = [_pattern(secret) for secret in _longest_first((*secrets, *private))]
         self._pattern = re.compile("|".join(patterns)) if patterns else None
 
@@ -78,18 +79,22 @@ class ApiKey:
     def redact_response(self, document: Any) -> Any:
         """Return a successful response without the secrets, on the same terms as `redact`."""
         encoded = msgspec.json.encode(document) if self._secrets else b""
-        return self.redact_error(document) if any(secret.encode() in encoded for secret in self._secrets) else document
+        for secret in self._encoded_secrets:
+            if secret in encoded:
+                return self.redact_error(document)
+        return document
 
     def split(self, text: str) -> tuple[str, str]:
         """Split streamed text into a redacted part, and an ending that may be the start of a secret."""
         text = self.redact(text)
-        cut = None
+        cut = len(text)
         for secret in self._secrets:
-            for start in range(max(0, len(text) - len(secret)), len(text) if cut is None else cut):
-                if secret.startswith(text[start:]):
-                    cut = start
-                    break
-        return (text, "") if cut is None else (text[:cut], text[cut:])
+            start = text.find(secret[0], -len(secret), cut)
+            while start >= 0 and not secret.startswith(text[start:]):
+                start = text.find(secret[0], start + 1, cut)
+            if start >= 0:
+                cut = start
+        return text[:cut], text[cut:]
 
 
 def credentials_of(

@@ -5,8 +5,8 @@ This uses aiohttp because httpx's connection pool spends most of its time on boo
 
 import asyncio
 import re
-import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Mapping
+from contextlib import closing
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -17,7 +17,7 @@ from wsaios.engines.request_body import http_body
 from wsaios.inference.backend import OnAllowance
 from wsaios.inference.openai.advice import proxy_advice, scheme_advice
 from wsaios.inference.openai.allowance import allowance_of
-from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
+from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of, event_of
 from wsaios.inference.openai.errors import (
     ApiError,
     ConnectionDropped,
@@ -27,6 +27,7 @@ from wsaios.inference.openai.errors import (
 )
 from wsaios.inference.openai.pdf_parts import FILE_PART_REFUSED, is_gemini, with_pdfs_as_images
 from wsaios.inference.openai.server import Server
+from wsaios.inference.openai.server_events import EventReader
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.message import CERTIFICATE_ADVICE
 from wsaios.kernel.ports.trace_context import current_trace
@@ -36,8 +37,6 @@ from wsaios.system import sockets
 _CONNECT_S: Final = 10.0
 _KEEP_ALIVE_S: Final = 4.0
 """Below the 5 s after which uvicorn and llama.cpp close an idle connection, so that no request races with that."""
-_TIMEOUTS_WITHOUT_EVENT: Final = 5
-"""Keep-alive comments show that a stream's server is up, but must not hold a call for ever."""
 _PROXY_REFUSALS: Final = (401, 403, 405, 407)
 """With another status, a proxy may only be saying that the server is down."""
 _NOT_TLS: Final = re.compile("wrong version number|record layer failure")
@@ -88,10 +87,13 @@ class HttpClient:
                     yield document_of(server, response, data)
                     yield None
                     return
-                async for data in _event_data(response.content, self._timeout_s):
-                    yield None if data == b"[DONE]" else document_of(server, response, data)
-                    if data == b"[DONE]":
-                        return
+                with closing(EventReader(response.content, self._timeout_s)) as reader:
+                    while events := await reader.read():
+                        for data in events:
+                            if data == b"[DONE]":
+                                yield None
+                                return
+                            yield event_of(server, response, data)
         except (aiohttp.ClientError, TimeoutError) as error:
             raise self._translated(server, error) from None
 
@@ -178,26 +180,3 @@ class HttpClient:
             case _:
                 return ConnectionDropped(f"the connection to {where} was dropped ({type(error).__name__})")
         return ConnectionFailed(f"cannot connect to {where}: {reason}", is_permanent=is_permanent)
-
-
-async def _event_data(content: aiohttp.StreamReader, silence_s: float) -> AsyncIterator[bytes]:
-    """Yield the data of each server-sent event. Source: the HTML standard, section 9.2.6."""
-    rest = b""
-    data = list[bytes]()
-    last_event_s = time.monotonic()
-    while True:
-        async with asyncio.timeout(silence_s):
-            chunk = await content.readany()
-        if not chunk:
-            return
-        if time.monotonic() - last_event_s > _TIMEOUTS_WITHOUT_EVENT * silence_s:
-            raise TimeoutError
-        *lines, rest = (rest + chunk).split(b"\n")
-        for line in lines:
-            if line.startswith(b"data:"):
-                data.append(line.removeprefix(b"data:").strip())
-            elif not line.strip():
-                if any(data):
-                    yield b"\n".join(data)
-                    last_event_s = time.monotonic()
-                data = []

@@ -17,6 +17,7 @@ from wsaios.inference.openai.pdf_parts import with_way_round
 from wsaios.inference.openai.server import Server
 from wsaios.kernel.ports.model import UnusableAnswer
 
+_decode_object: Final = msgspec.json.Decoder(dict[str, Any]).decode
 _MESSAGE_CHARS: Final = 1000
 NOT_SUCCESSFUL: Final = 300
 _NO_SUCH_PATH: Final = re.compile(rb'\s*(<!doctype html|<html|\{\s*"error":\s*"Unexpected endpoint)', re.IGNORECASE)
@@ -57,6 +58,17 @@ def document_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -
     if error := _error_in(document):
         raise _api_error(server, response, error)
     return document
+
+
+def event_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -> dict[str, Any]:
+    """Return the JSON object in an event of a successful stream. It raises what `document_of` raises."""
+    # Every error that `_error_in` finds has this word as a name or as a value.
+    if b'"error"' not in data:
+        try:
+            return _decode_object(data)
+        except (msgspec.MsgspecError, UnicodeDecodeError):
+            pass
+    return document_of(server, response, data)
 
 
 def _error_in(document: dict[str, Any]) -> dict[str, Any] | None:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from wsaios.inference.backend import OnChunk
 from wsaios.inference.formats.endings import worst_reason
-from wsaios.inference.openai.answers import summary_of
+from wsaios.inference.openai.answers import has_summary, summary_of
 from wsaios.inference.openai.errors import ConnectionDropped
 from wsaios.inference.openai.server import Server
 from wsaios.kernel.ports.model import ModelOutput
@@ -31,9 +31,10 @@ async def relay(events: AsyncGenerator[Any, None], server: Server, on_chunk: OnC
             if complete:
                 continue
             chunk = server.key.redact_response(event)
-            summary = summary_of(chunk)
-            reason = worst_reason((reason, summary.finish_reason))
-            counted = counted if summary.input_tokens is None else summary
+            if has_summary(chunk):
+                summary = summary_of(chunk)
+                reason = worst_reason((reason, summary.finish_reason))
+                counted = counted if summary.input_tokens is None else summary
             for choice in chunk.get("choices") or ():
                 _hold_back_key(choice, held, server)
             on_chunk(chunk)

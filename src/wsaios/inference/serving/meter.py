@@ -1,9 +1,11 @@
 """Count the tokens of each request that one call of a model's handler makes. The scheduler prices them."""
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final
 
+import msgspec
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.context import Context
@@ -37,7 +39,7 @@ class Meter:
         self._context = context
         self._handler = handler
         self._remote = remote
-        self._pieces: dict[int, list[object]] = {}
+        self._pieces = defaultdict[int, list[str | bytes]](list)
         self._reasons: dict[int, str] = {}
 
     async def call(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
@@ -57,9 +59,10 @@ class Meter:
         self._count(inputs, outputs)
         return outputs
 
-    def streamed(self, row: int, piece: object) -> None:
-        """Note a piece of a row's answer that was passed on, since the token counts may never follow."""
-        self._pieces.setdefault(row, []).append(piece)
+    def streamed(self, row: int, piece: str | dict[str, Any]) -> None:
+        """Note a text or a chunk of a row's answer that was passed on, since the token counts may never follow."""
+        # As objects, the chunks of a few hundred streams would keep the garbage collector busy.
+        self._pieces[row].append(piece if isinstance(piece, str) else msgspec.json.encode(piece))
 
     def metered(self, row: int, output: object, result: object) -> object:
         """Return a row's `result` with the finish reason and the origin of `output`, its final answer."""
@@ -132,15 +135,20 @@ def _answer_in(output: ModelOutput | BaseException) -> ModelOutput | None:
     return answer if isinstance(answer, ModelOutput) else None
 
 
-def _counts_in(pieces: Sequence[object]) -> ModelOutput:
+def _decoded(piece: str | bytes) -> Any:
+    return msgspec.json.decode(piece) if isinstance(piece, bytes) else piece
+
+
+def _counts_in(pieces: Sequence[str | bytes]) -> ModelOutput:
     """Return the last token counts in the chunks of an unfinished stream. Anthropic counts the input in the first."""
-    last = next((piece for piece in reversed(pieces) if isinstance(piece, dict) and piece.get("usage")), {})
+    chunks = (_decoded(piece) for piece in reversed(pieces) if isinstance(piece, bytes))
+    last: dict[str, Any] = next((chunk for chunk in chunks if chunk.get("usage")), {})
     counts = counted(None, None, last.get("usage"), last.get("service_tier"))
     return replace(counts, output_tokens=counts.output_tokens or None)
 
 
 def _completed(
-    answer: ModelOutput, given: ModelInput, pieces: Sequence[object], *, reported: bool, broken: bool
+    answer: ModelOutput, given: ModelInput, pieces: Sequence[str | bytes], *, reported: bool, broken: bool
 ) -> ModelOutput:
     """Return an answer with estimates in place of the counts that it lacks."""
     read, written = (answer.input_tokens, answer.output_tokens) if reported else (None, None)
@@ -149,7 +157,8 @@ def _completed(
         read = estimate_input(given)
     if written is None:
         calls = {"tool_calls": answer.tool_calls}
-        written = sum(map(estimate_output, pieces or [answer.value, answer.thinking, answer.refusal, calls]))
+        parts = map(_decoded, pieces) if pieces else [answer.value, answer.thinking, answer.refusal, calls]
+        written = sum(map(estimate_output, parts))
         estimated |= written > 0
     if not estimated:
         return answer

@@ -2,7 +2,6 @@
 
 import asyncio
 import secrets
-from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
@@ -26,10 +25,11 @@ class ChunkQueue:
     def __init__(self) -> None:
         self.address = secrets.token_hex(16)
         self.received = 0
-        self.broken: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        self._unread: deque[bytes] = deque()
+        self._loop = asyncio.get_running_loop()
+        self.broken: asyncio.Future[str] = self._loop.create_future()
+        self._unread: list[bytes] = []
         self._size_bytes = 0
-        self._changed = asyncio.Event()
+        self._reader: asyncio.Future[None] | None = None
         self._closed = False
 
     def put(self, chunk: Chunk) -> None:
@@ -47,22 +47,27 @@ class ChunkQueue:
             self.received += 1
             self._size_bytes += len(chunk.data)
             self._unread.append(chunk.data)
-            self._changed.set()
+            self.wake()
 
     def close(self) -> None:
         """Let `take` return, because no more chunks will come."""
         self._closed = True
-        self._changed.set()
+        self.wake()
 
-    async def take(self) -> list[bytes]:
-        """Wait for chunks and return all that are unread; none after the last."""
-        while not (self._unread or self._closed):
-            self._changed.clear()
-            await self._changed.wait()
-        taken = list(self._unread)
-        self._unread.clear()
+    def wake(self) -> None:
+        """Let a waiting `take` return, even without chunks."""
+        if self._reader is not None and not self._reader.done():
+            self._reader.set_result(None)
+
+    async def take(self) -> list[bytes] | None:
+        """Wait for chunks or for `wake`, and return all that are unread. Return None after the last."""
+        if not (self._unread or self._closed):
+            self._reader = self._loop.create_future()
+            await self._reader
+        taken = self._unread
+        self._unread = []
         self._size_bytes = 0
-        return taken
+        return None if self._closed and not taken else taken
 
 
 class ChunkQueues:
@@ -81,10 +86,15 @@ class ChunkQueues:
         finally:
             del self._open[queue.address]
 
+    def deliver(self, chunk: Chunk) -> None:
+        """Pass a chunk to its reader, or drop it if the reader has left."""
+        if (queue := self._open.get(chunk.address)) is not None:
+            queue.put(chunk)
+
     def divert(self, reports: Sequence[Report]) -> list[Report]:
-        """Deliver the chunks among an engine's reports, and return the others. Chunks without a reader are dropped."""
+        """Deliver the chunks among the reports of workers, and return the other reports."""
         others: list[Report] = [report for report in reports if type(report) is not Chunk]
         for report in reports if len(others) < len(reports) else ():
-            if type(report) is Chunk and report.address in self._open:
-                self._open[report.address].put(report)
+            if type(report) is Chunk:
+                self.deliver(report)
         return others

@@ -109,6 +109,11 @@ class Access:
         self._verified[credential] = identity, now_s + min(cache_s, expires_s - time.time())
         return identity
 
+    def trusted_until_s(self, credential: str | None) -> float:
+        """Return the monotonic time until which a credential that was just authenticated needs no other check."""
+        known = self._verified.get(credential or "")
+        return time.monotonic() + CACHE_S if known is None else known[1]
+
     async def throttle(self, identity: Identity) -> None:
         """Count one request of this credential.
 

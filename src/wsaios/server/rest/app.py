@@ -38,7 +38,7 @@ from wsaios.server.rest.routes import (
     workers,
     workflows,
 )
-from wsaios.server.rest.routing import Routes
+from wsaios.server.rest.routing import API, Routes
 
 ROUTES: Final = (
     openai_api.ONLINE_ROUTES,
@@ -65,6 +65,7 @@ ROUTES: Final = (
     *openai_api.OTHER_ROUTES,
 )
 """The routes under /api/v1 and /v1. They are matched in this order, so the busiest come first."""
+_NO_ROUTE: Final = (404, 405)
 
 
 class Health(TypedDict):
@@ -134,6 +135,15 @@ def _untraced(scope: Scope) -> bool:
 
 
 async def _answer_error(request: Request, error: Exception) -> Response:
+    if isinstance(error, HTTPException) and error.status_code in _NO_ROUTE:
+        error = _with_routes(request, error)
     if openai_api.serves(request):
         return openai_api.error_response(error)
     return problems.problem_response(error)
+
+
+def _with_routes(request: Request, error: HTTPException) -> HTTPException:
+    """Return the error for a route that does not exist, with those that do."""
+    asked = f"{request.method:.20} {request.scope['path']:.200}"
+    existing = f"the OpenAI API has {openai_api.list_routes()}; /docs describes these and the routes under {API}"
+    return HTTPException(error.status_code, f"there is no route {asked}; {existing}", error.headers)

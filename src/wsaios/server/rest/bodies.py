@@ -92,6 +92,13 @@ class HeldBody:
             parts.append(chunk)
         return b"".join(parts)
 
+    def hand_over(self) -> "HeldBody":
+        """Return an object that counts the body from now on, in place of this one."""
+        successor = HeldBody(self._held, self._tenant)
+        successor._size_bytes = self._size_bytes
+        self._size_bytes = 0
+        return successor
+
     def release(self) -> None:
         """Stop counting the body."""
         self._held[self._tenant] -= self._size_bytes

@@ -11,19 +11,20 @@ from starlette.types import Receive, Scope, Send
 
 from wsaios.kernel.errors import WsaiosError
 from wsaios.scheduler.api.updates import Kind, Update, updates
+from wsaios.server.rest.online_calls import KEEP_ALIVE_S
 from wsaios.server.rest.problems import problem_of
 from wsaios.server.rest.routing import Call
 
 MEDIA_TYPE: Final = "text/event-stream"
 PRODUCES: Final = {MEDIA_TYPE: str}
-_KEEP_ALIVE_S: Final = 15.0
+KEEP_ALIVE: Final = b": keep-alive\n\n"
 # X-Accel-Buffering stops nginx from holding events back.
 HEADERS: Final = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
 
 
 async def follow(call: Call, kind: Kind, number: int) -> Response:
     """Return a stream of updates. The first is read here, so that an unknown id gets a 404 rather than a stream."""
-    rest = updates(call.guard, call.gateway.feed, kind, number, _KEEP_ALIVE_S)
+    rest = updates(call.guard, call.gateway.feed, kind, number, KEEP_ALIVE_S)
     return _EventStream(call, await anext(rest), rest)
 
 
@@ -55,7 +56,7 @@ class _EventStream(Response):
         try:
             async for update in self._rest:
                 await self._call.authenticate_again()
-                await write(b": keep-alive\n\n" if update is None else _event("update", update))
+                await write(KEEP_ALIVE if update is None else _event("update", update))
         except WsaiosError as error:
             await write(_event("error", problem_of(error)))
 

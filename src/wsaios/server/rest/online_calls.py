@@ -3,8 +3,8 @@
 import asyncio
 import secrets
 import time
-from collections.abc import AsyncGenerator, Callable
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, Final
 
 import msgspec
@@ -20,6 +20,7 @@ from wsaios.scheduler.api.requests import ActOn, Responder, ResultOf, SubmitOne
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueue, ChunkQueues
 
 LOST: Final = "AnswerLost"
+KEEP_ALIVE_S: Final = 15.0
 
 
 class OnlineCall(msgspec.Struct, frozen=True):
@@ -50,6 +51,7 @@ class OnlineCalls:
     async def answer(self, caller: Responder, call: OnlineCall) -> AsyncGenerator[list[bytes], None]:
         """Yield the chunks of a streamed response as they come, or else one list with the response. All are JSON.
 
+        A stream that waits also yields an empty list every `KEEP_ALIVE_S`, whether or not its task has started.
         Closing the generator cancels the task.
 
         Raises:
@@ -59,16 +61,18 @@ class OnlineCalls:
         left = asyncio.get_running_loop().create_future()
         try:
             if queues is None:
-                number, _ = await asyncio.shield(self._start(caller, call, None, left))
-                yield await self._stored(number, call)
+                running = self._start(caller, call, None, left)
+                while not (await asyncio.wait([running], timeout=KEEP_ALIVE_S if call.streamed else None))[0]:
+                    yield []
+                yield await self._stored(running.result()[0], call)
                 return
-            with queues.open() as queue:
+            with queues.open() as queue, _woken_regularly(queue) if call.streamed else nullcontext():
                 running = self._start(caller, call, queue, left)
                 running.add_done_callback(lambda _: queue.close())
                 if not call.streamed:
                     # Like any answer, it leaves only after the commit that records its usage.
                     await asyncio.shield(running)
-                while chunks := await queue.take():
+                while (chunks := await queue.take()) is not None:
                     yield chunks
                 number, result = running.result()
                 if result != b"%d" % queue.received:
@@ -131,3 +135,20 @@ class OnlineCalls:
         self._running.add(future)
         future.add_done_callback(self._running.discard)
         future.add_done_callback(lambda done: done.cancelled() or done.exception())
+
+
+@contextmanager
+def _woken_regularly(queue: ChunkQueue) -> Iterator[None]:
+    """Wake the queue's reader every `KEEP_ALIVE_S` during the block."""
+    loop = asyncio.get_running_loop()
+
+    def wake() -> None:
+        nonlocal timer
+        queue.wake()
+        timer = loop.call_later(KEEP_ALIVE_S, wake)
+
+    timer = loop.call_later(KEEP_ALIVE_S, wake)
+    try:
+        yield
+    finally:
+        timer.cancel()

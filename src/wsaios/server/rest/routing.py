@@ -38,22 +38,33 @@ _encode: Final = msgspec.json.Encoder().encode
 
 @dataclass(slots=True)
 class Call:
-    """An authenticated request whose caller has the route's role. `headers` are added to a JSON answer."""
+    """An authenticated request whose caller has the route's role.
+
+    Attributes:
+        headers: They are added to a JSON answer.
+        held: Counts the request's body towards its tenant's bound, until the route's function returns.
+    """
 
     request: Request
     gateway: Gateway
     identity: Identity
     guard: Guard
     headers: dict[str, str]
+    held: bodies.HeldBody
 
     def locate(self, path: str) -> str:
         """Set the Location header to a path under /api/v1, and return it, with the prefix of any mount."""
         location = self.headers["Location"] = f"{self.request.scope.get('root_path', '')}{API}{path}"
         return location
 
-    async def authenticate_again(self) -> None:
-        """Raise `Unauthenticated` if the credential was revoked or has expired while the request was open."""
-        await self.gateway.access.authenticate(*credentials_of(self.request))
+    async def authenticate_again(self) -> float:
+        """Raise `Unauthenticated` if the credential was revoked or has expired while the request was open.
+
+        Return the monotonic time until which this check holds.
+        """
+        credential, certificate = credentials_of(self.request)
+        await self.gateway.access.authenticate(credential, certificate)
+        return self.gateway.access.trusted_until_s(credential)
 
 
 @dataclass
@@ -212,7 +223,9 @@ class Endpoint:
         guard = access.guard(identity)
         guard.require(operation.role)
         arguments = operation.arguments(request)
-        call = Call(request, self._gateway, identity, guard, {})
+        call = Call(
+            request, self._gateway, identity, guard, {}, bodies.HeldBody(self._gateway.body_bytes, identity.tenant)
+        )
         if operation.body_bytes > bodies.BODY_BYTES and not operation.model_request and not bodies.is_small(request):
             # The tenant's other large bodies wait unread, so that only one of them is in memory.
             async with turn("large body", identity.tenant):
@@ -222,18 +235,17 @@ class Endpoint:
     async def _call(self, call: Call, arguments: dict[str, Any]) -> Response:
         operation = self.operation
         tenant = call.identity.tenant
-        held = bodies.HeldBody(self._gateway.body_bytes, tenant)
         try:
             if operation.body is not None:
                 limit_bytes = self._gateway.model_bytes if operation.model_request else operation.body_bytes
-                data = await held.read(call.request, limit_bytes)
+                data = await call.held.read(call.request, limit_bytes)
                 decode = operation.body.decode
                 small = len(data) <= bodies.SMALL_BYTES
                 arguments["body"] = decode(data) if small else await in_turn(("body", tenant), decode, data)
                 del data
             answer = await operation.function(call, **arguments)
         finally:
-            held.release()
+            call.held.release()
         if isinstance(answer, Response):
             return answer
         if answer is None:

@@ -15,7 +15,7 @@ async def test_chunks_reach_only_their_reader_once_and_never_the_core():
         assert (await mine.take(), await other.take()) == ([b"0", b"1"], [b"0"])
     assert queues.divert(chunks(mine, 2)) == []
     mine.close()
-    assert await mine.take() == []
+    assert await mine.take() is None
 
 
 async def test_nothing_is_delivered_after_a_gap():

@@ -1,8 +1,9 @@
 """Chat completions, responses, completions and embeddings, answered while the caller waits."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import aclosing
+import time
+from collections.abc import AsyncGenerator, Awaitable
+from contextlib import AsyncExitStack, aclosing
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -17,7 +18,6 @@ from wsaios.kernel.task import BULK_TO, PRIORITY_MAX
 from wsaios.kernel.usage import QUOTA_USED_UP
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
-from wsaios.server.rest.gateway import Waits
 from wsaios.server.rest.online_calls import OnlineCall
 from wsaios.server.rest.openai.errors import ErrorDetail, ErrorObject, Refusal, error_of, missing
 from wsaios.server.rest.openai.models import handler_of
@@ -29,7 +29,6 @@ routes: Final = openai_routes()
 _JSON: Final = "application/json"
 _PRODUCES: Final = {_JSON: dict[str, Any]}
 _MAX_INPUTS: Final = 2048
-_KEEP_ALIVE_S: Final = 15.0
 _CLIENT_LEFT: Final = 499
 T = TypeVar("T")
 Chunks = AsyncGenerator[list[bytes], None]
@@ -60,26 +59,27 @@ async def openai_create_embeddings(call: Call, body: dict[str, Any]) -> Response
 
 
 async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
-    """Wait for the first chunk before sending a status, so that an early failure gets its own."""
+    """Wait for the first chunk before sending a status, so that an early failure gets its own.
+
+    A stream waits only until its first keep-alive comment is due, because proxies drop a silent connection.
+    """
     online = _checked(call, url, body)
-    chunks = _while_authenticated(call, call.gateway.online.answer(call.guard, online))
-    try:
-        first = await _unless_disconnected(call.request.receive, anext(chunks))
-    except TaskFailed as error:
-        drop_tracebacks(error)
-        status, document = _failure(error)
-        return Response(msgspec.json.encode(document), status, _retry_headers(error), _JSON)
-    if first is not None and online.streamed:
-        return _ChunkStream(first, chunks, ResponsesFormat() if url == RESPONSES else ChatFormat(), call.gateway.waits)
-    await chunks.aclose()
-    return Response(status_code=_CLIENT_LEFT) if first is None else Response(first[0], media_type=_JSON)
-
-
-async def _while_authenticated(call: Call, source: Chunks) -> Chunks:
-    async with aclosing(source):
-        async for chunks in source:
-            await call.authenticate_again()
-            yield chunks
+    chunks = call.gateway.online.answer(call.guard, online)
+    async with AsyncExitStack() as unless_streamed:
+        unless_streamed.push_async_callback(chunks.aclose)
+        try:
+            first = await _unless_disconnected(call.request.receive, anext(chunks))
+        except TaskFailed as error:
+            drop_tracebacks(error)
+            status, document = _failure(error)
+            return Response(msgspec.json.encode(document), status, _retry_headers(error), _JSON)
+        if first is None:
+            return Response(status_code=_CLIENT_LEFT)
+        await call.authenticate_again()
+        if not online.streamed:
+            return Response(first[0], media_type=_JSON)
+        unless_streamed.pop_all()
+        return _ChunkStream(call, first, chunks, ResponsesFormat() if url == RESPONSES else ChatFormat())
 
 
 def _checked(call: Call, url: str, body: dict[str, Any]) -> OnlineCall:
@@ -155,44 +155,50 @@ class _ChunkStream(Response):
     media_type = event_stream.MEDIA_TYPE
 
     def __init__(
-        self, first: list[bytes], rest: Chunks, stream_format: ChatFormat | ResponsesFormat, waits: Waits
+        self, call: Call, first: list[bytes], rest: Chunks, stream_format: ChatFormat | ResponsesFormat
     ) -> None:
         self.init_headers(event_stream.HEADERS)
+        self._call = call
         self._first = first
         self._rest = rest
         self._format = stream_format
-        self._waits = waits
+        # A request counts towards its tenant's bound until its answer begins.
+        self._held = call.held.hand_over()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002  # ASGI's signature
-        async def write(data: bytes) -> None:
-            await send({"type": "http.response.body", "body": data, "more_body": True})
-
-        async def keep_alive() -> None:
-            while True:
-                await asyncio.sleep(_KEEP_ALIVE_S)
-                await write(b": keep-alive\n\n")
-
         async with aclosing(self._rest):
-            await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
-            keeping = asyncio.ensure_future(keep_alive())
             try:
-                last = await _unless_disconnected(receive, self._send_chunks(write))
+                await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+                last = await _unless_disconnected(receive, self._send_chunks(send))
             except asyncio.CancelledError:
-                if not self._waits.closed:
+                if not self._call.gateway.waits.closed:
                     raise
-                last = self._format.failure(msgspec.to_builtins(error_of(shutdown_error())[1]))
+                last = self._error_event(*error_of(shutdown_error()))
             finally:
-                keeping.cancel()
+                self._held.release()
         await send({"type": "http.response.body", "body": last or b""})
 
-    async def _send_chunks(self, write: Callable[[bytes], Awaitable[None]]) -> bytes:
+    async def _send_chunks(self, send: Send) -> bytes:
         """Send all chunks, and return the event that ends the stream."""
-        await write(self._format.events(self._first))
+        trusted_until_s = 0.0
+        has_begun = False
+        chunks: list[bytes] | None = self._first
         try:
-            async for chunks in self._rest:
-                await write(self._format.events(chunks))
+            while chunks is not None:
+                if time.monotonic() >= trusted_until_s:
+                    trusted_until_s = await self._call.authenticate_again()
+                if chunks and not has_begun:
+                    has_begun = True
+                    self._held.release()
+                data = self._format.events(chunks) if chunks else event_stream.KEEP_ALIVE
+                await send({"type": "http.response.body", "body": data, "more_body": True})
+                chunks = await anext(self._rest, None)
         except WsaiosError as error:
             drop_tracebacks(error)
-            _, document = _failure(error) if isinstance(error, TaskFailed) else error_of(error)
-            return self._format.failure(msgspec.to_builtins(document))
+            return self._error_event(*(_failure(error) if isinstance(error, TaskFailed) else error_of(error)))
         return self._format.END
+
+    def _error_event(self, status: int, document: object) -> bytes:
+        """Return the end of a failed stream. The response's own status is already sent, so the error names it."""
+        error = msgspec.to_builtins(document)["error"]
+        return self._format.failure({"error": error | {"status": int(status)}})

@@ -22,8 +22,8 @@ class ChatFormat:
     END: Final = b"data: [DONE]\n\n"
 
     def events(self, chunks: list[bytes]) -> bytes:
-        """Return an event for each JSON chunk."""
-        return b"".join(b"data: %s\n\n" % chunk for chunk in chunks)
+        """Return an event for each JSON chunk. There must be at least one."""
+        return b"data: %s\n\n" % b"\n\ndata: ".join(chunks)
 
     def failure(self, document: dict[str, Any]) -> bytes:
         """Return the last event of a stream that failed with this error response."""
@@ -58,4 +58,5 @@ class ResponsesFormat:
     def failure(self, document: dict[str, Any]) -> bytes:
         """Return the last events of a stream that failed with this error response."""
         events = failure_events(document["error"], self._response | {"output": self._items}, self._sent)
-        return self.events([msgspec.json.encode(event) for event in events])
+        # A stream that failed while it waited has no response that could have failed.
+        return self.events([msgspec.json.encode(event) for event in (events if self._sent else events[:1])])
