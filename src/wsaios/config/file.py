@@ -16,7 +16,8 @@ from wsaios.config.convert import Parser, check_table, convert, key_path
 from wsaios.config.documents import read_document
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.ledger import LedgerConfig
-from wsaios.config.models import ModelConfig, PoolConfig, model_config, with_backend
+from wsaios.config.model_prefixes import declared_model
+from wsaios.config.models import ModelConfig, PoolConfig
 from wsaios.config.mqtt import MqttConfig, mqtt_config
 from wsaios.config.payloads import PayloadsConfig
 from wsaios.config.plugins import PluginsConfig
@@ -117,7 +118,7 @@ def _models(path: str, section: object) -> dict[str, ModelConfig]:
     models = {}
     for name, table in check_table(path, section).items():
         key = key_path(path, name)
-        models[check_name(key, name)] = model_config(key, with_backend(name, check_table(key, table)))
+        models[check_name(key, name)] = declared_model(key, name, check_table(key, table))
     return models
 
 

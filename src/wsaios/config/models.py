@@ -198,32 +198,6 @@ def backend_in(name: str) -> str | None:
     return next((backend for backend in ON_SERVER if name.startswith(f"{backend}:")), None)
 
 
-def with_backend(name: str, table: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a model's settings with the backend that a name such as ``anthropic:NAME`` implies, unless they have one.
-
-    The prefix is then no part of the name that a server is asked for.
-    """
-    if "backend" in table:
-        return table
-    endpoints = table.get("endpoints")
-    endpoints = endpoints if isinstance(endpoints, list | tuple) else ()
-    names = [
-        table.get("model"),
-        *(endpoint.get("model") for endpoint in endpoints if isinstance(endpoint, Mapping)),
-        name,
-    ]
-    backend = next(filter(None, (backend_in(str(model_name)) for model_name in names)), None)
-    if backend is None:
-        return table
-
-    def without_prefix(settings: Any) -> Any:
-        model = settings.get("model") if isinstance(settings, Mapping) else None
-        return {**settings, "model": name_on_server(model, backend)} if isinstance(model, str) else settings
-
-    plain = {**without_prefix(table), "backend": backend}
-    return plain | {"endpoints": [without_prefix(endpoint) for endpoint in endpoints]} if endpoints else plain
-
-
 def check_key_files(models: Mapping[str, ModelConfig], own: Mapping[str, Any]) -> None:
     """Raise `InvalidInput` if a model names a key file that it does not have in `own`, the tables of the node's file.
 

@@ -45,10 +45,15 @@ class Endpoint(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Serving(msgspec.Struct, frozen=True):
-    """The settings of a model that leave its requests alone, but decide which earlier answers it may take."""
+    """The settings of a model that leave its requests alone, but decide which earlier answers it may take.
+
+    Attributes:
+        other_reading: The fingerprint of the same model on the same servers, under another reading of its declaration.
+    """
 
     endpoints: tuple[Endpoint, ...] = ()
     cache: bool = False
+    other_reading: str | msgspec.UnsetType = msgspec.UNSET
 
     def fingerprints(self) -> tuple[str, ...]:
         """Return what to append to the model's `HandlerSpec.fingerprints`."""

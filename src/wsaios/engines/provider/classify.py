@@ -23,6 +23,8 @@ def _any_of(*patterns: str) -> re.Pattern[str]:
     return re.compile("|".join(patterns), re.IGNORECASE)
 
 
+KEY_REFUSALS: Final = (401, 403)
+"""The statuses with which a server refuses a key that is missing, wrong or expired."""
 _ERRORS_FROM: Final = 400
 _PAYMENT_REQUIRED: Final = 402
 _BY_STATUS: Final = {

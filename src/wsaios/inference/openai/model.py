@@ -16,15 +16,18 @@ from wsaios.inference.formats.model_rules import EFFORT, apply_rules, will_reaso
 from wsaios.inference.formats.requests import plain_request
 from wsaios.inference.openai.adapter import Adapters, Body
 from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of
+from wsaios.inference.openai.api_key import describe_variable
 from wsaios.inference.openai.cut_prompts import CutPrompts
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import CauseOf, Failover, Warn, answered_by, origin_of
 from wsaios.inference.openai.forwarding import Forwarder
 from wsaios.inference.openai.providers import PROVIDERS
+from wsaios.inference.openai.readings import EitherReading
 from wsaios.inference.openai.responses import ResponsesApi
 from wsaios.inference.openai.server import Server, endpoints_of, for_online_calls, server_of
 from wsaios.inference.openai.stream_options import CountedStreams
 from wsaios.inference.openai.streamed_answer import StreamedAnswer
+from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
 
@@ -42,6 +45,9 @@ class OpenAiModel(Backend, Instance):
     """Implements `Model` with one request per generated text, and one per list of texts to embed.
 
     An input that is a whole request is sent to its own URL, whatever `api` is, and its output is the whole response.
+
+    Attributes:
+        as_written: The other reading of an ambiguous declaration, which answers if the server lacks this one.
     """
 
     remote = True
@@ -52,6 +58,7 @@ class OpenAiModel(Backend, Instance):
         self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf, key_function: KeyFunction | None = None
     ) -> None:
         self.key_function = key_function
+        self.as_written: OpenAiModel | None = None
         self.endpoints = endpoints_of(name, config)
         self.names = sorted({str(endpoint.model) for endpoint in self.endpoints})
         self._api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
@@ -67,6 +74,7 @@ class OpenAiModel(Backend, Instance):
         self.adapters = Adapters(name, config, self.endpoints, warn)
         self._cut_prompts = CutPrompts(name, warn)
         self._responses = ResponsesApi(configured=config.responses_api)
+        self._servers: list[Server] = []
         self._client: HttpClient
         self._streams: CountedStreams
         self._forwarder: Forwarder
@@ -81,7 +89,24 @@ class OpenAiModel(Backend, Instance):
 
     async def create(self, _index: int) -> Instance:
         """Return this model. If it computes vectors, it gets a limit on the tokens of a request."""
-        return TokenLimited(self, self._batch_tokens, self.relay) if self.api == "embeddings" else self
+        instance = TokenLimited(self, self._batch_tokens, self.relay) if self.api == "embeddings" else self
+        if (written := self.as_written) is None:
+            return instance
+        written.key_function = self.key_function
+        written.on_allowance = self.on_allowance
+        return EitherReading(instance, await written.create(0), self._may_lack_key, written._report_reading)  # noqa: SLF001
+
+    def _may_lack_key(self) -> bool:
+        """Return whether no key is set, or the declared one may only be in the wrong header for the server."""
+        usual = describe_variable(self._provider.key_variable, "api_key_env")
+        return any(server.lacks_key or server.key_setting != usual for server in self._servers)
+
+    def _report_reading(self) -> None:
+        names = " and ".join(self.names)
+        message = (
+            f"the server takes {names} as written, through OpenAI's API; " + 'set backend = "openai" to settle that'
+        )
+        self._warn(message, model=self._name)
 
     def revision(self) -> Revision:
         """Return the addresses of the servers."""
@@ -99,10 +124,17 @@ class OpenAiModel(Backend, Instance):
 
     def accounts(self) -> list[object]:
         """Return the key and the proxy of each endpoint."""
-        return [(server.key.account, server.proxy) for server in self.servers()]
+        try:
+            return [(server.key.account, server.proxy) for server in self.servers()]
+        except ModelUnavailable:
+            if self.as_written is None:
+                raise
+            return self.as_written.accounts()
 
     def is_portable(self) -> bool:
-        """Return whether the key comes from neither a function nor an address."""
+        """Return whether the key comes from neither a function nor an address, and the settings have one reading."""
+        if self.as_written is not None:
+            return False
         in_address = any(server.key.redact_error(server.base_url) != server.base_url for server in self.servers())
         return self.key_function is None and not in_address
 
@@ -126,15 +158,15 @@ class OpenAiModel(Backend, Instance):
 
     def stores_responses(self) -> bool:
         """Return whether a server is known to have the Responses API."""
-        return self._responses.found
+        return self._responses.found or (self.as_written is not None and self.as_written.stores_responses())
 
     async def load(self) -> None:
         """Create the connection pool, and schedule the health checks. Sends nothing yet."""
         weights = [endpoint.weight for endpoint in self.endpoints]
-        servers = self.servers()
-        for server in servers:
+        self._servers = self.servers()
+        for server in self._servers:
             await server.key.refresh()
-        self._failover = Failover(servers, weights, self._warn, self._cause_of, self._health)
+        self._failover = Failover(self._servers, weights, self._warn, self._cause_of, self._health)
         self._checking = asyncio.create_task(self._failover.checker.run(), name="wsaios-model-health")
         self._client = self._new_client()
         self._streams = CountedStreams(self._client.events)

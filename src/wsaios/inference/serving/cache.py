@@ -32,17 +32,18 @@ class AnswerCache:
 
     Args:
         records: Returns the collection that holds the answers, or None if there is no ledger.
-        model: Returns a fingerprint of the model, its settings and its servers. It may block; the result is kept.
+        scopes: Returns a fingerprint of the model, its settings and its servers, followed by any other under which its
+            answers may be stored. It may block; the result is kept.
         ttl_s: How long an answer is kept.
 
     Attributes:
         hits: The rows that were answered without a call of their own.
     """
 
-    def __init__(self, records: Callable[[], Records | None], model: Callable[[], str], ttl_s: float) -> None:
+    def __init__(self, records: Callable[[], Records | None], scopes: Callable[[], list[str]], ttl_s: float) -> None:
         self._records = records
-        self._find_model = model
-        self._model: str | None = None
+        self._find_scopes = scopes
+        self._scopes: list[str] = []
         self._ttl_s = ttl_s
         self._writer = JsonWriter(MAX_PAYLOAD_BYTES)
         self._in_flight: dict[str, asyncio.Future[Answer | None]] = {}
@@ -54,9 +55,8 @@ class AnswerCache:
         A request that is already in flight is awaited rather than sent again, unless it fails. The input of a `fresh`
         attempt is always sent, and its answer replaces the stored one.
         """
-        if self._model is None:
-            self._model = await asyncio.to_thread(self._find_model)
-        keys = {given.row: _key(self._model, attempts[given.row].tenant, given) for given in inputs}
+        requests = [(attempts[given.row].tenant, given) for given in inputs]
+        keys = dict(zip((given.row for given in inputs), await self._keys(requests), strict=True))
         batches = {key: attempts[row].batch for row, key in keys.items()}
         answers: dict[int, Answer] = {}
         if fresh := [given for given in inputs if attempts[given.row].fresh]:
@@ -94,9 +94,7 @@ class AnswerCache:
         self, inputs: Sequence[ModelInput], tenant: str, *, fresh: bool
     ) -> tuple[list[str], dict[str, ModelOutput]]:
         """Return the key of each input, and unless they are `fresh` the stored answers by key. They count as hits."""
-        if self._model is None:
-            self._model = await asyncio.to_thread(self._find_model)
-        keys = [_key(self._model, tenant, given) for given in inputs]
+        keys = await self._keys([(tenant, given) for given in inputs])
         stored = {} if fresh else await self._find(dict(zip(keys, inputs, strict=True)))
         self.hits += sum(key in stored for key in keys)
         return keys, {key: shared(output) for key, output in stored.items()}
@@ -110,6 +108,18 @@ class AnswerCache:
         if links := [Record(f"{batches[key]}/{key}", b"", expires_us) for key in outputs if batches[key]]:
             writes.insert(0, _put(records.sibling(CACHED_BY_BATCH), links))
         await asyncio.gather(*writes)
+
+    async def _keys(self, requests: Sequence[tuple[str, ModelInput]]) -> list[str]:
+        """Return the key for each tenant's input: that of another scope if an answer is stored there, else its own."""
+        if not self._scopes:
+            self._scopes = await asyncio.to_thread(self._find_scopes)
+        own_scope, *other_scopes = self._scopes
+        keys = [_key(own_scope, *request) for request in requests]
+        for scope in other_scopes:
+            others = [_key(scope, *request) for request in requests]
+            stored = await self._find({key: given for key, (_, given) in zip(others, requests, strict=True)})
+            keys = [other if other in stored else key for key, other in zip(keys, others, strict=True)]
+        return keys
 
     async def _find(self, inputs: Mapping[str, ModelInput]) -> dict[str, ModelOutput]:
         if inputs and (records := self._records()) is not None:

@@ -6,10 +6,13 @@ They are computed when a model is registered, so nothing here imports a model or
 from pathlib import Path
 from typing import Final
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.model_prefixes import other_reading
+from wsaios.config.models import ModelConfig, name_on_server
 from wsaios.inference.openai.failover import endpoint_id
+from wsaios.inference.openai.server import endpoints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
 from wsaios.kernel.reuse import Endpoint, Serving
@@ -35,7 +38,19 @@ def serving_of(model: ServedModel) -> Serving:
         )
         for endpoint in answering.backend.endpoints
     ]
-    return Serving(tuple(endpoints), answering.cache is not None)
+    return Serving(tuple(endpoints), answering.cache is not None, _of_other_reading(model) or UNSET)
+
+
+def _of_other_reading(model: ServedModel) -> str | None:
+    """Return the fingerprint that a model has under the other reading of its declaration, if there is one."""
+    config = other_reading(model.name, model.config)
+    if config is None or model.fallback:
+        return None
+    endpoints = endpoints_of(name_on_server(model.name, config.backend), config)
+    identity = {key: value for key, value in model_identity(model).items() if key not in _ROW_SETTINGS}
+    identity |= {"backend": config.backend, "names": sorted({str(endpoint.model) for endpoint in endpoints})}
+    addresses = sorted({endpoint.base_url.rstrip("/") for endpoint in endpoints})
+    return fingerprint([identity, f"address:{fingerprint(addresses)}"])
 
 
 def _alone(model: ServedModel, name: str | None, base_url: str) -> str:

@@ -6,11 +6,13 @@ resume after a bug fix or a move; they are stored as revisions, and compared whe
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.model_prefixes import other_reading
+from wsaios.config.models import EndpointConfig, ModelConfig, name_on_server
 from wsaios.engines.invoke.code_digest import source_digests
+from wsaios.inference.openai.server import endpoints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.reuse import Serving
 
@@ -80,15 +82,20 @@ def chooses_other_models(before: str, now: str) -> bool:
     return now.startswith(_CHOICE) and before.partition("/")[0] != now.partition("/")[0]
 
 
-def cache_scope(model: ServedModel) -> str:
-    """Return a fingerprint that only models with the same answers share."""
-    if model.backend.remote:
-        shares = [
-            (endpoint.base_url.rstrip("/"), endpoint.model, endpoint.weight) for endpoint in model.backend.endpoints
-        ]
-        return fingerprint([model.backend.api, shares])
-    # Two instances of a class may differ in ways that only their names show.
-    return fingerprint([model.name, model_identity(model), model_revision(model)])
+def cache_scopes(model: ServedModel) -> list[str]:
+    """Return a fingerprint that only models with the same answers share, then that of the other reading, if any."""
+    backend = model.backend
+    if not backend.remote:
+        # Two instances of a class may differ in ways that only their names show.
+        return [fingerprint([model.name, model_identity(model), model_revision(model)])]
+    readings = [backend.endpoints]
+    if (other := other_reading(model.name, model.config)) is not None:
+        readings.append(endpoints_of(name_on_server(model.name, other.backend), other))
+    return [fingerprint([backend.api, _shares(endpoints)]) for endpoints in readings]
+
+
+def _shares(endpoints: Sequence[EndpointConfig]) -> list[object]:
+    return [(endpoint.base_url.rstrip("/"), endpoint.model, endpoint.weight) for endpoint in endpoints]
 
 
 def source_revision(name: str, function: object) -> str | None:

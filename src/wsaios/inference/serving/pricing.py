@@ -6,6 +6,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.config.file import Config
+from wsaios.config.model_prefixes import as_written
 from wsaios.config.models import EndpointConfig, ModelConfig, name_on_server
 from wsaios.config.prices import Price
 from wsaios.inference.formats.model_rules import rules_of
@@ -22,7 +23,8 @@ def own_price(name: str, model: ModelConfig, config: Config) -> Price | None:
     If it has no rate for cache writes, and the model charges more for them, it gets the provider's surcharge.
     """
     known_as = model.model or name_on_server(name, model.backend)
-    price = model.price or config.prices.get(name) or config.prices.get(known_as)
+    written = (as_written(model) or model).model or known_as
+    price = model.price or config.prices.get(name) or config.prices.get(known_as) or config.prices.get(written)
     names = (
         [model.family] if model.family else [endpoint.model or known_as for endpoint in model.endpoints] or [known_as]
     )

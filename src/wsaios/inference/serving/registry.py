@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar, cast
 import msgspec
 
 from wsaios.config.file import Config
+from wsaios.config.model_prefixes import as_written, declared_model, with_backend
 from wsaios.config.models import (
     ANTHROPIC,
     LOCAL_FORM,
@@ -24,7 +25,6 @@ from wsaios.config.models import (
     backend_in,
     model_config,
     name_on_server,
-    with_backend,
 )
 from wsaios.config.prices import Price, all_in_dollars, check_one_currency
 from wsaios.config.schema_file import read_schema
@@ -41,7 +41,7 @@ from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.conversations import Conversations
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.inference.serving.identity import cache_scope
+from wsaios.inference.serving.identity import cache_scopes
 from wsaios.inference.serving.pricing import own_price, provider_price, why_unpriced
 from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.system_one.model import SystemOneModel
@@ -90,9 +90,12 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
         options = {"model": _local_name(name), **options}
     if backend == OPENAI:
         backend = backend_in(name) or OPENAI
-    options = dict(with_backend(name, options) if backend is None else options)
+    options = dict(options)
     if backend is None:
-        backend = options.pop("backend", OPENAI)
+        key_function = _take_key_function(with_backend(name, options).get("backend", OPENAI), options)
+        # In code, the prefix of the model's own name has always chosen the backend.
+        is_certain = backend_in(name) not in {None, OPENAI}
+        return declared_model("", name, with_backend(name, options) if is_certain else options), key_function
     key_function = _take_key_function(backend, options)
     if isinstance(backend, str):
         return model_config("", {"backend": backend, **options}), key_function
@@ -220,7 +223,7 @@ class Models:
         """Create a model from `completed` settings, without adding it."""
         backend = self._backend(name, config, source)
         pool = Pool(name, config, backend.create, self._budget, self._log.warning)
-        cache = AnswerCache(self._answers, lambda: cache_scope(model), config.cache_ttl_s) if config.cache else None
+        cache = AnswerCache(self._answers, lambda: cache_scopes(model), config.cache_ttl_s) if config.cache else None
         stored = StoredResponses(self._answers)
         conversations = Conversations(self._memory, config.conversation_memory_s)
         model: ServedModel = ServedModel(
@@ -302,7 +305,10 @@ class Models:
         if config.backend in ON_SERVER:
             kind = _SERVER_BACKENDS[config.backend]
             key_function = cast("KeyFunction | None", source)
-            return kind(name_on_server(name, config.backend), config, self._log.warning, cause_of, key_function)
+            backend = kind(name_on_server(name, config.backend), config, self._log.warning, cause_of, key_function)
+            if (written := as_written(config)) is not None:
+                backend.as_written = OpenAiModel(name_on_server(name, OPENAI), written, self._log.warning, cause_of)
+            return backend
         if config.backend == TRANSFORMERS:
             return TransformersBackend(name, config, self.config.folder)
         return CustomBackend(name, config, self.config.folder, source)

@@ -33,6 +33,8 @@ class Origins:
         sets = reads.asked(FactsOf(ENDPOINT_SETS)).facts if self._alone else ()
         related = {model for model, members in sets if not self._listed.isdisjoint(members)}
         self._others = (related | self._alone.keys()) - {scope.model}
+        if scope.serving.other_reading:
+            self._others.add(scope.serving.other_reading)
         self.aliases: dict[str, dict[str, str]] = {}
 
     def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:
@@ -49,9 +51,10 @@ class Origins:
         origin = (self._jobs[other.job] if ended is None else ended.origin) or Origin()
         if origin.shared and own.occurrence and not self._scope.serving.cache:
             return None  # it may be a copy of the answer to the first of the equal rows
+        is_other_reading = self.aliases[own.digest].get(other.digest) == self._scope.serving.other_reading
+        if is_other_reading or (not origin.endpoint and other.digest == own.digest):
+            return other
         if not origin.endpoint:
-            if other.digest == own.digest:
-                return other
             if (only := self._alone.get(self.aliases[own.digest][other.digest])) is None:
                 return None  # an earlier release did not record which of several endpoints answered
             origin = replace(origin, endpoint=only)
