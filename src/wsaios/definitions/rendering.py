@@ -16,11 +16,14 @@ from wsaios.definitions.template import path_from, template_of, value_of
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.views import PARTIAL_TEXT
 
 RESULT: Final = "result"
 """The name under which the template of a later stage finds the previous answer."""
 ARGUMENTS: Final = "$arguments"
 """The reserved column that `row_with_arguments` and `unreadable_row` add."""
+PARTIAL: Final = "$partial"
+"""The reserved column that marks a row whose text lacks a part of its document."""
 UNREADABLE: Final = "unreadable_row"
 """The code of the error with which an `unreadable_row` fails."""
 _MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "text", "url", "body"})
@@ -71,9 +74,11 @@ def render_row(
 
 
 def template_warning(definition: BatchDefinition, stored: bytes) -> str:
-    """Return the `Template.warning` of a stored row; empty if its batch has no template."""
+    """Return a stored row's `prompt_warning`: that its text is partial, or else its `Template.warning`."""
     with suppress(InvalidInput):
         row = decode_row(split_stored(stored)[0])
+        if row.get(PARTIAL) is True:
+            return PARTIAL_TEXT
         if why_unreadable(row) is None and definition.prompt is not None:
             return template_of(definition.prompt).warning(row)
     return ""
@@ -173,7 +178,7 @@ def why_unreadable(row: Mapping[str, Any]) -> str | None:
 
 def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the input's columns in a stored row."""
-    return {name: value for name, value in row.items() if name != ARGUMENTS}
+    return {name: value for name, value in row.items() if name not in {ARGUMENTS, PARTIAL}}
 
 
 def _embeds(definition: BatchDefinition, spec: HandlerSpec | None) -> bool:

@@ -180,7 +180,8 @@ class RowResult(msgspec.Struct, frozen=True):
         thinking: As in `Status`.
         model: In a batch with a cheap model, the one of the two whose answer the row has; otherwise empty.
         prompt_warning: ``"cut"`` if the server read only a part of the prompt, ``"blank"`` if the row had no text for
-            it, ``"incomplete"`` if a placeholder was null, and otherwise empty. Only `BatchRowsOf` gives the last two.
+            it, ``"incomplete"`` if a placeholder was null, ``"partial"`` if its text lacks a part of its document,
+            and otherwise empty. Only `BatchRowsOf` gives the last three.
         handler: In a batch with several stages, the one at which the row ended without a result; otherwise empty.
     """
 
@@ -201,6 +202,7 @@ class RowResult(msgspec.Struct, frozen=True):
 BLANK_PROMPT: Final = "blank"
 NULL_IN_PROMPT: Final = "incomplete"
 CUT_PROMPT: Final = "cut"
+PARTIAL_TEXT: Final = "partial"
 
 
 class RunView(msgspec.Struct, frozen=True):

@@ -67,6 +67,7 @@ def detect_encoding(chunks: Iterable[bytes], source: str, findings: Findings) ->
     text = invalid[0].decode(encoding, "replace")
     start = max(0, next(_NON_ASCII.finditer(text)).start() - 10)
     example = text[start : start + 30]
+    findings.guessed_encoding = (encoding, example)
     findings.add(
         "encoding", f"read as {encoding}, as in {example!r}; if that is wrong, add " + option("encoding", ANY_VALUE)
     )

@@ -11,6 +11,7 @@ from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.kernel.views import amount
 from wsaios.tables.content import Content, OnBytes
+from wsaios.tables.file_notes import encoding_notes, file_list
 from wsaios.tables.formats.rows import Kind, Row
 from wsaios.tables.options import TableOptions
 from wsaios.tables.source import InputTable, Source
@@ -40,6 +41,7 @@ class JoinedTable(InputTable):
     ) -> None:
         """Detect how each part is written. Raises as `Table` does."""
         self._sizes = [part.size_bytes for part in parts]
+        self._empty: set[str] = set()
         most_bytes = source.max_bytes and source.max_bytes // len(parts)
         # A sheet's name, for example, is for those of the files that have sheets.
         self._parts = [
@@ -68,15 +70,21 @@ class JoinedTable(InputTable):
 
     @property
     def notes(self) -> list[str]:
-        """What was detected or skipped so far. A topic is shown only for the first part that has it."""
+        """What was detected or skipped so far. Apart from a guessed encoding, a topic is shown for one part only."""
         counts = Counter[str]()
         first = dict[str, str]()
+        guesses = {part.name: guess for part in self._parts if (guess := part.findings.guessed_encoding)}
         for part in self._parts:
             for topic, note in part.findings.notes.items():
-                counts[topic] += 1
-                first.setdefault(topic, f"{part.name}: " + note)
+                if topic != "encoding" or part.name not in guesses:
+                    counts[topic] += 1
+                    first.setdefault(topic, f"{part.name}: " + note)
         others = {topic: f" (and in {amount(count - 1, 'other file')})" for topic, count in counts.items() if count > 1}
-        return [*(note + others.get(topic, "") for topic, note in first.items()), *super().notes]
+        own = list(encoding_notes(guesses))
+        if self._empty:
+            own.append(f"no rows in {amount(len(self._empty), 'file')}: {file_list(sorted(map(repr, self._empty)))}")
+        of_parts = [note + others.get(topic, "") for topic, note in first.items()]
+        return [*of_parts, *(f"{self.name}: " + note for note in own), *super().notes]
 
     def reading(self) -> dict[str, Any] | None:
         """Return what decides the rows apart from the content, once they have been read."""
@@ -87,10 +95,13 @@ class JoinedTable(InputTable):
         """Yield the rows of all parts."""
         number = read_bytes = 0
         for part, size_bytes in zip(self._parts, self._sizes, strict=True):
+            rows_before = number
             for row in part.all_rows():
                 number += 1
                 values = {(f"input_{name}" if name == FILE_COLUMN else name): cell for name, cell in row.values.items()}
                 yield replace(row, number=number, values={FILE_COLUMN: part.name, **values}, file=part.name)
+            if number == rows_before:
+                self._empty.add(part.name)
             if on_bytes is not None:
                 on_bytes(read_bytes := read_bytes + size_bytes)
 

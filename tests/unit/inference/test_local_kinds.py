@@ -111,4 +111,4 @@ def test_the_completions_api_gets_logprobs_in_its_own_shape():
 def test_attachments_are_refused_before_a_batch_starts(tmp_path):
     model = SimpleNamespace(backend=backend_of(tmp_path, "Qwen2ForCausalLM"), embeds=False)
     with pytest.raises(InvalidInput, match="attach: a local Hugging Face model reads only text"):
-        prompts_of(BatchOptions(prompt="Describe it"), model, attaches=True)
+        prompts_of(BatchOptions(prompt="Describe it"), model, attaches="attach")

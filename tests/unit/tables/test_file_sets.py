@@ -10,7 +10,7 @@ import pytest
 
 from tests.doubles.documents import pdf
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.tables.files import document_text
+from wsaios.tables.documents import document
 from wsaios.tables.files.addresses import without_credentials
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.options import TableOptions
@@ -37,29 +37,29 @@ def column(table, name):
 
 
 def word():
-    document = docx.Document()
-    document.add_paragraph("Before")
-    cells = document.add_table(1, 3).rows[0].cells
+    written = docx.Document()
+    written.add_paragraph("Before")
+    cells = written.add_table(1, 3).rows[0].cells
     cells[0].merge(cells[1]).text, cells[2].text = "Tea", "5"
-    paragraph = document.add_paragraph("Af")
+    paragraph = written.add_paragraph("Af")
     inserted = paragraph.add_run("ter").element
     paragraph._element.append(tracked := docx.oxml.OxmlElement("w:ins"))  # noqa: SLF001
     tracked.append(inserted)
-    document.save(stream := io.BytesIO())
+    written.save(stream := io.BytesIO())
     return stream.getvalue()
 
 
 def word_with_note(kind):
-    document = docx.Document()
+    written = docx.Document()
     reference = docx.oxml.OxmlElement(f"w:{kind}Reference", {docx.oxml.ns.qn("w:id"): "2"})
-    document.add_paragraph().add_run("Paid").element.append(reference)
+    written.add_paragraph().add_run("Paid").element.append(reference)
     notes = (
         f'<w:{kind} w:id="0"><w:p/></w:{kind}><w:{kind} w:id="2"><w:p><w:r><w:t>In part.</w:t></w:r></w:p></w:{kind}>'
     )
     xml = f"<w:{kind}s {docx.oxml.ns.nsdecls('w')}>{notes}</w:{kind}s>".encode()
     part = docx.opc.part.Part(docx.opc.packuri.PackURI(f"/word/{kind}s.xml"), "application/xml", xml)
-    document.part.relate_to(part, getattr(docx.opc.constants.RELATIONSHIP_TYPE, f"{kind.upper()}S"))
-    document.save(stream := io.BytesIO())
+    written.part.relate_to(part, getattr(docx.opc.constants.RELATIONSHIP_TYPE, f"{kind.upper()}S"))
+    written.save(stream := io.BytesIO())
     return stream.getvalue()
 
 
@@ -123,7 +123,7 @@ def test_a_document_gives_its_text(name, content, text):
         ("a.docx", b"text", "not a readable Word"),
         ("a.txt", b" \n", "has no text"),
         ("a.bin", bytes(range(256)), "not"),
-        ("a.png", b"", "attach"),
+        ("a.png", b"", "an image has no text"),
         ("a.doc", b"", "save it as"),
     ],
     ids=lambda each: each if isinstance(each, str) else "",
@@ -136,13 +136,13 @@ def test_a_document_without_text_is_a_failed_row(name, content, reason):
 
 
 def test_a_document_that_is_too_large_as_stored_or_unpacked_fails(monkeypatch):
-    monkeypatch.setattr(document_text, "MAX_DOCUMENT_BYTES", 5000)
+    monkeypatch.setattr(document, "MAX_DOCUMENT_BYTES", 5000)
     with zipfile.ZipFile(packed := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("word/document.xml", " " * 6000)
     long = "x" * 6000
     write({"a.txt": long, "b.md.gz": gzip.compress(long.encode()), "c.docx": packed.getvalue(), "d.pdf": pdf(long)})
     write({"e.pdf": pdf(long, in_forms=True)})
-    assert [row.failure for row in opened(".").rows()] == [document_text.TOO_LARGE] * 5
+    assert [row.failure for row in opened(".").rows()] == [document.TOO_LARGE] * 5
 
 
 def test_a_single_text_file_has_a_row_for_each_line_unless_it_is_called_a_document():
@@ -176,7 +176,7 @@ def test_text_files_are_tables_if_they_have_the_wanted_columns():
 @pytest.mark.parametrize(
     "named, options, reason",
     [
-        ("in", {}, r'both tables.*"\*\.csv" or "\*\.txt"'),
+        ("in", {}, r'both tables.*keep all documents, add format="documents".*"\*\.csv"'),
         ("in/*.pdf", {}, "no file matches"),
         (("in/a.csv", "in/c.csv"), {}, "c.csv: no such file"),
         ("empty", {}, "no files to read; skipped 1 file"),

@@ -38,6 +38,7 @@ _LABELS: Final = {
     "template": "the prompt template",
     "then_prompts": option("then_prompt"),
     "attach": option("attach"),
+    "attach_scans": option("attach_scans"),
     "attachments": "the attached files",
     "system": option("system"),
     "params": option("params"),
@@ -69,6 +70,8 @@ def describe_change(plan: BatchPlan, earlier: BatchView) -> str | None:
     """Say how the plan differs from an earlier batch; None if no difference is recorded."""
     names = differences(plan.meta(), earlier.meta)
     before = dict(earlier.meta.get("revisions", {}))
+    if "attach_scans" in names:
+        names = [name for name in names if name not in {"attach", "attachments"}]  # they follow from it
     if "schema" in names:
         before.pop(SCHEMA_FIELDS, None)  # the order is compared only for the same fields
     if any(has_moved(before.get(name, now), now) for name, now in plan.revisions.items() if name.startswith(MODEL)):

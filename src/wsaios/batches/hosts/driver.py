@@ -10,19 +10,20 @@ from typing import Any, Final, Literal, Protocol
 
 from msgspec.structs import replace
 
+from wsaios.batches.costs.changed_texts import ChangedTexts
 from wsaios.batches.costs.changes import describe_change, describe_cost, is_moved, is_same_request, may_continue
 from wsaios.batches.costs.repricing import describe_repricing
 from wsaios.batches.costs.reusable_rows import answered_rows_on
 from wsaios.batches.hosts.cascade_progress import CascadeProgress
 from wsaios.batches.hosts.provider_progress import ProviderProgress
-from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.plan.planner import TEXTS, BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.supplied import Supplied
 from wsaios.batches.results.error_counts import one_line
 from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of, operator_caps, pauses
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler, WrongVersion
-from wsaios.kernel.ids import encode
+from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.record import Record, RecordChange
@@ -162,6 +163,7 @@ class BatchDriver:
         before: The rows that had finished when this run began.
         spent: What the batch has used, including its earlier runs.
         stopped: Why the batch stopped by itself, in the terms of the request's options.
+        keeps_earlier_texts: Whether `start` has given the plan's documents the texts of the batch that it continues.
     """
 
     def __init__(
@@ -179,6 +181,8 @@ class BatchDriver:
         self.before = 0
         self.spent = NOTHING
         self.stopped: Stop | None = None
+        self.keeps_earlier_texts = False
+        self._changed_texts: ChangedTexts | None = None
         self._kept_caps: dict[str, Any] = {}
 
     async def find(self, is_own_file: Callable[[Batch], bool] = lambda _: False) -> FoundBatch | None:
@@ -192,7 +196,10 @@ class BatchDriver:
             continues, note = may_continue(plan, stored.batch, own_file=is_own_file(stored.batch))
             if note is not None:
                 self._listener.note(note)
-            if continues:
+            if not continues:
+                continue
+            self._changed_texts = await ChangedTexts.since(plan, self._host.ask, stored.batch.id, stored.batch.meta)
+            if self._changed_texts is None or not self._changed_texts.can_ask_again:
                 self._key = key
                 return stored
         return None
@@ -210,6 +217,8 @@ class BatchDriver:
         """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for."""
         plan = self._plan
         ended = {} if stored is None else stored.batch.ended
+        if stored is None and not plan.request.fresh:
+            await self._announce_changed_texts(earlier)
         if earlier is None or (stored is not None and encode(stored.batch.id, "batch") == earlier.id):
             return
         if (change := describe_change(plan, earlier)) is not None:
@@ -224,10 +233,21 @@ class BatchDriver:
                 return
         self._listener.note(describe_cost(plan, reused, max(0, plan.checked.rows - reused - failed)))
 
+    async def _announce_changed_texts(self, earlier: BatchView | None) -> None:
+        """Name the documents that are asked again because they are read differently, also if the folder has changed."""
+        changes = self._changed_texts
+        if changes is None and earlier is not None and TEXTS not in earlier.meta:
+            changes = await ChangedTexts.since(self._plan, self._host.ask, decode(earlier.id, "batch"), earlier.meta)
+        if changes is not None and changes.can_ask_again:
+            changes.note_asking_again()
+
     async def start(self, stored: FoundBatch | None) -> Batch:
         """Resume the batch that `find` returned, or submit a new one, and return it."""
         plan = self._plan
         accepted = None
+        if stored is not None and self._changed_texts is not None:
+            self._changed_texts.keep_earlier()
+            self.keeps_earlier_texts = True
         if stored is None:
             if plan.request.resume:
                 self._listener.note("there is nothing to resume; starting the batch")

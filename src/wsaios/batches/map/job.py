@@ -21,7 +21,7 @@ from wsaios.batches.progress.displays import SilentProgress, progress_for
 from wsaios.batches.progress.notebook import NotebookProgress, notebook_progress
 from wsaios.batches.results.error_counts import one_line
 from wsaios.batches.results.kept_columns import typed_rows
-from wsaios.batches.results.tally import label_lines, warning_lines
+from wsaios.batches.results.tally import label_lines, too_long_lines, warning_lines
 from wsaios.batches.trial.report import trial_lines
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
@@ -161,6 +161,8 @@ class MapJob:
             stored = await driver.find()
             await driver.announce(stored, await self._previous(host))
             batch = await driver.start(stored)
+        if driver.keeps_earlier_texts:
+            self._frame = DictRows(typed_rows(self.plan.table, self.plan.checked.rows))
         await driver.follow(batch)
         await self._results.read(self.plan, host.ask, batch.id, self.listener, self._frame)
         if driver.stopped is None:
@@ -228,6 +230,8 @@ class MapJob:
             yield f"truncated: {count} may be incomplete (token limit or unknown finish reason)"
         if succeeded < rows:
             yield f"first error: {one_line(next(filter(None, results.errors)))}"
+        yield from too_long_lines(results.tally.too_long)
+        if rows - succeeded > len(self.plan.table.findings.failed_rows) + results.tally.too_long:
             yield "to run the failed rows again, add retry_failed=True"
         if driver.before >= rows:
             yield describe_no_work(self.plan.request, at_provider=bool(driver.provider.batches))

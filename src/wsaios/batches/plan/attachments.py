@@ -22,20 +22,13 @@ from wsaios.definitions.template import decoded
 from wsaios.kernel.blobs import RAISE_LIMIT, Blob, reference
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.tables.documents.media import PDF, media_type
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.rows import Findings, Row
 
 RUNNING_WITH_ATTACHMENTS: Final = 16
 """The default number of calls at once, since each holds its files in memory."""
-_PDF: Final = "application/pdf"
 _UNNAMED_PDF: Final = "document.pdf"
-_SIGNATURES: Final = {
-    "image/jpeg": re.compile(rb"\xff\xd8\xff"),
-    "image/png": re.compile(rb"\x89PNG\r\n\x1a\n"),
-    "image/gif": re.compile(rb"GIF8[79]a"),
-    "image/webp": re.compile(rb"RIFF....WEBP", re.DOTALL),
-    _PDF: re.compile(rb"\s*%PDF-"),
-}
 _URL: Final = re.compile(r"(?!file:)[a-z][a-z0-9+.-]+://", re.IGNORECASE)
 _DATA_URL: Final = re.compile(r"data:[^,]{0,200};base64,")
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/]{16,}={0,2}")
@@ -96,14 +89,7 @@ class Attachments:
             if findings is not None and "unattached" not in findings.notes:
                 findings.add("unattached", f"a row without an attachment is sent as text alone, first in {row.place}")
             return arguments
-        messages = [*(arguments.get("messages") or [{"role": "user", "content": arguments.get("prompt")}])]
-        last = max((at for at, message in enumerate(messages) if message["role"] == "user"), default=None)
-        if last is None:
-            raise InputError(self._source, row.place, "the conversation has no message of the user to attach to")
-        content = messages[last].get("content") or []
-        before = content if isinstance(content, list) else [{"type": "text", "text": content}]
-        messages[last] = messages[last] | {"content": [*before, *parts]}
-        return {name: value for name, value in arguments.items() if name != "prompt"} | {"messages": messages}
+        return with_parts(arguments, parts, self._source, row)
 
     def without_content(self, values: dict[str, Any]) -> dict[str, Any]:
         """Return a row's values to store, in which the attached columns keep only their paths and URLs."""
@@ -205,7 +191,7 @@ class Attachments:
                 self._files[source] = self._checked(str(source), self.read(source))
             content = self._files[source]
             name = source.name.encode(errors="replace").decode() if with_name else _UNNAMED_PDF
-        return _content_part(reference(*content), name if content.kind == _PDF else None)
+        return _content_part(reference(*content), name if content.kind == PDF else None)
 
     def read(self, path: Path) -> bytes:
         """Return the content of a file that `locate` has found. Raises `InvalidInput`."""
@@ -221,7 +207,7 @@ class Attachments:
 
     def _checked(self, what: str, data: bytes) -> _Content:
         self.check_size(what, len(data))
-        kind = _media_type(data)
+        kind = media_type(data)
         if kind is None:
             raise InvalidInput(what, "is not a JPEG, PNG, GIF, WebP or PDF file; convert it" if data else "is empty")
         return _Content(Blob.of(data).name, kind)
@@ -231,6 +217,18 @@ class Attachments:
         if (encoded := size_bytes * 4 // 3) > self._limit_bytes:
             sizes = f"{encoded:,} bytes in base64, and a request may have {self._limit_bytes:,}"
             raise InvalidInput(what, f"has {sizes}; {RAISE_LIMIT}")
+
+
+def with_parts(arguments: dict[str, Any], parts: list[dict[str, Any]], source: str, row: Row) -> dict[str, Any]:
+    """Return a row's arguments with these parts at the end of the last message of the user."""
+    messages = [*(arguments.get("messages") or [{"role": "user", "content": arguments.get("prompt")}])]
+    last = max((at for at, message in enumerate(messages) if message["role"] == "user"), default=None)
+    if last is None:
+        raise InputError(source, row.place, "the conversation has no message of the user to attach to")
+    content = messages[last].get("content") or []
+    before = content if isinstance(content, list) else [{"type": "text", "text": content}]
+    messages[last] = messages[last] | {"content": [*before, *parts]}
+    return {name: value for name, value in arguments.items() if name != "prompt"} | {"messages": messages}
 
 
 def with_image_bytes(cell: Any) -> Any:
@@ -265,10 +263,6 @@ def _content_part(url: str, pdf_name: str | None) -> dict[str, Any]:
     return {"type": "file", "file": {"filename": pdf_name, "file_data": url}}
 
 
-def _media_type(data: bytes) -> str | None:
-    return next((kind for kind, signature in _SIGNATURES.items() if signature.match(data)), None)
-
-
 def _inline_content(text: str) -> bytes | None:
     """Decode a data URL, or the base64 in which readers give bytes. Return None for text that can be a path."""
     head = _DATA_URL.match(text)
@@ -280,7 +274,7 @@ def _inline_content(text: str) -> bytes | None:
         if head is None:
             return None
         raise InvalidInput("the data URL", "is not valid base64") from None
-    return data if head is not None or len(text) > _MAX_PATH_CHARS or _media_type(data) else None
+    return data if head is not None or len(text) > _MAX_PATH_CHARS or media_type(data) else None
 
 
 def _without_content(cell: object) -> object:

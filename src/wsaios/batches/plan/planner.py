@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.batches.plan.attachments import Attachments
+from wsaios.batches.plan.documents import DocumentAttachments, document_use
 from wsaios.batches.plan.handlers import (
     add_callee,
     add_cheap_model,
@@ -66,12 +67,16 @@ from wsaios.registry.handler_info import DESCRIBED
 from wsaios.registry.registry import Registry
 from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
 from wsaios.tables.content import OnBytes
+from wsaios.tables.files.documents import DocumentTable
+from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
 from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.source import InputTable, Source
 
 PROMPT_OPTIONS: Final = ("prompt", "system", "params", "schema", "labels")
+TEXTS: Final = "texts"
+"""Where a batch's metadata has `BatchPlan.texts_digest`."""
 
 
 class BatchPlan(msgspec.Struct, frozen=True):
@@ -90,6 +95,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         trial: the sample, to which `table` is restricted, and the expected answers; None without either.
         shared_key: like `key`, but equal with and without a running scheduler, which does not tell a model's
             settings. None if the batch has no model.
+        texts_digest: identifies the texts that were read from documents; None if the batch uses none.
     """
 
     request: BatchRequest
@@ -108,6 +114,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     warn: Callable[[str], None] = lambda _: None
     trial: Trial | None = None
     shared_key: str | None = None
+    texts_digest: str | None = None
 
     @property
     def numbers(self) -> Sequence[int]:
@@ -209,6 +216,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             **({} if self.shared_key is None else {SHARED_KEY: self.shared_key}),
             **({} if files is None else {"input": str(self.file.path), "out": str(files.results)}),
             "digest": self.checked.digest,
+            **({} if self.texts_digest is None else {TEXTS: self.texts_digest}),
             "reading": self.table.reading(),
             "wanted": list(self.table.wanted),
             "map": dict(self.intake.mapping.pairs),
@@ -226,6 +234,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
             **({RESULT_TYPE: msgspec.to_builtins(self.layout.answer)} if self._type_is_in_settings else {}),
             **({"attach": list(request.attach)} if request.attach else {}),
+            **({"attach_scans": True} if request.attach_scans else {}),
             **({PROMPT_START: request.prompt[: 2 * PROMPT_START_LENGTH]} if request.attach and request.prompt else {}),
             **({METHOD: method} if (method := self._method()) else {}),
             **({"cheap": request.identity(BatchOptions)} if request.cheap_model else {}),
@@ -337,12 +346,15 @@ def prepare(
     then_prompts = stage_prompts(request.then_prompt or (), request.then)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
     request, wanted = _with_own_ids(request, file, wanted)
-    attachments = given.attachments or _attachments(request, file, folder, models)
     wanted = tuple(dict.fromkeys((*wanted, *request.attach)))
+    if isinstance(file, FileSet):
+        file.prepare_for(document_use(request, prompts, models.config.payloads.model_bytes))
     on_size(file.size_bytes)
     only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
     only_wanted = only_wanted and not request.store_columns
     table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
+    prompt_columns = wanted_columns(columns, None, required, accepted, prompts)
+    attachments = given.attachments or _attachments(request, file, table, folder, models, prompt_columns)
     schema = result_schema(request.stages, prompts, models.served)
     try:
         intake = RowSelection(
@@ -407,6 +419,7 @@ def prepare(
         on_note,
         trial,
         shared_key,
+        table.texts_digest(table.only or range(1, checked.rows + 1)) if isinstance(table, DocumentTable) else None,
     )
 
 
@@ -507,18 +520,27 @@ def _prompts(request: BatchRequest, models: Models, lines: RequestLines | None) 
     if request.model is not None:
         model = models.served.get(request.model)
         cheap = models.served.get(request.cheap_model or "")
-        attaches = bool(request.attach)
+        attaches = request.attach_option
         mapped = bool(request.mapping)
         return prompts_of(request, model, attaches=attaches, mapped=mapped, lines=lines, cheap=cheap)
     if request.attach:
-        raise no_effect("attach", f"applies only to a model, and {request.callee} is not one")
+        raise no_effect(request.attach_option, f"applies only to a model, and {request.callee} is not one")
     return None
 
 
-def _attachments(request: BatchRequest, file: Source, folder: Path, models: Models) -> Attachments | None:
+def _attachments(
+    request: BatchRequest, file: Source, table: InputTable, folder: Path, models: Models, prompt_columns: Sequence[str]
+) -> Attachments | None:
     if not request.attach:
         return None
-    return Attachments(request.attach, file.name, file.attachment_folders(folder), models.config.payloads.model_bytes)
+    folders = file.attachment_folders(folder)
+    limit_bytes = models.config.payloads.model_bytes
+    if isinstance(table, DocumentTable) and table.attaches_files:
+        return DocumentAttachments(table, request.attach, folders, limit_bytes, prompt_columns)
+    if request.attach_scans:
+        remedy = "for a column of paths, use " + option("attach", "COLUMN")
+        raise no_effect("attach_scans", f"applies only to documents, and {file.name} is read as a table; " + remedy)
+    return Attachments(request.attach, file.name, folders, limit_bytes)
 
 
 def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:

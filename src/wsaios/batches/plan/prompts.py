@@ -18,14 +18,15 @@ def prompts_of(
     options: BatchOptions,
     model: ServedModel | None,
     *,
-    attaches: bool = False,
+    attaches: str = "",
     mapped: bool = False,
     lines: RequestLines | None = None,
     cheap: ServedModel | None = None,
 ) -> Prompts | None:
     """Return how rows become arguments for `model`, which is None for a built-in one; None to pass them unchanged.
 
-    `options` have been validated. `attaches` says that rows have attachments, and `mapped` that columns are mapped.
+    `options` have been validated. `attaches` is the option that gives rows attachments, if any does.
+    `mapped` says that columns are mapped.
     `cheap` is the cheap model, if the batch has one that is not built in.
 
     Raises:
@@ -33,7 +34,9 @@ def prompts_of(
     """
     # Rows with attachments differ even if their text does not.
     template = (
-        None if options.prompt is None else Template.parse(options.prompt, option("prompt"), allow_constant=attaches)
+        None
+        if options.prompt is None
+        else Template.parse(options.prompt, option("prompt"), allow_constant=bool(attaches))
     )
     if template is not None and mapped:
         reason = "cannot be combined with a template, whose placeholders name the columns"
@@ -47,10 +50,11 @@ def prompts_of(
         ("system", "system text"),
         ("labels", "labels"),
         ("schema", "schema"),
-        ("attach", "attachments"),
     ):
-        if embeds and (attaches if name == "attach" else getattr(options, name) is not None):
+        if embeds and getattr(options, name) is not None:
             raise no_effect(name, f"an embedding model takes no {what}")
+    if embeds and attaches:
+        raise no_effect(attaches, "an embedding model takes no attachments")
     if model is None:
         if lines is not None:
             raise InvalidInput(option("model"), "the built-in model cannot answer a file in the OpenAI Batch format")
@@ -58,12 +62,12 @@ def prompts_of(
             raise no_effect("params", "the built-in model takes no parameters")
         return None if template is None else Prompts(embeds=True, template=template)
     if attaches and model.backend.text_only:
-        raise no_effect("attach", "a local Hugging Face model reads only text; use a model on a server")
+        raise no_effect(attaches, "a local Hugging Face model reads only text; use a model on a server")
     max_labels = {
         served.name: served.backend.max_labels for served in (model, cheap) if served and served.backend.max_labels
     }
     if attaches and max_labels:
-        raise refusal(option("attach"), min(max_labels), "reads only text")
+        raise refusal(option(attaches), min(max_labels), "reads only text")
     model.backend.check_params(option("params"), shared.get("params", {}))
     # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
     limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"

@@ -38,6 +38,7 @@ from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL
+from wsaios.tables.files.documents import PATH_COLUMN
 from wsaios.tables.options import TableOptions
 
 _MAX_RATE: Final = 1e10
@@ -75,6 +76,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     handler: Annotated[str | None, Rule(identity=True)] = None
     model: Annotated[str | None, Rule(_model, identity=True)] = None
     attach: Annotated[tuple[str, ...], Rule(_names, identity=True)] = ()
+    attach_scans: Annotated[bool, Rule(identity=True)] = False
     mapping: Annotated[dict[str, str], Rule(identity=True)] = msgspec.field(default_factory=dict)
     limit: Annotated[int | None, Rule(integer(1, MAX_ROWS), identity=True)] = None
     lane: Annotated[str | None, Rule(check_name, identity=True)] = None
@@ -112,6 +114,13 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     def callee(self) -> str:
         """The handler's name in the ledger."""
         return self.handler if self.handler is not None else f"{MODEL}{self.model}"
+
+    @property
+    def attach_option(self) -> str:
+        """The name of the option that gives the rows attachments, or "". `attach_scans` also sets `attach`."""
+        if self.attach_scans:
+            return "attach_scans"
+        return "attach" if self.attach else ""
 
     @property
     def overwrites(self) -> bool:
@@ -182,7 +191,13 @@ def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
         if labels is not None:
             raise InvalidInput(field, "give either " + option("labels") + " or " + field, code="conflict")
         given["labels"] = read_labels(text(field, file), folder)
-    return BatchRequest(**check_options(given, BatchRequest))
+    request = BatchRequest(**check_options(given, BatchRequest))
+    if not request.attach_scans:
+        return request
+    if request.attach:
+        reason = "it sends only the scans as files, and " + option("attach") + " all; give only one of them"
+        raise InvalidInput(option("attach_scans"), reason, code="conflict")
+    return msgspec.structs.replace(request, attach=(PATH_COLUMN,))
 
 
 def check_combination(request: BatchRequest) -> None:
@@ -220,4 +235,5 @@ def _read_prompt(file: object, folder: Path, options: Mapping[str, Any]) -> str:
     except OSError as error:
         raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
     # Editors end a file with a line break that is not meant as part of the prompt.
-    return Template.parse(content.removesuffix("\n"), field, allow_constant=bool(options.get("attach"))).text
+    attaches = bool(options.get("attach") or options.get("attach_scans"))
+    return Template.parse(content.removesuffix("\n"), field, allow_constant=attaches).text

@@ -12,6 +12,7 @@ from wsaios.batches.results.tally import Tally
 from wsaios.batches.trial.report import TrialResults
 from wsaios.batches.trial.trial import sample_in, trial_in
 from wsaios.definitions.labels import labels_in
+from wsaios.engines.provider.classify import exceeds_context
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import Forbidden, WrongVersion
 from wsaios.kernel.ids import decode, encode
@@ -37,7 +38,7 @@ class ResultRow(msgspec.Struct, frozen=True, gc=False):
     Attributes:
         number: Its number in the input, which in a sample differs from that in the batch.
         outcome: What the ledger has about it.
-        warning: ``blank``, ``incomplete`` or ``cut`` if its prompt was, and otherwise empty.
+        warning: ``blank``, ``incomplete``, ``partial`` or ``cut`` if its prompt was, and otherwise empty.
         correct: Whether its result is the expected one; None if none is expected, or if it has not finished.
         input_id, inputs: Its id and its columns, if the reader was asked for them.
     """
@@ -148,6 +149,8 @@ class ResultReader:
         if warning := (self._warnings and self._warnings.get(number)) or outcome.prompt_warning:
             tally.warnings[warning] += 1
         tally.truncated += outcome.truncated
+        if outcome.failure is not None:
+            tally.too_long += exceeds_context(outcome.failure.message)
         if (tally.labels is not None or trial is not None) and outcome.state not in WITHOUT_OUTCOME:
             value = _decode(outcome.result) if outcome.result else None
             tally.add_label(value)

@@ -5,20 +5,25 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from wsaios.kernel.message import option
-from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, NULL_IN_PROMPT, amount
+from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, NULL_IN_PROMPT, PARTIAL_TEXT, amount
 from wsaios.tables.output.table import is_message
 
 _SHOWN_LABELS: Final = 20
+_HOW_TO: Final = '"Process long documents" in the manual (docs/how-to/process-long-documents.md)'
 
 
 class Tally:
-    """The counts of one batch. `labels` has every label, in their order, or is None if the results are no labels."""
+    """The counts of one batch. `labels` has every label, in their order, or is None if the results are no labels.
+
+    `too_long` counts the rows that failed because their prompt does not fit into the model's context.
+    """
 
     def __init__(self, labels: Mapping[str, str] | None) -> None:
         self.labels = None if labels is None else dict.fromkeys(labels, 0)
         self.states: Counter[str] = Counter()
         self.warnings: Counter[str] = Counter()
         self.truncated = 0
+        self.too_long = 0
 
     def add_label(self, result: object) -> None:
         """Count a row's result, which may be a list, and may have logprobs."""
@@ -39,14 +44,23 @@ def label_lines(counts: Mapping[str, int] | None) -> Iterator[str]:
 
 
 def warning_lines(counts: Mapping[str, int]) -> Iterator[str]:
-    """Yield the summary's lines on the rows whose prompts were blank, incomplete or cut."""
+    """Yield the summary's lines on the rows whose prompts were blank, incomplete, partial or cut."""
     if blank := counts.get(BLANK_PROMPT):
         yield f"blank prompts: {amount(blank, 'row')} had no text to ask about; see the column prompt_warning"
     if null := counts.get(NULL_IN_PROMPT):
         yield f"incomplete prompts: {amount(null, 'row')} had null for a placeholder; see the column prompt_warning"
+    if partial := counts.get(PARTIAL_TEXT):
+        yield f"partly read: the text of {amount(partial, 'document')} is incomplete; see the column prompt_warning"
     if cut := counts.get(CUT_PROMPT):
         remedy = "raise its context length, and ask again with " + option("fresh", value=True)
         yield (
             f"cut prompts: the server read only a part of {amount(cut, 'row')}; see the column prompt_warning; "
             + remedy
         )
+
+
+def too_long_lines(count: int) -> Iterator[str]:
+    """Yield the summary's line on the rows whose prompts do not fit into the model's context."""
+    if count:
+        remedy = f"use a larger one, or see {_HOW_TO}"
+        yield f"too long: the model's context is too small for {amount(count, 'row')}; {remedy}"

@@ -16,7 +16,7 @@ from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
-from wsaios.kernel.views import BLANK_PROMPT
+from wsaios.kernel.views import BLANK_PROMPT, PARTIAL_TEXT
 from wsaios.tables.formats.mapping import ColumnMapping, missing_column, row_id
 from wsaios.tables.formats.rows import Findings, Kind, Row
 
@@ -79,7 +79,7 @@ class RowSelection(msgspec.Struct, frozen=True):
 class InputEntry(msgspec.Struct, frozen=True, gc=False):
     """A row ready to become a task: its number, its line, its id in the results, its arguments and its columns.
 
-    A row with a `failure` has no arguments, and fails for that reason without a call.
+    A row with a `failure` has no arguments, and fails for that reason without a call. `is_partial` is as in `Row`.
     """
 
     number: int
@@ -88,6 +88,7 @@ class InputEntry(msgspec.Struct, frozen=True, gc=False):
     arguments: dict[str, Any]
     columns: dict[str, Any] = {}
     failure: str = ""
+    is_partial: bool = False
 
 
 class CheckedInput(msgspec.Struct, frozen=True):
@@ -147,9 +148,8 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     attachments = selection.attachments
     for row in islice(rows, selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
-        # An attached document needs no text.
         columns = row.values
-        failure = "" if attachments is not None and selection.kind == "documents" else row.failure
+        failure = row.failure
         if not failure:
             arguments = _arguments(row, selection, left_out, findings)
             _check_placeholders(placeholders, row, source)
@@ -165,7 +165,9 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
                 failure = error.reason
             else:
                 _note_blank(row, arguments, selection.prompts, findings)
-                yield InputEntry(row.number, row.line, identity, arguments, columns)
+                if row.is_partial and findings is not None:
+                    findings.prompt_warnings[row.number] = PARTIAL_TEXT
+                yield InputEntry(row.number, row.line, identity, arguments, columns, is_partial=row.is_partial)
                 continue
         if findings is not None:
             findings.failed_rows.add(row.number)

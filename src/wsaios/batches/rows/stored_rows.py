@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.batches.rows.reader import InputEntry, RowSelection
 from wsaios.definitions.labels import is_multi_label
-from wsaios.definitions.rendering import ARGUMENTS, row_with_arguments, unreadable_row
+from wsaios.definitions.rendering import ARGUMENTS, PARTIAL, row_with_arguments, unreadable_row
 from wsaios.definitions.template import template_of
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
 
@@ -58,9 +58,11 @@ def stored_rows(entries: Iterable[InputEntry], selection: RowSelection) -> Itera
             row: Mapping[str, Any] = columns
         else:
             row = row_with_arguments(columns, arguments, shared)
-        yield _storable(row) or row_with_arguments(
-            {name: value for name, value in columns.items() if name in needed}, arguments, shared
-        )
+        stored = _storable({**row, PARTIAL: True} if entry.is_partial else row)
+        if stored is None:
+            least = {name: value for name, value in columns.items() if name in needed}
+            stored = row_with_arguments(least | ({PARTIAL: True} if entry.is_partial else {}), arguments, shared)
+        yield stored
 
 
 def _storable(row: Mapping[str, Any]) -> Mapping[str, Any] | None:

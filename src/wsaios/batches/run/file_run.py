@@ -228,6 +228,8 @@ class BatchRun:
             summary = replace(summary, prices={}, cache_hits=None)  # only that scheduler knows them
         if summary.finished:
             summary = replace(summary, labels=self._tally.labels, prompt_warnings=dict(self._tally.warnings))
+            unreadable = len(self._plan.table.findings.failed_rows)
+            summary = replace(summary, unreadable=unreadable, too_long=self._tally.too_long)
         if summary.finished and (trial := self._trial) is not None:
             examples = tuple(trial.examples)
             projection = self._projection

@@ -36,7 +36,9 @@ class Summary(msgspec.Struct, frozen=True):
         provider_batches: the ids of its latest batches at the provider's batch API.
         cascade: what the cheap model has done and saved; None if there is none.
         labels: the rows of each label; None unless the batch has finished and its results are labels.
-        prompt_warnings: the rows of a finished batch whose prompt was ``blank``, and those whose prompt was ``cut``.
+        prompt_warnings: the rows of a finished batch that have each `prompt_warning`.
+        unreadable: the failed rows that could not be read, and made no call.
+        too_long: the failed rows of a finished batch whose prompt does not fit into the model's context.
         examples: the first answers of a sample.
         accuracy: how many of a finished batch's answers are the expected ones; None if none are expected.
         projection: what the whole input would cost; None unless the batch is a finished sample with paid calls.
@@ -70,6 +72,8 @@ class Summary(msgspec.Struct, frozen=True):
     examples: tuple[Example, ...] = ()
     accuracy: Accuracy | None = None
     projection: Projection | None = None
+    unreadable: int = 0
+    too_long: int = 0
 
     @property
     def ended(self) -> int:

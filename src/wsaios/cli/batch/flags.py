@@ -88,6 +88,12 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             help="Send the images or PDFs in this column of paths, URLs or bytes; repeatable.",
         ),
     ] = None
+    attach_scans: Annotated[
+        bool,
+        typer.Option(
+            "--attach-scans", help="In a folder of documents, send photos and PDFs with unreadable pages as files."
+        ),
+    ] = False
     system: Annotated[str | None, typer.Option("--system", metavar="TEXT", help="System message for every row.")] = None
     params: Annotated[
         list[str] | None,
@@ -359,6 +365,7 @@ class RunCommand(GroupedOptions):
             "--multi-label",
             "--system",
             "--attach",
+            "--attach-scans",
             "--param",
             "--map",
         ),

@@ -21,7 +21,7 @@ from wsaios.batches.plan.request import BatchRequest, request_of
 from wsaios.batches.plan.text_forms import parse_params, parse_price
 from wsaios.batches.progress.displays import progress_for
 from wsaios.batches.progress.eta import speed
-from wsaios.batches.results.tally import label_lines, warning_lines
+from wsaios.batches.results.tally import label_lines, too_long_lines, warning_lines
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.batches.run.summary import Summary
 from wsaios.batches.trial.report import trial_lines
@@ -268,9 +268,11 @@ def _finished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
 
 
 def _retry_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
-    """Yield how to run the unsuccessful rows of a finished batch again, if it has any."""
+    """Yield how to run the unsuccessful rows of a finished batch again, if that can help any."""
+    yield from too_long_lines(summary.too_long)
+    may_succeed = summary.failed > summary.unreadable + summary.too_long
     # Rows dropped by `drop_oldest` are not replayed.
-    if summary.failed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
+    if may_succeed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
         where = " from the stage that failed" if request.then else ""
         hint = f"to run them again{where}: repeat the command with --retry-failed{_rerun_suffix(summary, request)}"
         yield STARTS_OVER if is_in_memory(summary.ledger) else hint

@@ -10,7 +10,18 @@ from wsaios.cli.struct_options import command_of
 from wsaios.tables.options import TableOptions
 
 _SHARED: Final = (
-    *("labels", "labels_file", "multi_label", "schema", "system", "params", "attach", "id_column", "limit"),
+    *(
+        "labels",
+        "labels_file",
+        "multi_label",
+        "schema",
+        "system",
+        "params",
+        "attach",
+        "attach_scans",
+        "id_column",
+        "limit",
+    ),
     *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s", "retry_failed", "quiet", "as_json"),
 )

@@ -59,6 +59,13 @@ _BY_AWS_CODE: Final = {
     "unrecognizedclientexception": Cause.ACCOUNT,
 }
 """AWS reports many of these with status 400, or inside a stream."""
+_TOO_LONG: Final = _any_of(
+    r"context_length_exceeded|maximum context length|exceeds the (available context size|context window)",
+    r"prompt is too long",  # Anthropic
+    r"input is too long",  # Bedrock
+    r"input token count .{0,40}exceeds the maximum",  # Gemini
+    r"range of input length should be",  # Qwen
+)
 _BAD_INPUT: Final = _any_of(
     r"context_length_exceeded|maximum context length|exceeds the available context size|request too large",
     r"content_filter|content_policy_violation|data_inspection_failed|requires moderation",
@@ -154,6 +161,11 @@ def cause_of(error: BaseException) -> Cause:
 def blames_input(error: BaseException) -> bool:
     """Return whether a provider's error says that the input is too long, or not allowed."""
     return _BAD_INPUT.search(str(error)) is not None
+
+
+def exceeds_context(text: str) -> bool:
+    """Return whether the text of a provider's error says that the prompt does not fit into the model's context."""
+    return _TOO_LONG.search(text) is not None
 
 
 def blames_model(text: str) -> bool:

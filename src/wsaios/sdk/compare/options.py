@@ -18,7 +18,18 @@ from wsaios.tables.input_file import STANDARD_INPUT
 from wsaios.tables.options import TableOptions
 
 FOR_FULL_RUN: Final = (
-    *("system", "labels", "labels_file", "multi_label", "schema", "params", "attach", "id_column", "limit"),
+    *(
+        "system",
+        "labels",
+        "labels_file",
+        "multi_label",
+        "schema",
+        "params",
+        "attach",
+        "attach_scans",
+        "id_column",
+        "limit",
+    ),
     *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s"),
 )

@@ -11,9 +11,11 @@ from typing import Final
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import option
 from wsaios.tables.content import Content
-from wsaios.tables.files.document_text import DOCUMENT_SUFFIXES, MAX_DOCUMENT_BYTES, suffix_of
-from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable, Texts
+from wsaios.tables.documents.document import MAX_DOCUMENT_BYTES
+from wsaios.tables.documents.reading import DOCUMENT_SUFFIXES, suffix_of
+from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable, DocumentUse, Texts
 from wsaios.tables.files.listing import Listing
+from wsaios.tables.files.saved_pages import page_files
 from wsaios.tables.formats.header import folded
 from wsaios.tables.input_file import is_text
 from wsaios.tables.joined import JoinedTable, digest_of
@@ -47,9 +49,21 @@ class FileSet(Source):
             self._choose()
         if not self._names:
             raise InputError(name, "", "; ".join(filter(None, ["there are no files to read", listing.note])))
-        self._sizes = array("q", (_size(os.path.join(self._root, name)) for name in self._names))  # noqa: PTH118
-        self.size_bytes = max(1, sum(self._sizes))
+        self._measure()
+        self._use = DocumentUse()
         self._texts: Texts | None = None
+
+    def prepare_for(self, use: DocumentUse) -> None:
+        """Say what the batch does with documents. Call it before `table`."""
+        if use == self._use or self._are_tables:
+            return
+        self._use = use
+        self._texts = None
+        if use.skips_page_files and (skipped := page_files(self._names)):
+            for name in skipped:
+                self._listing.skip(name, "a script or style of a saved page")
+            self._names = [name for name in self._names if name not in skipped]
+            self._measure()
 
     def digest(self) -> str:
         """Return the hex SHA-256 of the files' names and content."""
@@ -78,12 +92,17 @@ class FileSet(Source):
                 raise InputError(ascii(name), "", "the name of the file is not UTF-8; rename it")
             table = JoinedTable(self, [*map(self._content, self._names)], options, wanted, text_column)
         else:
-            self._texts = self._texts or Texts(self._root, self._names, self._sizes, options.checked().encoding)
+            encoding = options.checked().encoding
+            self._texts = self._texts or Texts(self._root, self._names, self._sizes, encoding, self._use)
             needs_text = not only_wanted or set(wanted) != {PATH_COLUMN}
             table = DocumentTable(self, self._texts, options, wanted, needs_text=needs_text)
         if self._listing.note:
             table.findings.add("skipped", self._listing.note)
         return table
+
+    def _measure(self) -> None:
+        self._sizes = array("q", (_size(os.path.join(self._root, name)) for name in self._names))  # noqa: PTH118
+        self.size_bytes = max(1, sum(self._sizes))
 
     def _content(self, name: str) -> Content:
         return Content(self._root / name, name)
@@ -107,10 +126,10 @@ class FileSet(Source):
         if not tables:
             return
         if document := next((name for name in self._names if suffix_of(name) in DOCUMENT_SUFFIXES), None):
-            patterns = " or ".join(f'"*{suffix_of(name)}"' for name in (tables[0], document))
-            reason = f"there are both tables, such as {tables[0]!r}, and documents, such as {document!r}; choose with "
-            reason += f"a pattern that ends in {patterns}, or read all as text with " + option("format", "documents")
-            raise InputError(self.name, "", reason)
+            both = f"there are both tables, such as {tables[0]!r}, and documents, such as {document!r}"
+            as_documents = "to keep all documents, add " + option("format", "documents") + " or move the tables away"
+            as_tables = f'for the tables alone, name a pattern that ends in "*{suffix_of(tables[0])}"'
+            raise InputError(self.name, "", f"{both}; " + as_documents + f"; {as_tables}")
         for name in set(self._names).difference(tables):
             self._listing.skip(name, "not a table")
         self._names = tables

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from wsaios.kernel.errors import InputError
 from wsaios.tables.content import Content
+from wsaios.tables.documents.reading import DOCUMENT_SUFFIXES, MAIL_SUFFIX, suffix_of
 from wsaios.tables.files.addresses import download, is_address, without_credentials
-from wsaios.tables.files.document_text import DOCUMENT_SUFFIXES, suffix_of
 from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.listing import WILDCARD, Listing
 from wsaios.tables.input_file import STANDARD_INPUT, InputFile, is_text
@@ -79,7 +79,7 @@ def _is_one_table(name: str, options: TableOptions) -> bool:
     if os.path.isdir(name) or (WILDCARD.search(name) and not os.path.lexists(name)):  # noqa: PTH112 - for any name
         return False
     if options.format is None and options.delimiter is None and options.header_line is None:
-        return suffix_of(name) not in DOCUMENT_SUFFIXES - {".txt"}
+        return suffix_of(name) not in (DOCUMENT_SUFFIXES | {MAIL_SUFFIX}) - {".txt"}
     return options.format != "documents"
 
 

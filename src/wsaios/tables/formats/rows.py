@@ -21,6 +21,7 @@ class Row(msgspec.Struct, frozen=True, gc=False):
         extra: why the row is probably not meant as data, as a key of `EXTRA_ROWS`; otherwise "".
         failure: why a wanted value could not be read, so that the row must not be sent; otherwise "".
         file: the name of its file, if the input has several.
+        is_partial: whether its text lacks a part of its document.
     """
 
     number: int
@@ -29,6 +30,7 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     extra: str = ""
     failure: str = ""
     file: str = ""
+    is_partial: bool = False
 
     @property
     def place(self) -> str:
@@ -45,7 +47,8 @@ class Findings:
         notes: a sentence for the user, by topic.
         adjusted: the topics that make the rows differ from a literal reading. They are part of a batch's key, so that
             results are never matched with other rows than their own. Do not rename them.
-        prompt_warnings: by row number, whether a row's prompt is blank or incomplete.
+        prompt_warnings: by row number, whether a row's prompt is blank, incomplete or partial.
+        guessed_encoding: the encoding and a sample of the text in it, if the encoding was guessed.
         failed_rows: the numbers of the rows that fail without being sent.
         sheet, sheets: the sheet of a workbook that was read, and the names of all.
     """
@@ -54,6 +57,7 @@ class Findings:
         self.notes: dict[str, str] = {}
         self.adjusted: set[str] = set()
         self.prompt_warnings: dict[int, str] = {}
+        self.guessed_encoding: tuple[str, str] | None = None
         self.failed_rows: set[int] = set()
         self.sheet: str | None = None
         self.sheets: list[str] = []

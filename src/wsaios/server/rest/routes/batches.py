@@ -67,8 +67,8 @@ class Row(msgspec.Struct):
     `input_id` is its value in the id column, and is present only if the batch has one. `truncated` and
     `thinking` are as for a task, and are present only where they apply. In a batch with a cheap model, `model` says
     which of the two answered. `input` has its columns or else its arguments, if they were asked for.
-    `prompt_warning` is ``blank`` if the row had no text for the template, ``incomplete`` if a placeholder was null, or
-    ``cut`` if the server read only a part.
+    `prompt_warning` is ``blank`` if the row had no text for the template, ``incomplete`` if a placeholder was null,
+    ``partial`` if its text lacks a part of its document, or ``cut`` if the server read only a part.
     """
 
     row: int

@@ -406,6 +406,7 @@ export const CHINESE = {
   "calls at once (adaptive)": "并发调用（自适应）",
   "blank prompt": "提示词为空",
   "incomplete prompt": "提示词不完整",
+  "partly read": "仅读取了部分内容",
   "prompt cut": "提示词被截断",
   "cut off": "被截断",
   "finished": "已完成",

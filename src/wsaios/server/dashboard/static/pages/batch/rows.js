@@ -53,7 +53,12 @@ const marks = (row) => [
     h(
       "span",
       { class: "badge", "data-state": "waiting" },
-      { blank: t("blank prompt"), incomplete: t("incomplete prompt"), cut: t("prompt cut") }[row.prompt_warning],
+      {
+        blank: t("blank prompt"),
+        incomplete: t("incomplete prompt"),
+        partial: t("partly read"),
+        cut: t("prompt cut"),
+      }[row.prompt_warning],
     ),
 ];
 

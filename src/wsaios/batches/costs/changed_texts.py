@@ -1,0 +1,98 @@
+"""Compare the texts of a plan's documents with those that an earlier batch was given.
+
+A batch of documents is found by the files' bytes. Another release of WSAIOS or of a library may read the same bytes
+differently, and an answer must never be shown beside a text that it is not about.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.batches.plan.planner import TEXTS, BatchPlan
+from wsaios.batches.results.reader import Ask
+from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.views import RowResult, amount
+from wsaios.scheduler.api.requests import BatchRowsOf
+from wsaios.tables.file_notes import file_list
+from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable
+from wsaios.tables.formats.header import folded
+
+_PAGE_ROWS: Final = 1000
+_NAMED_FILES: Final = 10
+
+
+class ChangedTexts:
+    """The documents of a plan that an earlier batch has with another text.
+
+    Attributes:
+        earlier: The text that the batch has, by row number. It is empty for a document that failed there.
+        is_complete: False if the batch does not store every text, so that more may have changed.
+    """
+
+    def __init__(self, plan: BatchPlan, table: DocumentTable, batch: int) -> None:
+        self._plan = plan
+        self._table = table
+        self._batch = batch
+        self.earlier: dict[int, str] = {}
+        self.is_complete = True
+
+    @classmethod
+    async def since(cls, plan: BatchPlan, ask: Ask, batch: int, meta: Mapping[str, Any]) -> "ChangedTexts | None":
+        """Compare the plan with a batch. Return None if it has no documents, or if no text can have changed."""
+        if not isinstance(plan.table, DocumentTable) or plan.texts_digest in {None, meta.get(TEXTS)}:
+            return None
+        changes = cls(plan, plan.table, batch)
+        numbers = {plan.table.path(number): number for number in plan.numbers}
+        # Release 0.5.0, which stored no digest, failed each document that it could not attach.
+        failed_unattached = TEXTS not in meta and bool(meta.get("attach"))
+        after = 0
+        while page := await ask(BatchRowsOf(batch, after, _PAGE_ROWS, arguments=True)):
+            for row in page:
+                changes._compare(row, numbers, failed_unattached=failed_unattached)
+            after = page[-1].row
+        return changes if changes.earlier or not changes.is_complete else None
+
+    def _compare(self, row: RowResult, numbers: Mapping[str, int], *, failed_unattached: bool) -> None:
+        stored = msgspec.json.decode(row.arguments) if row.arguments else None
+        columns = {folded(name): value for name, value in (stored or {}).items()}
+        if (number := numbers.get(columns.get(PATH_COLUMN, ""))) is None:
+            return
+        text = self._table.document(number).text
+        is_refused = failed_unattached and not self._table.is_attached(number)
+        earlier_text = "" if is_refused else columns.get(TEXT_COLUMN)
+        if earlier_text is None:
+            self.is_complete = self.is_complete and not text
+        elif earlier_text != text:
+            self.earlier[number] = earlier_text
+
+    @property
+    def can_ask_again(self) -> bool:
+        """Whether a new batch would pay only for the changed texts, and run no function again."""
+        return self._plan.reuses and all(stage.startswith(MODEL) for stage in self._plan.request.stages)
+
+    def note_asking_again(self) -> None:
+        """Tell the user which documents get a new answer."""
+        numbers = [number for number in self.earlier if number not in self._plan.table.findings.failed_rows]
+        if numbers:
+            asked = f"asking again for {amount(len(numbers), 'document')} whose text differs from that in {self._name}"
+            self._plan.warn(f"{asked}: {self._paths(numbers)}")
+
+    def keep_earlier(self) -> None:
+        """Give the plan's rows the texts of the batch that it continues, and tell the user."""
+        if not self.earlier:
+            return
+        for number, text in self.earlier.items():
+            self._table.keep_text(number, text)
+        kept = f"{self._name} keeps its earlier text for {amount(len(self.earlier), 'document')}"
+        remedy = option("fresh", value=True) + " runs all rows again, with the text as it is read now"
+        self._plan.warn(f"{kept} that would now be read differently: {self._paths(list(self.earlier))}; " + remedy)
+
+    @property
+    def _name(self) -> str:
+        return encode(self._batch, "batch")
+
+    def _paths(self, numbers: list[int]) -> str:
+        return file_list([repr(self._table.path(number)) for number in numbers], _NAMED_FILES)

@@ -1,0 +1,37 @@
+"""What a reader returns for one document, and the limit on its size."""
+
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.errors import InputError
+
+MAX_DOCUMENT_BYTES: Final = 64 << 20
+"""The limit on a document, both as it is stored and unpacked."""
+TOO_LARGE: Final = f"the document is larger than {MAX_DOCUMENT_BYTES >> 20} MiB, as stored or unpacked; split it"
+
+
+class Document(msgspec.Struct, frozen=True, array_like=True):
+    """The text of one file.
+
+    An answer is paid for by its text, so a reader must not change the text of a document that it read correctly.
+
+    Attributes:
+        text: What a reader of the document sees; empty if there is a `failure`.
+        failure: Why the document has no text.
+        unread: What a reader sees and the text lacks, such as ``scanned pages 2-10``.
+        is_scan: Whether a model would see more in the file itself, as in a photo or in a PDF with scanned pages.
+        guessed_encoding: The file's encoding and a sample of its text, if the encoding was guessed.
+    """
+
+    text: str = ""
+    failure: str = ""
+    unread: str = ""
+    is_scan: bool = False
+    guessed_encoding: tuple[str, str] | None = None
+
+
+def check_size(size_bytes: int, name: str) -> None:
+    """Raise `InputError` if a document is too large."""
+    if size_bytes > MAX_DOCUMENT_BYTES:
+        raise InputError(name, "", TOO_LARGE)

@@ -1,0 +1,45 @@
+"""Write the formatting that changes what a text means: raised, lowered and struck-out characters.
+
+A reader encloses such text in one of the markers, and calls `with_formatting` on a whole paragraph or page. The markers
+are Unicode's noncharacters, which documents do not contain.
+"""
+
+import re
+from typing import Final
+
+RAISED: Final = "\ufdd0"
+LOWERED: Final = "\ufdd1"
+STRUCK: Final = "\ufdd2"
+_SIGNS: Final = {RAISED: "^", LOWERED: "_"}
+_MARKER: Final = re.compile(f"[{RAISED}{LOWERED}{STRUCK}]")
+_RAISED_OR_LOWERED: Final = re.compile(f"([{RAISED}{LOWERED}])(.*?)\\1", re.DOTALL)
+_STRUCK_OUT: Final = re.compile(f"{STRUCK}(.*?){STRUCK}", re.DOTALL)
+_EXPONENT: Final = re.compile(r"[-+\u2212\u2013]?(?:\d|[knx]\b)")
+
+
+def with_formatting(marked: str) -> str:
+    """Return the text without markers: ``10^6`` for a power, and ``~~30~~`` for struck-out text.
+
+    Raised or lowered text that cannot be mistaken for a part of a number, as in ``1st`` and ``H2O``, gets no sign.
+    """
+    if not _MARKER.search(marked):
+        return marked
+    for marker in (STRUCK, RAISED, LOWERED):
+        marked = marked.replace(marker * 2, "")  # joins neighbours with the same formatting
+    text = _STRUCK_OUT.sub(_struck_out, _RAISED_OR_LOWERED.sub(_raised_or_lowered, marked))
+    return _MARKER.sub("", text)
+
+
+def _raised_or_lowered(match: re.Match[str]) -> str:
+    marker, text = match.groups()
+    before = match.string[max(0, match.start() - 1) : match.start()]
+    after = match.string[match.end() : match.end() + 1]
+    sign = _SIGNS[marker] if before.isdecimal() and _EXPONENT.match(text) else ""
+    space = " " if after.isdecimal() and text[-1:].isdecimal() else ""
+    return sign + text + space
+
+
+def _struck_out(match: re.Match[str]) -> str:
+    text = match[1]
+    words = text.strip()
+    return text.replace(words, f"~~{words}~~", 1) if words else text

@@ -1,0 +1,105 @@
+"""Read a saved e-mail: its main headers, its body and the names of its attachments."""
+
+import codecs
+from collections.abc import Iterator
+from email import message_from_bytes, policy
+from email.message import MIMEPart
+from typing import Final
+
+from wsaios.kernel.errors import InputError
+from wsaios.kernel.views import amount
+from wsaios.tables.documents.document import Document
+from wsaios.tables.documents.plain_text import declared_encoding, decoded
+from wsaios.tables.documents.web_page import charset_of, html_text
+from wsaios.tables.formats.rows import Findings
+
+MAX_LINES: Final = 2_000_000
+"""The parser keeps each line as an object. The largest allowed file has half as many if it is base64."""
+MAX_PARTS: Final = 10_000
+_HEADERS: Final = ("From", "To", "Cc", "Date", "Subject")
+_BODY_TYPES: Final = ("text/plain", "text/html")
+_SIGNATURE_TYPES: Final = ("pgp-signature", "pkcs7-signature")
+
+
+def read_mail(data: bytes, name: str, encoding: str | None, findings: Findings) -> Document:
+    """Read a message. `encoding` applies to the parts that declare none.
+
+    Raises:
+        InputError: it has no body, or is too large.
+    """
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"\0" in data[:2]:
+        data = decoded(data, name, None, findings).encode()
+    if data.count(b"\n") + data.count(b"\r") - data.count(b"\r\n") > MAX_LINES or data.count(b"\n--") > MAX_PARTS:
+        raise InputError(name, "", f"the e-mail has more than {MAX_LINES:,} lines or {MAX_PARTS:,} parts; split it")
+    message = message_from_bytes(data.removeprefix(codecs.BOM_UTF8).lstrip(), policy=policy.default)
+    parts = list(_shown_parts(message))
+    bodies = [_body_text(part, name, encoding, findings) for part in parts if _is_body(part)]
+    if not bodies:
+        raise InputError(name, "", "the e-mail has no text body; it may be encrypted, or have only attachments")
+    lines = [f"{header}: {value}" for header in _HEADERS for value in _values(message, header, encoding, findings)]
+    attachments = [_attachment_name(part) for part in parts if not _is_body(part)]
+    if attachments:
+        lines.append(f"Attachments (not read): {', '.join(attachments)}")
+    text = "\n\n".join(filter(None, ["\n".join(lines), *bodies]))
+    return Document(text, unread=amount(len(attachments), "attachment") if attachments else "")
+
+
+def _values(message: MIMEPart, header: str, encoding: str | None, findings: Findings) -> Iterator[str]:
+    """Yield the values of a header as they were written, since the parser of addresses drops what it finds invalid."""
+    for name, raw in message.raw_items():
+        if name.lower() == header.lower():
+            data = raw.encode(errors="surrogateescape")
+            own_encoding = declared_encoding(data, message.get_content_charset() or encoding)
+            try:
+                text = decoded(data, header, own_encoding, findings)
+            except InputError:
+                text = data.decode(errors="replace")
+            if value := " ".join(str(policy.default.header_fetch_parse("Subject", text)).split()):
+                yield value
+
+
+def _shown_parts(part: MIMEPart) -> Iterator[MIMEPart]:
+    """Yield the bodies and attachments that an e-mail program shows, in order."""
+    children = list(part.iter_parts()) if part.get_content_maintype() == "multipart" else []
+    if not children:
+        if not part.get_content_subtype().endswith(_SIGNATURE_TYPES):
+            yield part
+    elif part.get_content_subtype() == "alternative":
+        yield from _best_alternative(children)
+    elif part.get_content_subtype() == "related":
+        # The other parts are what the first one embeds, such as a logo.
+        yield from _shown_parts(children[0])
+        yield from (child for child in children[1:] if child.is_attachment())
+    else:
+        for child in children:
+            yield from _shown_parts(child)
+
+
+def _best_alternative(children: list[MIMEPart]) -> list[MIMEPart]:
+    """Return the bodies of the first form that has any text, and the attachments of all forms."""
+    forms = [list(_shown_parts(child)) for child in children]
+    bodies = [[part for part in form if _is_body(part)] for form in forms]
+    best = max(bodies, key=lambda parts: (any(_content(part).strip() for part in parts), len(parts) > 0))
+    return [*best, *(part for form in forms for part in form if part.get_filename() and not _is_body(part))]
+
+
+def _is_body(part: MIMEPart) -> bool:
+    return part.get_content_type() in _BODY_TYPES and not part.is_attachment() and not part.get_filename()
+
+
+def _content(part: MIMEPart) -> bytes:
+    content = part.get_payload(decode=True)
+    return content if isinstance(content, bytes) else b""
+
+
+def _body_text(part: MIMEPart, name: str, encoding: str | None, findings: Findings) -> str:
+    # `get_content` garbles UTF-8 that is not declared, and raises for several names of encodings that are in use.
+    data = _content(part)
+    is_html = part.get_content_type() == "text/html"
+    charset = part.get_content_charset() or (charset_of(data) if is_html else None)
+    text = decoded(data, name, declared_encoding(data, charset) or declared_encoding(data, encoding), findings)
+    return (html_text(text, name) if is_html else text).strip()
+
+
+def _attachment_name(part: MIMEPart) -> str:
+    return " ".join((part.get_filename() or f"a part of the type {part.get_content_type()}").split())

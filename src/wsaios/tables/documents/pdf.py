@@ -1,0 +1,94 @@
+"""Read a PDF: the text of each page, and what was typed onto it."""
+
+import io
+import logging
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import groupby
+from typing import Any, Final
+
+from pypdf import PdfReader
+
+from wsaios.kernel.errors import InputError
+from wsaios.tables.documents.document import Document, check_size
+from wsaios.tables.documents.pdf_forms import is_dynamic_form, typed_lines, unplaced_field_lines
+from wsaios.tables.documents.pdf_pages import is_garbled, is_scanned, x_objects
+
+MAX_PAGES: Final = 5000
+MAX_PAGE_BYTES: Final = 16 << 20
+"""The limit on a page's drawing commands, for which pypdf takes up to 80 times as much memory."""
+
+
+def read_pdf(data: bytes, name: str) -> Document:
+    """Read a PDF. Raises `InputError` if it needs a password or is too large, and whatever pypdf raises."""
+    reader = _opened(data, name)
+    texts = []
+    unread_pages = defaultdict[str, list[int]](list)
+    seen_fields = set[int]()
+    for number, page in enumerate(reader.pages, 1):
+        text = page.extract_text().strip()
+        lines = [text] if text else []
+        try:
+            if is_garbled(text):
+                unread_pages["garbled"].append(number)
+            elif is_scanned(page, text):
+                unread_pages["scanned"].append(number)
+            lines += typed_lines(page, seen_fields)
+        except Exception:  # noqa: BLE001 - pypdf passes on whatever its parsers raise, and the text is still of use
+            unread_pages["damaged"].append(number)
+        texts.append("\n".join(lines))
+    unread = [f"{kind} {_page_ranges(numbers)}" for kind, numbers in unread_pages.items()]
+    try:
+        if not seen_fields:
+            texts.append("\n".join(unplaced_field_lines(reader)))
+        if is_dynamic_form(reader):
+            unread.append("an XFA form")
+    except Exception:  # noqa: BLE001 - as above
+        unread.append("a damaged form")
+    return Document("\n\n".join(texts), unread=" and ".join(unread), is_scan=bool(unread_pages))
+
+
+def _opened(data: bytes, name: str) -> PdfReader:
+    # pypdf logs each flaw that it tolerates, without naming the file.
+    if not (logger := logging.getLogger("pypdf")).level:
+        logger.setLevel(logging.CRITICAL)
+    reader = PdfReader(io.BytesIO(data))
+    if reader.is_encrypted and not reader.decrypt(""):
+        raise InputError(name, "", "the PDF needs a password; save a copy without one")
+    if len(reader.pages) > MAX_PAGES:
+        raise InputError(name, "", f"the PDF has more than {MAX_PAGES:,} pages; split it")
+    # Unpacking is fast and extracting is slow, so all pages are measured first.
+    total_bytes = 0
+    for number, page in enumerate(reader.pages, 1):
+        for stream in _streams(page):
+            size_bytes = len(stream.get_data())
+            total_bytes += size_bytes
+            check_size(total_bytes, name)
+            if size_bytes > MAX_PAGE_BYTES:
+                reason = f"page {number} has more than {MAX_PAGE_BYTES >> 20} MiB of drawing commands; leave it out"
+                raise InputError(name, "", reason)
+    return reader
+
+
+def _streams(page: Any) -> Iterator[Any]:
+    """Yield the streams that extracting a page's text reads: its own, and those of the forms that it may draw."""
+    if (contents := page.get_contents()) is not None:
+        yield contents
+    holders = [page]
+    seen = set[int]()
+    while holders:
+        for reference in x_objects(holders.pop()).values():
+            form = reference.get_object()
+            if isinstance(form, dict) and form.get("/Subtype") == "/Form" and id(form) not in seen:
+                seen.add(id(form))
+                holders.append(form)
+                yield form
+
+
+def _page_ranges(numbers: list[int]) -> str:
+    """Return ascending page numbers as in ``pages 2-4, 7``."""
+    ranges = []
+    for _, pairs in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
+        first, *rest = (number for _, number in pairs)
+        ranges.append(f"{first}-{rest[-1]}" if rest else str(first))
+    return ("page " if len(numbers) == 1 else "pages ") + ", ".join(ranges)
