@@ -25,6 +25,8 @@ ON_SERVER: Final = (OPENAI, ANTHROPIC, SYSTEM_ONE)
 TRANSFORMERS: Final = "transformers"
 LOCAL_FORM: Final = "hf:"
 """The prefix of a name that needs no declaration: ``hf:NAME_OR_FOLDER``."""
+KEY_SOURCES: Final = ("api_key_env", "api_key_file", "api_key_command")
+"""The settings that say where a key comes from. A model or an endpoint has at most one."""
 Api = Literal["chat", "completions", "embeddings"]
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
 _Mib = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
@@ -32,7 +34,7 @@ _CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
 _OWN_CLASS: Final = "MODULE:CLASS"
 _ONLY_FOR: Final = {
     **dict.fromkeys(("base_url", "api_key_env", "endpoints", "timeout_s", "health"), ON_SERVER),
-    **dict.fromkeys(("api_key_file", "api_key_header", "headers_env"), ON_SERVER),
+    **dict.fromkeys(("api_key_file", "api_key_command", "api_key_header", "headers_env"), ON_SERVER),
     **dict.fromkeys(("responses_api", "online_model", "family"), (OPENAI,)),
     "model": (*ON_SERVER, TRANSFORMERS),
     "batch_tokens": (OPENAI, TRANSFORMERS),
@@ -57,6 +59,7 @@ class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
         api_key_header: The header that carries the key. By default the model's.
         headers_env: Extra headers, each with the environment variable that holds its value. By default the model's.
         online_model: This server's deployment for online calls. By default the model's, unless `model` is given here.
+        api_key_command: The program that prints this server's key, in place of `api_key_env`. By default the model's.
     """
 
     base_url: str
@@ -67,6 +70,7 @@ class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
     headers_env: dict[str, str] | None = None
     api_key_file: _Name | None = None
     online_model: _Name | None = None
+    api_key_command: tuple[str, ...] | None = None
 
 
 class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -108,13 +112,16 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         headers_env: Extra headers, each with the environment variable that holds its value.
         responses_api: Whether its servers have the Responses API; by default each is tried.
         api_key_file: A file with a key that expires, in place of `api_key_env`. It is read again every 30 seconds, and
-            after status 401. Only a node's own configuration file can set it.
+            after status 401 or 403. Only a node's own configuration file can set it.
         conversation_memory_s: How long signed thinking and translated responses stay in memory after their last use, so
             that clients can continue a conversation. With 0, nothing is kept.
         online_model: The deployment that takes the online calls, if `model` takes only the provider's batches, as on
             Azure. It must run the same model, because the answers of both are reused alike.
-        family: The model whose request rules apply, such as ``gpt-6-luna``, if `model` is a deployment's name or
-            otherwise does not say.
+        family: The model whose request rules, published price and shutdown date apply, such as ``gpt-6-luna``. By
+            default the one that the answers name, and before the first answer the one in `model`.
+        api_key_command: A program that prints a key that expires, as a list of words, in place of `api_key_env`. It
+            runs without a shell, every 5 minutes and after status 401 or 403. Only a node's own configuration file can
+            set it.
     """
 
     backend: str = OPENAI
@@ -152,6 +159,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     conversation_memory_s: Annotated[float, msgspec.Meta(ge=0, le=30 * 86_400)] = 3600.0
     online_model: _Name | None = None
     family: _Name | None = None
+    api_key_command: tuple[str, ...] | None = None
 
 
 class PoolConfig(msgspec.Struct, frozen=True):
@@ -198,17 +206,25 @@ def backend_in(name: str) -> str | None:
     return next((backend for backend in ON_SERVER if name.startswith(f"{backend}:")), None)
 
 
-def check_key_files(models: Mapping[str, ModelConfig], own: Mapping[str, Any]) -> None:
-    """Raise `InvalidInput` if a model names a key file that it does not have in `own`, the tables of the node's file.
+def has_own_key(settings: ModelConfig | EndpointConfig) -> bool:
+    """Return whether settings say where their key comes from."""
+    return any(getattr(settings, key) for key in KEY_SOURCES)
 
-    Otherwise a client that can change the configuration over the network could have any file sent to a server.
+
+def check_key_sources(models: Mapping[str, ModelConfig], own: Mapping[str, Any]) -> None:
+    """Raise `InvalidInput` if a model has a key file or command that it lacks in `own`, the tables of the node's file.
+
+    Otherwise a client that can change the configuration over the network could have any file sent to a server, or any
+    program run.
     """
     for name, model in models.items():
         table = own.get(name, {})
-        allowed = {None, *(settings.get("api_key_file") for settings in (table, *table.get("endpoints", ())))}
-        if not {model.api_key_file, *(endpoint.api_key_file for endpoint in model.endpoints)} <= allowed:
-            reason = "cannot be set over the network; put it into each node's own configuration file"
-            raise InvalidInput(key_path(key_path("models", name), "api_key_file"), reason)
+        for key in ("api_key_file", "api_key_command"):
+            allowed = [None, *(settings.get(key) for settings in (table, *table.get("endpoints", ())))]
+            wanted = (getattr(settings, key) for settings in (model, *model.endpoints))
+            if any((list(source) if isinstance(source, tuple) else source) not in allowed for source in wanted):
+                reason = "cannot be set over the network; put it into each node's own configuration file"
+                raise InvalidInput(key_path(key_path("models", name), key), reason)
 
 
 def name_on_server(name: str, backend: str) -> str:
@@ -252,8 +268,13 @@ def _check_server(path: str, config: ModelConfig | EndpointConfig) -> None:
     if config.base_url is not None:
         check_base_url(key_path(path, "base_url"), config.base_url)
     check_variable(key_path(path, "api_key_env"), config.api_key_env, "the key")
-    if config.api_key_env and config.api_key_file:
-        raise InvalidInput(key_path(path, "api_key_file"), "give either api_key_env or api_key_file")
+    sources = [key for key in KEY_SOURCES if getattr(config, key)]
+    if len(sources) > 1:
+        raise InvalidInput(key_path(path, sources[1]), f"give either {sources[0]} or {sources[1]}")
+    words = config.api_key_command
+    if words is not None and (not words or not words[0] or any("\0" in word for word in words)):
+        reason = 'must be a program and its arguments, such as ["gcloud", "auth", "print-access-token"]'
+        raise InvalidInput(key_path(path, "api_key_command"), reason)
     if config.api_key_header is not None:
         _check_header(key_path(path, "api_key_header"), config.api_key_header)
     for header, variable in (config.headers_env or {}).items():

@@ -2,9 +2,11 @@
 
 import re
 import ssl
+import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import certifi
 import httpx
 import pytest
 
@@ -166,6 +168,15 @@ async def test_a_base_url_without_v1_is_corrected(service, monkeypatch, reply):
 async def test_a_wrong_model_is_named_and_the_url_is_not_blamed(service, reply):
     service.script = lambda _: reply
     assert (await stopping_message(base_url=service.url)).endswith("; check the model's name, 'small'")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems keep their store in no file")
+async def test_linux_also_trusts_the_system_store_unless_a_file_is_named(tmp_path, monkeypatch):
+    monkeypatch.setattr("wsaios.system.posix.trust.BUNDLES", ("missing.pem", "cert.pem"))
+    with model_service(tls=server_context(tmp_path)) as service:
+        assert (await ask(base_url=service.url)).value == "TEA"
+        monkeypatch.setenv("SSL_CERT_FILE", certifi.where())
+        assert "set SSL_CERT_FILE" in await stopping_message(base_url=service.url)
 
 
 async def test_windows_verifies_with_the_system_store_unless_a_file_is_named(tmp_path, monkeypatch):

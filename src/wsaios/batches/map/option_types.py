@@ -1,6 +1,6 @@
 """The types of the arguments and the result of `map`, for editors and type checkers."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from os import PathLike
 from typing import Any, Literal, Protocol, TypedDict, TypeVar
 
@@ -67,7 +67,7 @@ class MapOptions(TypedDict, total=False):
     confidence: float | None
 
     base_url: str | None
-    api_key: str | None
+    api_key: str | Callable[[], str | Awaitable[str]] | None
     lane: str | None
     batch_size: int | None
     running: int | None

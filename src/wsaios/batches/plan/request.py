@@ -31,7 +31,7 @@ from wsaios.definitions.calls import ATTEMPT_CHECKS, check_name, seconds
 from wsaios.definitions.cascade_options import cascade_fields
 from wsaios.definitions.limits import MAX_TASKS
 from wsaios.definitions.template import Template
-from wsaios.inference.openai.api_key import GivenKey
+from wsaios.inference.backend import KeyFunction
 from wsaios.kernel.batch_definition import OUTAGE_TIMEOUT_S
 from wsaios.kernel.cascade import AGREEMENT, CONFIDENCE
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -87,7 +87,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 
     batch_size: Annotated[int | None, Rule(integer(1, MAX_BATCH_SIZE), identity=True, setting=True)] = None
     base_url: Annotated[str | None, Rule(_url, setting=True)] = None
-    api_key: Annotated[GivenKey | None, Rule(check_key, setting=True)] = None
+    api_key: Annotated[KeyFunction | None, Rule(check_key, setting=True)] = None
     request_timeout_s: Annotated[float | None, Rule(_timeout, setting=True)] = None
     cache: Annotated[bool, Rule(setting=True)] = False
     running: Annotated[int | None, Rule(integer(1, MAX_TASKS), setting=True)] = None

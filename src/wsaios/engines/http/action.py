@@ -180,7 +180,7 @@ class HttpAction:
 
 
 def _ssl_context() -> ssl.SSLContext:
-    """Trust SSL_CERT_FILE or SSL_CERT_DIR if set, and otherwise certifi's certificates and those of Windows."""
+    """Trust SSL_CERT_FILE or SSL_CERT_DIR if set, and otherwise certifi's certificates and those of the system."""
     try:
         return trust.with_system_store(httpx.create_ssl_context())
     except OSError as error:

@@ -42,11 +42,11 @@ _BY_STATUS: Final = {
     **dict.fromkeys(range(520, 525), Cause.OUTAGE),  # Cloudflare cannot reach the provider
     529: Cause.RATE_LIMIT,
 }
-_BY_MODEL_STATUS: Final = {**dict.fromkeys((301, 302, 303, 307, 308, 404, 405), Cause.ACCOUNT), 500: Cause.OUTAGE}
+_BY_MODEL_STATUS: Final = {**dict.fromkeys((301, 302, 303, 307, 308, 404, 405, 410), Cause.ACCOUNT), 500: Cause.OUTAGE}
 _MODEL_CLIENTS: Final = ("wsaios.inference.", "openai", "anthropic")
 """These call one URL for all rows, so a redirect or a 404 means a wrong base URL, and a 500 a failing provider.
 
-With another client, each may concern one row.
+A 410 means that the model has been retired. With another client, each may concern one row.
 """
 _BY_AWS_CODE: Final = {
     "accessdeniedexception": Cause.ACCOUNT,
@@ -91,7 +91,7 @@ _BY_TEXT: Final = (
         _any_of(
             r"insufficient_quota|exceeded_current_quota|billing_hard_limit|invalid_api_key",  # OpenAI
             r"credit balance is too low|spend_limit_reached|specified (workspace )?API usage limits",  # Anthropic
-            r"API key not valid|API key expired|spending cap",  # Gemini
+            r"API key not valid|API key expired|spending cap|prepay\w* credits are depleted",  # Gemini
             r"""code['"]: ?['"]?1113\b""",  # GLM: no credit
             r"\bArrearage\b|free allocated quota exceeded",  # Qwen
             r"OperationNotSupported",  # Azure
@@ -184,6 +184,8 @@ def _classify_response(error: BaseException, response: Response) -> ProviderErro
     wait_s = _wait_s(error, response)
     if response.status == _PAYMENT_REQUIRED and wait_s is not None:
         cause = Cause.RATE_LIMIT  # OpenRouter: the calls in flight have reserved the credit
+    if cause == Cause.ACCOUNT and getattr(error, "awaits_renewal", False) is True:
+        cause = Cause.OUTAGE
     told_to_wait = cause == Cause.RATE_LIMIT or (cause == Cause.OVERLOAD and wait_s is not None)
     # HTTP steps and callbacks decide for themselves which other statuses they retry.
     own = type(error).__module__.startswith("wsaios.engines.http")

@@ -18,7 +18,9 @@ def advice_for(server: Server, status: int, body: object) -> str:
     may_be_proxy = bool(server.proxy) and server.tls is None and not isinstance(body, dict)
     wants_key = status == HTTPStatus.UNAUTHORIZED or (status == HTTPStatus.FORBIDDEN and not may_be_proxy)
     advice = []
-    if blames_model(str(body)):
+    if status == HTTPStatus.GONE:
+        advice.append(f"the model behind {server.model!r} is no longer served, so choose or deploy another")
+    elif blames_model(str(body)):
         advice.append(f"check the model's name, {server.model!r}")
     elif status in _WRONG_URL and lacks_version(server):
         advice.append(f"{server.url_setting} usually ends in /v1, so try {server.label}/v1")

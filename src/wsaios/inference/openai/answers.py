@@ -3,6 +3,7 @@
 import base64
 import struct
 from collections.abc import Sequence
+from http import HTTPStatus
 from itertools import accumulate, pairwise
 from typing import Any, Final, TypeVar
 
@@ -20,6 +21,7 @@ from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 T = TypeVar("T")
 _FLOAT32_BYTES: Final = 4
 _VERSION_CHARS: Final = 200
+_EXPLAINED: Final = frozenset({Ending.TOOL_CALL, Ending.CUT_OFF, Ending.REFUSED})
 _DAY_S: Final = 86_400
 _PLAUSIBLE_TIMES_S: Final = range(10**9, 10**10)
 
@@ -99,6 +101,23 @@ def piece_of(document: object) -> ModelOutput:
         refusal=message.refusal or "",
         origin=completion.origin,
     )
+
+
+def is_void(output: ModelOutput) -> bool:
+    """Return whether an answer is empty, has used no tokens and gives no reason for that. No model has run then."""
+    if output.input_tokens or output.output_tokens or ending_of_reason(output.finish_reason) in _EXPLAINED:
+        return False
+    if isinstance(output.value, dict):
+        response = output.value
+        has_only_choices = "choices" in response and not response.get("data")
+        return has_only_choices and len(response["choices"] or ()) <= 1 and is_void(piece_of(response))
+    return not (output.value.strip() or output.thinking or output.refusal or output.tool_calls or output.logprobs)
+
+
+def void_answer(label: str) -> ApiError:
+    """Return the error for an answer that `is_void`, as a gateway should have given it. It counts as an outage."""
+    message = f"{label} gave an empty answer that used no tokens; the model behind it may be down"
+    return ApiError(message, HTTPStatus.BAD_GATEWAY.value, {}, {"message": message})
 
 
 def rejected_answer(error: ApiError, schema: object) -> dict[str, Any] | None:

@@ -4,12 +4,13 @@ import os
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 import msgspec
 
 from wsaios.definitions.credentials import credentials_in
+from wsaios.engines.provider.classify import KEY_REFUSALS
 from wsaios.inference.openai.errors import ApiError
 from wsaios.kernel.errors import ModelUnavailable
 
@@ -32,6 +33,13 @@ class GivenKey:
         return self._key.strip()
 
 
+class Refusal(NamedTuple):
+    """The headers with a key that a server has refused, and the monotonic time at which they were sent."""
+
+    headers: Mapping[str, str]
+    sent_s: float
+
+
 class ApiKey:
     """The credentials of one endpoint, which may be none.
 
@@ -40,9 +48,14 @@ class ApiKey:
 
     Attributes:
         headers: The request headers that carry the key, with the endpoint's extra headers.
+        is_renewable: Whether `refresh` can bring another key.
+        has_worked: Whether a server has accepted a request with this key, or with one that it replaced.
     """
 
+    is_renewable = False
+
     def __init__(self, headers: Mapping[str, str], secrets: Collection[str], private: Collection[str] = ()) -> None:
+        self.has_worked = False
         self.headers = dict(headers)
         self._hide(secrets, private)
 
@@ -51,9 +64,13 @@ class ApiKey:
         """What tells this account from others on the same server, even after its key was renewed."""
         return self.headers
 
-    async def refresh(self, rejected: Mapping[str, str] | None = None) -> bool:
-        """Bring `headers` up to date. Returns whether they now differ from `rejected`, which a server has refused."""
-        del rejected
+    def awaits_renewal(self, status: int) -> bool:
+        """Return whether a response with this status probably means that the key has expired, and will be replaced."""
+        return status in KEY_REFUSALS and self.is_renewable and self.has_worked
+
+    async def refresh(self, refusal: Refusal | None = None) -> bool:
+        """Bring `headers` up to date. Returns whether they now differ from those of `refusal`."""
+        del refusal
         return False
 
     def _hide(self, secrets: Collection[str], private: Collection[str]) -> None:

@@ -5,6 +5,7 @@ This uses aiohttp because httpx's connection pool spends most of its time on boo
 
 import asyncio
 import re
+import time
 from collections.abc import AsyncGenerator, Awaitable, Mapping
 from contextlib import closing
 from http import HTTPStatus
@@ -13,10 +14,12 @@ from typing import Any, Final
 import aiohttp
 import msgspec
 
+from wsaios.engines.provider.classify import KEY_REFUSALS
 from wsaios.engines.request_body import http_body
 from wsaios.inference.backend import OnAllowance
 from wsaios.inference.openai.advice import proxy_advice, scheme_advice
 from wsaios.inference.openai.allowance import allowance_of
+from wsaios.inference.openai.api_key import Refusal
 from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of, event_of
 from wsaios.inference.openai.errors import (
     ApiError,
@@ -120,7 +123,7 @@ class HttpClient:
         *,
         query: Mapping[str, str] | None = None,
     ) -> aiohttp.ClientResponse:
-        """Send a request. After status 401, which costs nothing, send it once more if there is a new key."""
+        """Send a request. After status 401 or 403, which costs nothing, send it once more if there is a new key."""
 
         def send(key_headers: Mapping[str, str]) -> Awaitable[aiohttp.ClientResponse]:
             return self._session.request(
@@ -135,18 +138,12 @@ class HttpClient:
             )
 
         await server.key.refresh()
-        response = await send(used := dict(server.key.headers))
-        if response.status == HTTPStatus.UNAUTHORIZED:
-            # Reading the body frees the connection.
-            await response.read()
-            try:
-                renewed = await server.key.refresh(used)
-            except ModelUnavailable as error:
-                # It stays an account error, which stops a batch instead of failing one row after the other.
-                message = f"{server.label} answered 401, and the key could not be renewed: {error}"
-                raise ApiError(message, response.status, {}, {"message": message}) from None
-            if renewed:
-                return await send(server.key.headers)
+        used = Refusal(dict(server.key.headers), time.monotonic())
+        response = await send(used.headers)
+        if response.status in KEY_REFUSALS and await _renew_key(server, response, used):
+            response = await send(server.key.headers)
+        if response.status < NOT_SUCCESSFUL:
+            server.key.has_worked = True
         return response
 
     def _read_limits(self, response: aiohttp.ClientResponse) -> None:
@@ -180,3 +177,17 @@ class HttpClient:
             case _:
                 return ConnectionDropped(f"the connection to {where} was dropped ({type(error).__name__})")
         return ConnectionFailed(f"cannot connect to {where}: {reason}", is_permanent=is_permanent)
+
+
+async def _renew_key(server: Server, response: aiohttp.ClientResponse, refusal: Refusal) -> bool:
+    """Return whether there is a key other than the one that `response` has refused."""
+    # Reading the body frees the connection.
+    await response.read()
+    try:
+        return await server.key.refresh(refusal)
+    except ModelUnavailable as problem:
+        # It keeps its status, which holds or stops a batch instead of failing one row after the other.
+        message = f"{server.label} answered {response.status}, and the key could not be renewed: {problem}"
+        error = ApiError(message, response.status, {}, {"message": message})
+        error.awaits_renewal = server.key.awaits_renewal(response.status)
+        raise error from None

@@ -120,7 +120,9 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
     status_code = response.status if response.status >= NOT_SUCCESSFUL else _status_of(body, response.status)
     if advice := advice_for(server, status_code, body):
         text = text.removesuffix(".") + advice
-    return with_way_round(ApiError(text, status_code, headers, body))
+    error = ApiError(text, status_code, headers, body)
+    error.awaits_renewal = server.key.awaits_renewal(status_code)
+    return with_way_round(error)
 
 
 def _decode(data: bytes) -> Any:

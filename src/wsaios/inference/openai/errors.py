@@ -13,7 +13,10 @@ class ApiError(ErrorResponse):
             stands for, or else 200.
         headers: The response headers, with lower-case names.
         body: The response's error object, or its text if it is not JSON.
+        awaits_renewal: Whether it refuses a key that has worked and can be renewed. That counts as an outage.
     """
+
+    awaits_renewal = False
 
     def __init__(self, message: str, status_code: int, headers: dict[str, str], body: Any) -> None:
         super().__init__(message, status_code, headers, body)

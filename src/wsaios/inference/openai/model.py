@@ -1,6 +1,7 @@
 """A model behind an OpenAI-compatible API."""
 
 import asyncio
+import os
 from collections.abc import AsyncGenerator, Awaitable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
@@ -15,8 +16,8 @@ from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
 from wsaios.inference.formats.model_rules import EFFORT, apply_rules, will_reason
 from wsaios.inference.formats.requests import plain_request
 from wsaios.inference.openai.adapter import Adapters, Body
-from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of
-from wsaios.inference.openai.api_key import describe_variable
+from wsaios.inference.openai.answers import is_void, piece_of, rejected_answer, vectors_of, void_answer
+from wsaios.inference.openai.api_key import GivenKey, describe_variable
 from wsaios.inference.openai.cut_prompts import CutPrompts
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import CauseOf, Failover, Warn, answered_by, origin_of
@@ -27,6 +28,7 @@ from wsaios.inference.openai.responses import ResponsesApi
 from wsaios.inference.openai.server import Server, endpoints_of, for_online_calls, server_of
 from wsaios.inference.openai.stream_options import CountedStreams
 from wsaios.inference.openai.streamed_answer import StreamedAnswer
+from wsaios.inference.openai.token_counts import counted
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
@@ -125,15 +127,18 @@ class OpenAiModel(Backend, Instance):
     def accounts(self) -> list[object]:
         """Return the key and the proxy of each endpoint."""
         try:
-            return [(server.key.account, server.proxy) for server in self.servers()]
+            accounts: list[object] = [(server.key.account, server.proxy) for server in self.servers()]
         except ModelUnavailable:
             if self.as_written is None:
                 raise
             return self.as_written.accounts()
+        # Nothing shows whether the functions of two processes return keys of the same account.
+        is_function = self.key_function is not None and not isinstance(self.key_function, GivenKey)
+        return [*accounts, os.getpid(), id(self.key_function)] if is_function else accounts
 
     def is_portable(self) -> bool:
-        """Return whether the key comes from neither a function nor an address, and the settings have one reading."""
-        if self.as_written is not None:
+        """Return whether the settings have one reading, and the key comes from no function, command or address."""
+        if self.as_written is not None or any(endpoint.api_key_command for endpoint in self.endpoints):
             return False
         in_address = any(server.key.redact_error(server.base_url) != server.base_url for server in self.servers())
         return self.key_function is None and not in_address
@@ -238,7 +243,10 @@ class OpenAiModel(Backend, Instance):
         texts = [given.text for given in inputs]
 
         async def send(server: Server) -> tuple[Any, Server]:
-            return await self._client.post(server, "/embeddings", {**inputs[0].params, "input": texts}), server
+            document = await self._client.post(server, "/embeddings", {**inputs[0].params, "input": texts})
+            if document.get("data") == [] and not counted(None, None, document.get("usage")).input_tokens:
+                raise void_answer(server.label)
+            return document, server
 
         document, server = await self._failover.call(send, inputs, at_most_once=inputs[0].at_most_once)
         vectors = vectors_of(document, texts, packed=inputs[0].params.get("encoding_format") == "base64")
@@ -250,6 +258,9 @@ class OpenAiModel(Backend, Instance):
         else:
             path, body = plain_request(given, self.api)
             output = await self.adapters.of(server).send(partial(self._ask, given, server, path), body)
+        # A client that waits for the response to its own request gets it as it is.
+        if not (given.request is not None and given.at_most_once) and is_void(output):
+            raise void_answer(server.label)
         return self._cut_prompts.check(given, answered_by(output, server.origin))
 
     async def _ask(self, given: ModelInput, server: Server, path: str, body: Body) -> ModelOutput:

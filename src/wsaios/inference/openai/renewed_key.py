@@ -1,19 +1,24 @@
-"""A key that expires, and is therefore taken again from its file or its function."""
+"""A key that expires, and is therefore taken again from its file, its command or its function."""
 
 import asyncio
 import inspect
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from wsaios.config.secrets import add_secrets
 from wsaios.inference.backend import KeyFunction
-from wsaios.inference.openai.api_key import ApiKey
+from wsaios.inference.openai.api_key import ApiKey, Refusal
+from wsaios.inference.openai.key_command import printed_key
 from wsaios.kernel.errors import ModelUnavailable
 
+KeySource = Path | tuple[str, ...] | KeyFunction
+"""A file, the words of a command, or a function."""
 _FRESH_S: Final = 30.0
+_COMMAND_FRESH_S: Final = 300.0
+"""Calls wait while a command runs, and those of the clouds take a second or more."""
 _FUNCTION_S: Final = 60.0
 _HIDDEN_KEYS: Final = 4
 """An answer to a request that is still running may quote an earlier key."""
@@ -26,10 +31,12 @@ class RenewedKey(ApiKey):
         ModelUnavailable: the source is a file that holds no key.
     """
 
+    is_renewable = True
+
     def __init__(
         self,
         model: str,
-        source: Path | KeyFunction,
+        source: KeySource,
         credentials: Callable[[str], tuple[dict[str, str], list[str], list[str]]],
     ) -> None:
         super().__init__(*credentials(""))
@@ -38,37 +45,50 @@ class RenewedKey(ApiKey):
         self._credentials = credentials
         self._keys = deque[str](maxlen=_HIDDEN_KEYS)
         self._read_s = 0.0
+        self._fresh_s = _COMMAND_FRESH_S if isinstance(source, tuple) else _FRESH_S
+        self._problem: ModelUnavailable | None = None
         self._lock = asyncio.Lock()
         if isinstance(source, Path):
             self._use(self._read(source))
 
     @property
     def account(self) -> object:
-        """The key's file or model, since the key itself changes."""
-        return str(self._source) if isinstance(self._source, Path) else self._model
+        """The key's file, command or model, since the key itself changes."""
+        if isinstance(self._source, Path):
+            return str(self._source)
+        return self._source if isinstance(self._source, tuple) else self._model
 
-    async def refresh(self, rejected: Mapping[str, str] | None = None) -> bool:
-        """Take the key again if it is old or was rejected. Concurrent requests share one renewal.
+    async def refresh(self, refusal: Refusal | None = None) -> bool:
+        """Take the key again if it is old or was refused. Concurrent requests share one renewal, even if it fails.
 
         Raises:
             ModelUnavailable: the source fails, and there is no earlier key that might still work.
         """
-        asked_s = time.monotonic()
-        if rejected is None and self._keys and asked_s - self._read_s < _FRESH_S:
+        asked_s = time.monotonic() if refusal is None else refusal.sent_s
+        if refusal is None and self._keys and asked_s - self._read_s < self._fresh_s:
             return False
         async with self._lock:
-            if self._read_s <= asked_s and rejected in (None, self.headers):
-                try:
-                    self._use(await self._fetch())
-                except ModelUnavailable:
-                    if rejected is not None or not self._keys:
-                        raise
-                    self._read_s = time.monotonic()
-        return rejected != self.headers
+            if self._read_s <= asked_s and (refusal is None or refusal.headers == self.headers):
+                await self._renew()
+        is_new = refusal is None or refusal.headers != self.headers
+        if self._problem is not None and not (self._keys and is_new):
+            raise self._problem.with_traceback(None)
+        return is_new
+
+    async def _renew(self) -> None:
+        try:
+            self._use(await self._fetch())
+        except ModelUnavailable as problem:
+            self._problem = problem
+            self._read_s = time.monotonic()
+        else:
+            self._problem = None
 
     async def _fetch(self) -> object:
         if isinstance(self._source, Path):
             return await asyncio.to_thread(self._read, self._source)
+        if isinstance(self._source, tuple):
+            return await asyncio.to_thread(printed_key, self._model, self._source)
         try:
             async with asyncio.timeout(_FUNCTION_S):
                 key = await asyncio.to_thread(self._source)
@@ -87,8 +107,7 @@ class RenewedKey(ApiKey):
     def _use(self, given: object) -> None:
         key = given.strip() if isinstance(given, str) else ""
         if not (key and key.isascii() and key.isprintable()):
-            what = "api_key_file must hold" if isinstance(self._source, Path) else "api_key_function must return"
-            raise ModelUnavailable(self._model, f"{what} the key as one line of ASCII text")
+            raise ModelUnavailable(self._model, f"{_demand_on(self._source)} the key as one line of ASCII text")
         self._read_s = time.monotonic()
         if not self._keys or key != self._keys[-1]:
             self._keys.append(key)
@@ -97,3 +116,9 @@ class RenewedKey(ApiKey):
             # The health checks hold this dict.
             self.headers.update(headers)
             self._hide([*secrets, *self._keys], private)
+
+
+def _demand_on(source: KeySource) -> str:
+    if isinstance(source, Path):
+        return "api_key_file must hold"
+    return "api_key_command must print only" if isinstance(source, tuple) else "api_key_function must return"

@@ -13,7 +13,7 @@ from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 import msgspec
 
-from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig, check_base_url
+from wsaios.config.models import KEY_SOURCES, OPENAI, EndpointConfig, ModelConfig, check_base_url, has_own_key
 from wsaios.config.secrets import add_secrets
 from wsaios.inference.backend import KeyFunction
 from wsaios.inference.openai.api_key import (
@@ -81,10 +81,9 @@ def endpoints_of(name: str, config: ModelConfig) -> list[EndpointConfig]:
             base_url=endpoint.base_url if config.backend == OPENAI else _with_version(endpoint.base_url),
             model=endpoint.model or config.model or name,
             online_model=endpoint.online_model or (None if endpoint.model else config.online_model),
-            api_key_env=endpoint.api_key_env or (None if endpoint.api_key_file else config.api_key_env),
-            api_key_file=endpoint.api_key_file or (None if endpoint.api_key_env else config.api_key_file),
             api_key_header=endpoint.api_key_header or config.api_key_header,
             headers_env=config.headers_env if endpoint.headers_env is None else endpoint.headers_env,
+            **{key: getattr(endpoint if has_own_key(endpoint) else config, key) for key in KEY_SOURCES},
         )
         for endpoint in config.endpoints or (EndpointConfig(base_url=default),)
     ]
@@ -115,7 +114,7 @@ def server_of(
     tls = _tls(name) if url.scheme == "https" else None
     proxy = _proxy(name, url)
     key_variable = endpoint.api_key_env or provider.key_variable
-    reads_variable = bool(endpoint.api_key_env) or not (endpoint.api_key_file or key_function)
+    reads_variable = bool(endpoint.api_key_env) or not (has_own_key(endpoint) or key_function)
     url_is_variable = os.environ.get(provider.url_variable) == endpoint.base_url
     return Server(
         endpoint.base_url,
@@ -147,7 +146,7 @@ def _credentials(
     credentials = partial(
         credentials_of, key_header=key_header, headers={**provider.headers, **headers}, base_url=endpoint.base_url
     )
-    source = Path(endpoint.api_key_file) if endpoint.api_key_file else key_function
+    source = Path(endpoint.api_key_file) if endpoint.api_key_file else endpoint.api_key_command or key_function
     if isinstance(source, GivenKey) and not endpoint.api_key_env:
         add_secrets([source()])
         return ApiKey(*credentials(source()))
@@ -210,7 +209,7 @@ def _proxy_setting(scheme: str) -> str:
 
 
 def _tls(name: str) -> ssl.SSLContext:
-    """Trust SSL_CERT_FILE or SSL_CERT_DIR if set, and otherwise certifi's certificates and those of Windows."""
+    """Trust SSL_CERT_FILE or SSL_CERT_DIR if set, and otherwise certifi's certificates and those of the system."""
     from httpx import create_ssl_context  # noqa: PLC0415  # slow to import
 
     try:

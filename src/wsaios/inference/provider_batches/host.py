@@ -12,7 +12,7 @@ import msgspec
 from wsaios.config.models import ANTHROPIC, EndpointConfig
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.adapter import Adapter
-from wsaios.inference.openai.api_key import public_url
+from wsaios.inference.openai.api_key import ApiKey, public_url
 from wsaios.inference.openai.failover import origin_of
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.pdf_parts import is_gemini
@@ -81,6 +81,7 @@ class Host:
         self.quotas = QueueQuotas(records)
         self.http = BatchHttp()
         self._models = models
+        self._renewed_keys: dict[str, ApiKey] = {}
         self._changed = asyncio.Event()
 
     def model(self, handler: str) -> ServedModel | None:
@@ -103,15 +104,21 @@ class Host:
             provider = provider._replace(key_header=KEY_HEADER)
             batches = GeminiBatches
         server = server_of(handler.removeprefix(MODEL), endpoint, provider, key_function)
+        if server.key.is_renewable:
+            # Keep one, which knows whether it has worked, and is renewed once for all jobs.
+            source = (handler, server.base_url, endpoint.api_key_header, server.key.account, key_function)
+            server = msgspec.structs.replace(server, key=self._renewed_keys.setdefault(repr(source), server.key))
         api = batches(self.http, server)
         digest = hashlib.sha256(msgspec.json.encode([server.base_url, server.key.account], order="sorted"))
         is_public = public_url(endpoint.base_url) == endpoint.base_url.rstrip("/") and "@" not in endpoint.base_url
-        stored = msgspec.to_builtins(endpoint) if is_public else None
+        # A command is never taken from the ledger, to which others may be able to write.
+        stored = msgspec.to_builtins(endpoint) if is_public and not endpoint.api_key_command else None
         return Account(api, digest.hexdigest()[:8], stored, origin_of(endpoint, self.endpoints(handler)))
 
     def account_of(self, job: Job) -> Account:
         """Return the account that has a job or, if the settings have changed, the likeliest one."""
-        stored = [] if job.endpoint is None else [msgspec.convert(job.endpoint, EndpointConfig)]
+        settings = job.endpoint and job.endpoint | {"api_key_command": None}
+        stored = [msgspec.convert(settings, EndpointConfig)] if settings else []
         accounts = []
         problem = ModelUnavailable(job.handler.removeprefix(MODEL), "this process does not have its settings")
         for endpoint in (*stored, *self.endpoints(job.handler)):

@@ -15,6 +15,7 @@ from wsaios.config.file import Config
 from wsaios.config.model_prefixes import as_written, declared_model, with_backend
 from wsaios.config.models import (
     ANTHROPIC,
+    KEY_SOURCES,
     LOCAL_FORM,
     ON_SERVER,
     OPENAI,
@@ -117,7 +118,7 @@ def _take_key_function(backend: object, options: dict[str, Any]) -> object:
         return None
     if not callable(function):
         raise InvalidInput("api_key_function", "must be a function that returns the key")
-    if backend not in ON_SERVER or options.get("api_key_env") or options.get("api_key_file"):
+    if backend not in ON_SERVER or any(map(options.get, KEY_SOURCES)):
         raise InvalidInput("api_key_function", "applies only to a model on a server that has no other key")
     return function
 
@@ -132,11 +133,16 @@ def completed(name: str, model: ModelConfig, config: Config) -> ModelConfig:
 
 
 def _with_key_path(settings: _Keyed, folder: Path) -> _Keyed:
-    if settings.api_key_file is None:
-        return settings
-    return msgspec.structs.replace(
-        settings, api_key_file=str(folder.absolute() / Path(settings.api_key_file).expanduser())
-    )
+    """Return settings whose key file, or whose key command's program if it is a path, is relative to `folder`."""
+
+    def whole(path: str) -> str:
+        return str(folder.absolute() / Path(path).expanduser())
+
+    if settings.api_key_file is not None:
+        return msgspec.structs.replace(settings, api_key_file=whole(settings.api_key_file))
+    if (words := settings.api_key_command) is not None and Path(words[0]).name != words[0]:
+        return msgspec.structs.replace(settings, api_key_command=(whole(words[0]), *words[1:]))
+    return settings
 
 
 def _local_name(name: str) -> str:

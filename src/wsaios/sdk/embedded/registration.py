@@ -103,7 +103,7 @@ class Registration:
                 `running`, `price`, `batch_size`, `pool_size`, `preload`, and `options` for a class's constructor.
                 `schema` may also be a pydantic class or a dataclass; the result is still plain JSON.
                 `api_key_function` is a function, plain or async, that returns the current key for a server. It is
-                called again every 30 seconds while there are requests, and after status 401.
+                called again every 30 seconds while there are requests, and after status 401 or 403.
 
         Raises:
             InvalidInput: an option is invalid, or the name is in use.

@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 
 from wsaios.config.changes import Document, changed_keys, digest, joined, split
 from wsaios.config.file import Config, parse_config
-from wsaios.config.models import check_key_files
+from wsaios.config.models import check_key_sources
 from wsaios.config.redaction import redacted, restored
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.errors import InputError, InvalidInput, WsaiosError
@@ -182,7 +182,7 @@ class Follower:
                 wanted = restored(split(change.document)[0], self.file.document)
                 config = parse_config(joined(wanted, self._fixed), source, self.config.folder)
                 if change.source != "file":
-                    check_key_files(config.models, self.file.document.get("models", {}))
+                    check_key_sources(config.models, self.file.document.get("models", {}))
                 for part in self.parts:
                     stack.enter_context(part(self.config, config))
             except InputError:

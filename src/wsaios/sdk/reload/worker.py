@@ -19,7 +19,7 @@ from wsaios.sdk.reload.sources import Change
 
 _NEED_SIGNATURE: Final = frozenset(
     {"backend", "options", "base_url", "endpoints", "health"}
-    | {"api_key_env", "api_key_file", "api_key_header", "headers_env"}
+    | {"api_key_env", "api_key_file", "api_key_command", "api_key_header", "headers_env"}
 )
 """The settings of a model that choose code to run, or where requests and keys are sent."""
 
