@@ -163,8 +163,8 @@ def test_a_setting_that_cannot_reach_the_workers_model_is_refused(cluster, optio
 
 async def test_map_gives_up_if_no_worker_describes_its_handler(cluster, monkeypatch):
     cluster.configure('handlers = ["far:ship"]\n')
-    for module in ("job", "shared"):
-        monkeypatch.setattr(f"wsaios.batches.map.{module}.HANDLER_WAIT_S", 0)
+    for module in ("batches.map.job", "sdk.hosts.shared"):
+        monkeypatch.setattr(f"wsaios.{module}.HANDLER_WAIT_S", 0)
     with pytest.raises(UnknownHandler, match="no worker"):
         await asyncio.to_thread(
             wsaios.map, [{"kilos": 1}], handler="far:ship", lane=cluster.lane, ledger=cluster.ledger

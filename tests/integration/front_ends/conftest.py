@@ -28,8 +28,8 @@ def provider(shared_provider, monkeypatch):
 @pytest.fixture(autouse=True)
 def patient_map(monkeypatch):
     """On a busy machine, a Ray actor takes longer to start than `map` waits for a worker."""
-    for module in ("job", "shared"):
-        monkeypatch.setattr(f"wsaios.batches.map.{module}.HANDLER_WAIT_S", 600)
+    for module in ("batches.map.job", "sdk.hosts.shared"):
+        monkeypatch.setattr(f"wsaios.{module}.HANDLER_WAIT_S", 600)
 
 
 @pytest.fixture(scope="session")
