@@ -16,6 +16,7 @@ from wsaios.kernel.errors import MissingExtra
 MAX_BYTES: Final = 16 << 20
 MAX_VALUES: Final = 2_000_000
 MAX_DEPTH: Final = 100
+_TOO_DEEP: Final = f"nested more than {MAX_DEPTH} levels deep"
 _CHARS_PER_VALUE: Final = 32
 """Each run of this many characters counts as one more value towards `MAX_VALUES`."""
 _INTEGER: Final = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
@@ -51,7 +52,11 @@ def read_yaml(text: str, findings: Findings) -> Any:
     except _Refused as refused:
         findings.append(refused.finding)
     except reader.errors as error:
-        findings.append(syntax_finding(text, error))
+        finding = syntax_finding(text, error)
+        # The scanner reads ahead, so newer versions of libyaml reach their own, higher limit before we reach ours.
+        if "maximum nesting depth" in finding.message:
+            finding = Finding((), "limit", _TOO_DEEP, offset=finding.offset)
+        findings.append(finding)
     return None
 
 
@@ -134,7 +139,7 @@ class _Reader:
             return
         value, size = known
         if self._depth(value) + len(self._open) > MAX_DEPTH:
-            self._refuse(event, "limit", f"nested more than {MAX_DEPTH} levels deep", event.anchor)
+            self._refuse(event, "limit", _TOO_DEEP, event.anchor)
         self._put(value, None, size, event)
 
     def _begin(self, event: Any, into: Any) -> None:
@@ -144,7 +149,7 @@ class _Reader:
         if frame is not None and frame.is_mapping and frame.key is None:
             self._refuse(event, "type", "a key must be a string, not a list or a mapping")
         if len(self._open) >= MAX_DEPTH:
-            self._refuse(event, "limit", f"nested more than {MAX_DEPTH} levels deep")
+            self._refuse(event, "limit", _TOO_DEEP)
         if event.anchor:
             self._anchors[event.anchor] = None
         self._open.append(_Open(into, event.anchor, self._count))
