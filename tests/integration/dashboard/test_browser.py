@@ -193,6 +193,8 @@ def test_a_goal_shows_its_curve(served, page, key):
     sign_in(page, key, "#/goals")
     page.get_by_role("link", name=HTML).click()
     expect(page.locator(".legend").first).to_have_text("Latest7")
+    tried = page.locator(".card", has_text="Settings tried").locator("tbody td")
+    expect(tried).to_contain_text(["score (best)", "1", "0", "0", "7", "0"])
     press(page, "Pause")
     shows_state(page, "paused")
 

@@ -44,3 +44,17 @@ def test_a_tenant_can_use_neither_unoffered_names_nor_the_shared_state(served, b
     http = served.client(served.new_key(unique(), "operator"))
     problem(http.post("/goals", json={"desc": "Refused", **body}), status)
     assert ok(http.get("/goals"))["items"] == []
+
+
+def test_a_tenant_extends_its_expired_goal_and_lists_the_settings(served):
+    http = served.client(served.new_key(unique(), "operator"))
+    options = {"metric": "result", "sampler": "bandit", "strategies": ADD}
+    first = {"desc": "Sum", "priority": 2, "cadence_s": 3600, "deadline": "2000-01-01T00:00:00Z", **options}
+    assert ok(http.post("/goals", json=first), 201)["state"] == "expired"
+    later = {"deadline": "2100-01-01T00:00:00Z"}
+    goal = ok(http.post("/goals", json={"desc": "Sum", **later}), 201)
+    assert (goal["state"], goal["priority"], goal["options"]) == ("active", 2, options | later)
+    while not (settings := ok(http.get(f"/goals/{goal['id']}/settings"))["settings"]):
+        pass
+    assert [(setting["actions"], setting["trials"]) for setting in settings] == [(["add"], 1)]
+    problem(http.post("/goals", json={"desc": "Sum", **later}), 403)

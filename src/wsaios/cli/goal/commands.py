@@ -1,7 +1,8 @@
 """``wsaios goal``: add, inspect and control goals."""
 
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated
 
+import msgspec
 import typer
 
 from wsaios.cli.connect import open_client
@@ -16,7 +17,6 @@ if TYPE_CHECKING:
     from wsaios.sdk.remote.client import Client
 
 GoalArgument = Annotated[str, typer.Argument(metavar="GOAL", help="The id or the description of a goal.")]
-_CHART_CYCLES: Final = 1000
 
 goal = typer.Typer(name="goal", help="Set goals, and see how the scheduler pursues them.", no_args_is_help=True)
 
@@ -44,17 +44,19 @@ def list_goals(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> N
 
 @goal.command()
 def show(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show a goal and its best setting, and draw its metric over the last 1,000 cycles."""
-    from wsaios.cli.goal.views import chart, goal_fields
+    """Show a goal and the settings that it has tried, and draw its metric over the last 1,000 cycles."""
+    from wsaios.cli.goal.views import chart, goal_fields, setting_lines
+    from wsaios.kernel.goals.report import REPORTED_CYCLES, tried_settings
 
     with open_client(ledger, as_json=as_json) as client:
         goal = _find(client, name)
-        cycles = client.goal_cycles(goal["id"], limit=_CHART_CYCLES)[::-1]
+        cycles = client.goal_cycles(goal["id"], limit=REPORTED_CYCLES)[::-1]
+        tried = tried_settings(goal, cycles)
         if as_json:
             history = [{"cycle": cycle.number, "ended_us": cycle.ended_us, "value": cycle.value} for cycle in cycles]
-            print_json({**goal, "history": history})
+            print_json({**goal, **msgspec.to_builtins(tried), "history": history})
         else:
-            print_lines([*goal_fields(goal), *chart(cycles, goal["target"])])
+            print_lines([*goal_fields(goal), *setting_lines(goal, tried), *chart(cycles, goal["target"])])
 
 
 @goal.command()

@@ -41,7 +41,9 @@ class AddOptions(msgspec.Struct, frozen=True, kw_only=True):
         list[str] | None,
         typer.Option("--strategy", metavar="JSON", help="A strategy with its own params. Repeatable."),
     ] = None
-    priority: Annotated[int, typer.Option("--priority", help="The priority of its tasks; larger goes first.")] = 5
+    priority: Annotated[
+        int | None, typer.Option("--priority", help="The priority of its tasks; larger goes first. Default: 5.")
+    ] = None
     weight: Annotated[
         float | None, typer.Option("--weight", help="Scales its reward and its share of busy workers. Default: 1.")
     ] = None

@@ -8,7 +8,8 @@ import msgspec
 
 from wsaios.cli.terminal.output import fields, printable, table
 from wsaios.kernel.goals.cycle import Cycle
-from wsaios.kernel.goals.goal import GoalView
+from wsaios.kernel.goals.goal import GoalOptions, GoalView
+from wsaios.kernel.goals.settings import TriedSetting, TriedSettings
 from wsaios.kernel.goals.space import name_of
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount, moment
@@ -17,6 +18,7 @@ _WIDTH: Final = 60
 _HEIGHT: Final = 8
 _MIN_POINTS: Final = 2
 _MAX_VALUE_CHARS: Final = 60
+_MAX_SETTINGS: Final = 20
 
 
 def goal_lines(goals: Iterable[GoalView]) -> Iterator[str]:
@@ -62,6 +64,35 @@ def goal_fields(goal: GoalView) -> Iterator[str]:
             ("its reward", best and f"{_number(best['reward'])} over {amount(best['trials'], 'cycle')}"),
         ]
     )
+
+
+def setting_lines(goal: GoalView, tried: TriedSettings) -> Iterator[str]:
+    """Yield a table of the best settings, and what else the user should know about the search."""
+    if not tried.settings:
+        return
+    yield ""
+    header = ("trials", "failed", "interrupted", "mean score", "mean cost", "setting")
+    yield from table(header, [_setting_row(setting) for setting in tried.settings[:_MAX_SETTINGS]])
+    if len(tried.settings) > _MAX_SETTINGS:
+        yield f"… {len(tried.settings) - _MAX_SETTINGS:,} more with lower rewards; --json lists all"
+    if any(setting.interrupted for setting in tried.settings):
+        yield "Cycles that an outage or the budget has interrupted do not count as trials."
+    if tried.changed_at is not None:
+        yield f"A change was noticed at cycle {tried.changed_at}, so earlier cycles no longer count."
+    if (top := tried.outweighed) is not None:
+        weight = goal["options"].get("cost_weight", GoalOptions().cost_weight)
+        yield printable(f"{_name(top)} has the best score, {_number(top.score)}, but its cost outweighs that.")
+        yield f"The goal's cost_weight is {weight:g}; with cost_weight=0, cost would not count."
+
+
+def _setting_row(setting: TriedSetting) -> tuple[object, ...]:
+    cost = "-" if setting.cost is None else format_cost(setting.cost)
+    name = f"{_name(setting)}, the best" if setting.is_best else _name(setting)
+    return setting.trials, setting.failed, setting.interrupted, _number(setting.score), cost, name
+
+
+def _name(setting: TriedSetting) -> str:
+    return _setting(name_of(setting.actions, setting.workflow), setting.params)
 
 
 def chart(cycles: Sequence[Cycle], target: float | None) -> Iterator[str]:
@@ -110,6 +141,7 @@ def explanation(goal: GoalView, cycle: Cycle, earlier: Mapping[int, Cycle]) -> I
             ("because", cycle.why),
             ("tasks", ", ".join(cycle.tasks)),
             ("failed", cycle.error),
+            ("interrupted by", cycle.interruption),
             ("metric", goal["metric"] and f"{_number(cycle.before)} before, {_number(cycle.value)} after"),
             ("spent", _spent(cycle.seconds, cycle.tokens, cycle.cost)),
             ("reward", f"{_number(cycle.reward)} = gain {_number(cycle.gain)} - time, tokens and cost {paid}"),

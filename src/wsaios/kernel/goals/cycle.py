@@ -1,6 +1,7 @@
 """The record of one cycle of a goal: a decision, its tasks and its measured result."""
 
-from typing import Any, Final
+from collections.abc import Iterable
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -10,6 +11,7 @@ CYCLES_KEPT: Final = 10_000
 """How many of a goal's latest cycles stay in the ledger."""
 WINDOW: Final = 200
 """How many of a goal's latest cycles stay in memory and inform its decisions."""
+_INTERRUPTED_IN_A_ROW: Final = 50
 
 
 class Evidence(msgspec.Struct):
@@ -36,6 +38,8 @@ class Cycle(msgspec.Struct, kw_only=True):
         before: The metric when the cycle began.
         value: The metric when the cycle ended.
         error: Why the cycle failed or has no measurement; empty if it succeeded.
+        interruption: Set if it failed while a service that it called was down or overloaded, or because the goal's
+            budget ran out.
         seconds: The run time of its tasks.
         gain: The weighted change of the metric; positive is better.
         reward: The gain, minus the weighted time, tokens and cost.
@@ -57,11 +61,27 @@ class Cycle(msgspec.Struct, kw_only=True):
     before: float | None = None
     value: float | None = None
     error: str = ""
+    interruption: Literal["outage", "budget"] | None = None
     seconds: float = 0.0
     tokens: int = 0
     cost: float = 0.0
     gain: float = 0.0
     reward: float = 0.0
+
+
+def recent(cycles: Iterable[Cycle]) -> list[Cycle]:
+    """Return the latest `WINDOW` of these cycles, which are ordered oldest first.
+
+    Of a long series of interrupted cycles only the end is kept, so that an outage does not displace the measurements.
+    """
+    kept: list[Cycle] = []
+    in_a_row = 0
+    for cycle in cycles:
+        kept.append(cycle)
+        in_a_row = in_a_row + 1 if cycle.interruption else 0
+        if in_a_row > _INTERRUPTED_IN_A_ROW:
+            del kept[-_INTERRUPTED_IN_A_ROW - 1]
+    return kept[-WINDOW:]
 
 
 def cycle_key(goal: str, number: int) -> str:

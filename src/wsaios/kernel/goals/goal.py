@@ -1,8 +1,9 @@
 """A goal, its options and its progress."""
 
 import re
+from collections.abc import Mapping
 from datetime import datetime
-from typing import Annotated, Any, Final, Literal, TypedDict
+from typing import Annotated, Any, Final, Literal, NotRequired, TypedDict
 
 import msgspec
 from msgspec import Meta
@@ -158,7 +159,11 @@ class Progress(msgspec.Struct, omit_defaults=True):
 
 
 class GoalView(TypedDict):
-    """A goal with its progress. `options` has those that differ from their defaults."""
+    """A goal with its progress.
+
+    `options` has those that differ from their defaults. `metric_since` is the number of cycles that ran before its
+    metric was set; a scheduler of release 0.5.0 or earlier does not send it.
+    """
 
     id: str
     desc: str
@@ -177,3 +182,18 @@ class GoalView(TypedDict):
     spent: Spent
     best: Best | None
     options: dict[str, Any]
+    metric_since: NotRequired[int]
+
+
+def only_extends(options: Mapping[str, Any]) -> bool:
+    """Return whether these options are only a budget, a deadline or both. An expired goal then keeps its others."""
+    given = {name for name, value in options.items() if value is not None}
+    return bool(given) and given <= {"budget", "deadline"}
+
+
+def extended(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options of a goal with the given budget or deadline. The other units of its budget stay."""
+    options = {**stored, **{name: value for name, value in given.items() if value is not None}}
+    if isinstance(given.get("budget"), dict):
+        options["budget"] = stored.get("budget", {}) | given["budget"]
+    return options

@@ -7,10 +7,11 @@ from typing import Any, Final, NamedTuple, Protocol
 import msgspec
 
 from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.goal import Goal, GoalOptions, GoalState, GoalView, Progress
 from wsaios.kernel.ports.change import Change
 from wsaios.kernel.ports.rules import RelationReader, StateReader, Verdict
-from wsaios.kernel.ports.search import Estimate, Samplers
+from wsaios.kernel.ports.search import Samplers
 from wsaios.kernel.trigger import TriggerParsers
 
 PROGRESS: Final = "progress"
@@ -20,7 +21,7 @@ PROGRESS: Final = "progress"
 class Goals(Protocol):
     """The queue of goals."""
 
-    def add(self, desc: str, priority: int, *, cadence_s: float | None, tenant: str, **options: Any) -> str:
+    def add(self, desc: str, priority: int | None, *, cadence_s: float | None, tenant: str, **options: Any) -> str:
         """Add or update a goal, and return its id."""
 
     def pause(self, goal: str) -> None:

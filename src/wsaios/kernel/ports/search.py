@@ -1,32 +1,12 @@
 """The port to the samplers, which choose the next setting to try. They use randomness and may be slow."""
 
-import math
 from typing import Any, Protocol
 
 import msgspec
 
+from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.goal import SamplerName
 from wsaios.kernel.goals.space import Strategy
-
-
-class Estimate(msgspec.Struct, frozen=True):
-    """What is known about one setting.
-
-    Attributes:
-        reward: The mean of its rewards, in which recent ones count more.
-        weight: The sum of the weights in that mean; a trial that just ended has weight 1.
-        trials: The numbers of its trials, oldest first.
-        value: The mean of the metric in those of its trials that succeeded.
-        latest: The reward of its latest trial.
-    """
-
-    strategy: str
-    params: dict[str, Any]
-    reward: float
-    weight: float
-    trials: list[int]
-    value: float | None = None
-    latest: float = -math.inf
 
 
 class Question(msgspec.Struct, frozen=True):

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.goals.cycle import CYCLES, WINDOW, Cycle, cycle_key
+from wsaios.kernel.goals.cycle import CYCLES, WINDOW, Cycle, cycle_key, recent
 from wsaios.kernel.goals.goal import Goal, Progress
 from wsaios.kernel.ports.components import PROGRESS, CoreComponents
 from wsaios.kernel.ports.events import Emit
@@ -99,6 +99,7 @@ class GoalLoop:
     def stop_at_budget(self, goal: str, reason: str) -> None:
         """Cancel the cycle of a goal whose budget has refused a call. The goal then expires."""
         if (plan := self._plans.of.get(goal)) is not None and not plan.ended_us:
+            plan.cycle.interruption = "budget"
             self._plans.cancel(plan, reason)
         self._to_review[goal] = None
 
@@ -201,11 +202,7 @@ class GoalLoop:
             if not self._decisions.searches(tracked):
                 return tracked
             if progress.cycles > progress.since:
-                low = cycle_key(goal.id, progress.since + 1)
-                high = cycle_key(goal.id, progress.cycles + 1)
-                query = RecordsBetween(CYCLES, low, high, WINDOW, descending=True, now_us=self._table.now_us)
-                self._table.ask(query, partial(self._cycles_loaded, tracked))
-                tracked.loaded = False
+                self._load_cycles(tracked, before=progress.cycles + 1)
         else:
             tracked.update(goal, metric)
             tracked.estimate(self._optimizer)
@@ -213,9 +210,20 @@ class GoalLoop:
         tracked.due_us = begun_us + tracked.interval_us if tracked.progress.cycles else 0
         return tracked
 
+    def _load_cycles(self, tracked: TrackedGoal, *, before: int) -> None:
+        low = cycle_key(tracked.goal.id, tracked.progress.since + 1)
+        high = cycle_key(tracked.goal.id, before)
+        query = RecordsBetween(CYCLES, low, high, WINDOW, descending=True, now_us=self._table.now_us)
+        self._table.ask(query, partial(self._cycles_loaded, tracked))
+        tracked.loaded = False
+
     def _cycles_loaded(self, tracked: TrackedGoal, answer: Answer) -> None:
-        cycles = [msgspec.json.decode(record.value, type=Cycle) for record in reversed(answer.records)]
-        tracked.cycles.extend(cycle for cycle in cycles if cycle.number > tracked.progress.since)
+        earlier = [msgspec.json.decode(record.value, type=Cycle) for record in reversed(answer.records)]
+        tracked.cycles = recent(cycle for cycle in (*earlier, *tracked.cycles) if cycle.number > tracked.progress.since)
+        if len(tracked.cycles) < len(earlier) == WINDOW:
+            # An outage has taken up a part of the window, so the measurements begin earlier.
+            self._load_cycles(tracked, before=earlier[0].number)
+            return
         tracked.estimate(self._optimizer)
         tracked.loaded = True
         self._to_review[tracked.goal.id] = None

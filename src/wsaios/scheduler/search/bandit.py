@@ -7,8 +7,9 @@ from statistics import fmean, pstdev
 from typing import Any, Final
 
 from wsaios.kernel.codec.json_value import same
+from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.space import Choices, Dimension
-from wsaios.kernel.ports.search import Estimate, Question
+from wsaios.kernel.ports.search import Question
 
 _BINS: Final = 8
 

@@ -12,8 +12,9 @@ from optuna.samplers.nsgaii import PolynomialMutation
 from optuna.trial import TrialState
 
 from wsaios.kernel.codec.json_value import same
+from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.space import Choices, Dimension, Strategy
-from wsaios.kernel.ports.search import Estimate, Question
+from wsaios.kernel.ports.search import Question
 
 _STRATEGY: Final = "strategy"
 _MUTATION_INDEX: Final = 3.0

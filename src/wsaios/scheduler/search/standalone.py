@@ -7,9 +7,10 @@ from statistics import fmean
 from typing import Any, get_args
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.goal import SamplerName
 from wsaios.kernel.goals.space import Strategy, setting_key, space_of
-from wsaios.kernel.ports.search import Estimate, Question
+from wsaios.kernel.ports.search import Question
 from wsaios.scheduler.search.suggest import sampler_of, suggest
 
 _MIN_SIZE = 2

@@ -74,7 +74,7 @@ def _overdue(question: Question, rng: random.Random) -> Suggestion | None:
         if strategy.key not in tried:
             return Suggestion(*_random_setting(strategy, rng), "this strategy has no recent measurement")
     for estimate in estimates[1:]:
-        if estimate.latest > max(estimates[0].reward, estimates[0].latest):
+        if not estimate.is_interrupted and estimate.latest > max(estimates[0].reward, estimates[0].latest):
             return Suggestion(estimate.strategy, estimate.params, "its latest result beat the best setting")
     return None
 
@@ -94,7 +94,7 @@ def _measure_again(question: Question, rng: random.Random) -> Suggestion:
     others = question.estimates[1:] or question.estimates
     if question.sampler == "bandit" and rng.random() < 1 / 2:
         return Suggestion(*thompson(question, rng), "the bandit proposed it")
-    oldest = min(others, key=lambda estimate: estimate.trials[-1])
+    oldest = min(others, key=lambda estimate: max(estimate.trials[-1], estimate.interrupted_at))
     return Suggestion(oldest.strategy, oldest.params, "its measurement is the oldest")
 
 

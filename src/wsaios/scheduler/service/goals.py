@@ -8,7 +8,7 @@ import msgspec
 from wsaios.definitions.calls import check_integer
 from wsaios.kernel.errors import InvalidInput, UnknownGoal
 from wsaios.kernel.goals.cycle import CYCLES, Cycle, cycle_key
-from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalVerb, GoalView
+from wsaios.kernel.goals.goal import GoalVerb, GoalView
 from wsaios.kernel.ports.components import Goals
 from wsaios.kernel.ports.events import Barrier
 from wsaios.kernel.task import DEFAULT_TENANT, NAME_LENGTH
@@ -34,7 +34,6 @@ class GoalService:
         """Add or update a goal; see `GoalQueue.add`."""
         if repeated := options.keys() & {"self", "desc", "priority", "cadence_s", "tenant"}:
             raise InvalidInput(f"goal {min(repeated)}", "is not an option")
-        priority = DEFAULT_PRIORITY if priority is None else priority
         tenant = DEFAULT_TENANT if tenant is None else tenant
         goal = self._goals().add(desc, priority, cadence_s=cadence_s, tenant=tenant, **options)
         return await self._committed(goal)

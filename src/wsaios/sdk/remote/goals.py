@@ -6,7 +6,7 @@ from typing import Any
 
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import UnknownGoal
-from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalView
+from wsaios.kernel.goals.goal import GoalView
 from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.scheduler.api import requests
 from wsaios.sdk.remote.blocking import Blocking, blocking
@@ -22,7 +22,7 @@ class RemoteGoals:
         self,
         /,
         desc: str,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int | None = None,
         *,
         cadence_s: float | None = None,
         tenant: str = DEFAULT_TENANT,

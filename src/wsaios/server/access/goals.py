@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.errors import Forbidden, InvalidInput
 from wsaios.kernel.goals.cycle import Cycle
-from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalOptions, GoalView
+from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalOptions, GoalView, extended, only_extends
 from wsaios.kernel.goals.space import strategy_of
 from wsaios.scheduler.api import requests
 from wsaios.server.access.caller import Caller
@@ -24,7 +24,13 @@ async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
     """Add a goal whose actions are offered over the network. The state and the templates need a global admin."""
     own = run_options(caller, {"tenant": request.tenant, "priority": request.priority})
     highest = caller.quotas.of(own["tenant"]).max_priority
-    priority = DEFAULT_PRIORITY if highest is None else min(DEFAULT_PRIORITY, highest)
+    expired = await _goal_to_extend(caller, request, own["tenant"])
+    priority = DEFAULT_PRIORITY
+    if expired is not None:
+        # Forward all its options, so that those that are checked here are stored even if it changes meanwhile.
+        request = replace(request, options=extended(expired["options"], request.options))
+        priority = expired["priority"]
+    priority = priority if highest is None else min(priority, highest)
     try:
         named = {name: value for name in _CHECKED if (value := request.options.get(name)) is not None}
         given = msgspec.convert(named, GoalOptions)
@@ -39,7 +45,8 @@ async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
         if given.state_key or _STATE.search(given.metric or ""):
             raise Forbidden("all tenants share the state; give a metric over `result` or `results` instead")
     strategies = [
-        await _strategy(caller, strategy, number) for number, strategy in enumerate(given.strategies, start=1)
+        await _strategy(caller, strategy, number, is_stored=expired is not None)
+        for number, strategy in enumerate(given.strategies, start=1)
     ]
     options = request.options | {"strategies": strategies} if strategies else request.options
     priority = priority if request.priority is None else request.priority
@@ -68,7 +75,18 @@ async def _check(caller: Caller, goal: str) -> GoalView:
     return view
 
 
-async def _strategy(caller: Caller, given: dict[str, Any], number: int) -> dict[str, Any]:
+async def _goal_to_extend(caller: Caller, request: requests.AddGoal, tenant: str) -> GoalView | None:
+    """Return the expired goal to which a request gives only a budget or a deadline, or None."""
+    if not only_extends(request.options):
+        return None
+    goals: list[GoalView] = await caller.forward(requests.ListGoals("", tenant))
+    return next((goal for goal in goals if goal["desc"] == request.desc and goal["state"] == "expired"), None)
+
+
+async def _strategy(caller: Caller, given: dict[str, Any], number: int, *, is_stored: bool) -> dict[str, Any]:
+    """Check a strategy, and return it with the name under which its workflow is stored."""
     strategy = strategy_of(given, f"strategy {number}")
     check_call(caller, strategy.actions, {})
-    return given | {"workflow": await stored_name(caller, strategy.workflow)} if strategy.workflow else given
+    if is_stored or not strategy.workflow:
+        return given
+    return given | {"workflow": await stored_name(caller, strategy.workflow)}

@@ -10,7 +10,16 @@ import msgspec
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownGoal
 from wsaios.kernel.expression import Expressions
-from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, Goal, GoalOptions, GoalState, GoalView, Progress
+from wsaios.kernel.goals.goal import (
+    DEFAULT_PRIORITY,
+    Goal,
+    GoalOptions,
+    GoalState,
+    GoalView,
+    Progress,
+    extended,
+    only_extends,
+)
 from wsaios.kernel.ports.change import Change, Sink
 from wsaios.kernel.retry import LONGEST_WAIT_S
 from wsaios.kernel.task import NAME_LENGTH, PRIORITY_INPUT_MAX
@@ -51,12 +60,14 @@ class GoalQueue:
         self._goals: dict[str, Goal] = {}
         self._order: list[tuple[int, int, str]] = []
         self._finish_on_load: dict[str, None] = {}
+        # The goals that were added before `load` with only a budget or a deadline, each with the given priority.
+        self._extensions_on_load: dict[str, int | None] = {}
         self._next_seq = 0
 
     def add(
         self,
         desc: str,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int | None = None,
         *,
         cadence_s: float | None = None,
         tenant: str = "default",
@@ -66,15 +77,16 @@ class GoalQueue:
 
         Adding an unfinished goal again updates it. It keeps its place among goals of the same priority and its
         measurements, and stays paused if it was. Adding a finished goal reopens it, behind the other goals of the same
-        priority.
+        priority. An expired goal that is given only a `budget` or a `deadline` keeps its other options, the units of
+        its budget that are not named, and its priority unless one is given.
 
         Args:
             desc: The description of the goal.
-            priority: Larger values go first.
+            priority: Larger values go first. None means 5.
             cadence_s: The minimum number of seconds between the starts of two cycles of the goal. None keeps the
                 current value, which is 1 s for a new goal.
             tenant: The tenant that owns the goal and its actions.
-            **options: Any of the following. If any is given, they replace all earlier options of the goal.
+            **options: Any of the following. If any is given, they replace all earlier options, except as above.
 
         - `metric`: a state key, or a CEL expression over `state`, `result`, `results`, `usage` and `params`.
         - `direction` (``"up"`` or ``"down"``) and `target`: the goal is reached while the metric is at or past it.
@@ -88,11 +100,18 @@ class GoalQueue:
             InvalidInput: the description is empty, the cadence or an option is invalid, or the priority or tenant is
                 not valid for a task.
         """
-        _check(desc, priority, cadence_s, tenant)
+        new_priority = DEFAULT_PRIORITY if priority is None else priority
+        _check(desc, new_priority, cadence_s, tenant)
         parsed = options_of(options, self._expressions)
         key = goal_id(desc, tenant)
         self._finish_on_load.pop(key, None)
-        self._upsert(Goal(key, desc, priority, cadence_s, tenant, done=False, seq=0, options=parsed))
+        wanted = Goal(key, desc, new_priority, cadence_s, tenant, done=False, seq=0, options=parsed)
+        self._extensions_on_load.pop(key, None)
+        if only_extends(options):
+            wanted = self._extended(wanted, priority)
+            if not self._loaded:
+                self._extensions_on_load[key] = priority
+        self._upsert(wanted)
         return key
 
     def get_next(self) -> NextGoal | None:
@@ -188,7 +207,9 @@ class GoalQueue:
         self._compact()
         self._loaded = True
         for goal in pending:
-            self._upsert(goal, emit=True)
+            is_extension = goal.id in self._extensions_on_load
+            wanted = self._extended(goal, self._extensions_on_load.pop(goal.id)) if is_extension else goal
+            self._upsert(wanted, emit=True)
             if goal.done:
                 self.finish(goal.id)
             elif goal.state == "paused":
@@ -209,6 +230,15 @@ class GoalQueue:
         if known.done:
             raise NotPossible(verb, goal, known.state, "add it again to reopen it")
         return known
+
+    def _extended(self, wanted: Goal, priority: int | None) -> Goal:
+        """Complete a goal that was given only a budget or a deadline, if it has expired."""
+        expired = self._goals.get(wanted.id)
+        if expired is None or expired.state != "expired":
+            return wanted
+        kept_priority = expired.priority if priority is None else priority
+        options = extended(msgspec.to_builtins(expired.options), msgspec.to_builtins(wanted.options))
+        return msgspec.structs.replace(wanted, priority=kept_priority, options=msgspec.convert(options, GoalOptions))
 
     def _upsert(self, wanted: Goal, *, emit: bool = False) -> None:
         existing = self._goals.get(wanted.id)
@@ -259,6 +289,7 @@ def _view(goal: Goal, progress: Progress) -> GoalView:
         "spent": {"seconds": progress.seconds, "tokens": progress.tokens, "cost": progress.cost},
         "best": msgspec.to_builtins(current.best),
         "options": msgspec.to_builtins(options),
+        "metric_since": progress.since if current is progress else progress.cycles,
     }
 
 

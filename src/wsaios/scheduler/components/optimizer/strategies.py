@@ -9,11 +9,11 @@ import msgspec
 
 from wsaios.kernel.codec.json_value import JsonValue, checked, copied
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals import fitness
 from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.goal import GoalOptions
 from wsaios.kernel.ports.change import Change, Sink
-from wsaios.kernel.ports.search import Estimate
-from wsaios.scheduler.components.optimizer import fitness
 
 Template = dict[str, JsonValue]
 

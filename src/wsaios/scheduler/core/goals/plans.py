@@ -104,6 +104,7 @@ class Plans:
         self.charge: Callable[[str, Spend], None] = lambda _account, _spend: None
         self.of: dict[str, GoalPlan] = {}
         self._by_work: dict[int, GoalPlan] = {}
+        table.lineages.outage_in_cycle = self._note_outage
         self._effects: object = None
         self._tasks_seen = self._runs_seen = 0
 
@@ -178,6 +179,12 @@ class Plans:
         del self.of[plan.goal]
         self._table.commit.facts.append((_PLAN, plan.goal, None))
 
+    def _note_outage(self, account: str) -> None:
+        plan = self.of.get(account.partition(".")[0])
+        if plan is not None and plan.account == account and not (plan.ended_us or plan.cycle.interruption):
+            plan.cycle.interruption = "outage"
+            self.store(plan)
+
     def _count(self, plan: GoalPlan, outcome: Outcome) -> None:
         """Add a task's run time to its cycle. Time spent in the queue does not count."""
         body = outcome.body
@@ -232,6 +239,7 @@ class Plans:
             why = outcome.failure or outcome.body.reason
             self._end(plan, f"{action} {State(outcome.state).word}" + (f": {why}" if why else ""))
             return
+        plan.cycle.interruption = None
         self.binder(own=plan.own).remember(action, plan.bound)
         plan.at += 1
         more = plan.at < len(plan.actions)
@@ -245,6 +253,7 @@ class Plans:
 
     def _run_ended(self, plan: GoalPlan, run: Run) -> None:
         if run.state == RunState.SUCCEEDED:
+            plan.cycle.interruption = None
             _keep(plan, run.name, msgspec.json.decode(run.output or "null"))
             self._end(plan, "")
         else:

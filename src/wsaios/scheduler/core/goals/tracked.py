@@ -1,16 +1,16 @@
 """What the goal loop holds in memory for one goal, and the changes of its state."""
 
-from collections import deque
 from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.goals.cycle import CYCLES, CYCLES_KEPT, WINDOW, Cycle, cycle_key
+from wsaios.kernel.goals.cycle import CYCLES, CYCLES_KEPT, Cycle, cycle_key, recent
+from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.goal import Goal, GoalState, Progress
 from wsaios.kernel.goals.space import strategy_of
 from wsaios.kernel.ports.components import PROGRESS, Optimizer
 from wsaios.kernel.ports.ledger import Commit
-from wsaios.kernel.ports.search import Estimate, Question
+from wsaios.kernel.ports.search import Question
 from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.core.goals.metric import Metric
 
@@ -33,7 +33,7 @@ class TrackedGoal:
 
     def __init__(self, goal: Goal, progress: Progress, metric: Metric) -> None:
         self.progress = progress
-        self.cycles: deque[Cycle] = deque(maxlen=WINDOW)
+        self.cycles: list[Cycle] = []
         self.estimates: list[Estimate] = []
         self.loaded = True
         self.question: Question | None = None
@@ -106,7 +106,7 @@ class TrackedGoal:
         if cycle.value is not None:
             progress.value = cycle.value
             progress.baseline = cycle.value if progress.baseline is None else progress.baseline
-        self.cycles.append(cycle)
+        self.cycles = recent([*self.cycles, cycle])
         self.estimate(optimizer)
         commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number), msgspec.json.encode(cycle)))
         if cycle.number > CYCLES_KEPT:
@@ -117,7 +117,7 @@ class TrackedGoal:
 
     def estimate(self, optimizer: Optimizer) -> None:
         """Compute the estimates and the best setting from the cycles in memory."""
-        self.estimates = optimizer.estimate(list(self.cycles), self.goal.options, self.progress.baseline)
+        self.estimates = optimizer.estimate(self.cycles, self.goal.options, self.progress.baseline)
         succeeded = {cycle.number: cycle for cycle in self.cycles if not cycle.error}
         for estimate in self.estimates:
             if cycle := next((succeeded[number] for number in estimate.trials if number in succeeded), None):
@@ -149,5 +149,5 @@ class TrackedGoal:
         names = ("actions", "workflow", "params", "reward", "value", "error", "tokens", "cost")
         return [
             {name: getattr(cycle, name) for name in names} | {"ok": not cycle.error, "duration_s": cycle.seconds}
-            for cycle in list(self.cycles)[: -_OUTCOMES - 1 : -1]
+            for cycle in self.cycles[: -_OUTCOMES - 1 : -1]
         ]

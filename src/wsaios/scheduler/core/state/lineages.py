@@ -47,6 +47,7 @@ class Lineages:
         cancelled: The cancelled work whose descendants have yet to be cancelled, with the time of its creation.
         admitted: The shards with accounts that have got tasks, and that the accounts have yet to look at.
         run_started_work: Called with the id of a run in which a step has started other work.
+        outage_in_cycle: Called with the account of a goal's cycle, below which a call has met an outage.
         adopt_budget: Called with a task that starts other work, if release 0.4.0 or earlier stored its `max_cost`.
     """
 
@@ -57,6 +58,7 @@ class Lineages:
         self.cancelled: dict[str, int] = {}
         self.admitted: set[int] = set()
         self.run_started_work: Callable[[int], None] = lambda _: None
+        self.outage_in_cycle: Callable[[str], None] = lambda _: None
         self.adopt_budget: Callable[[Task], None] = lambda _: None
 
     def of(self, task: Task) -> Lineage:
@@ -124,6 +126,12 @@ class Lineages:
             self.cancelled[encode(task.id)] = task.body.accepted_us
         elif self.joins:
             self.joins.release(encode(task.id))
+
+    def note_outage(self, task: Task) -> None:
+        """Note that an attempt of a task has failed because a service was down or overloaded."""
+        above = self.of(task).above
+        if len(above) > 1 and kind_of(above[0]) == "goal":
+            self.outage_in_cycle(above[1])
 
     def note_outliving(self, task: Task) -> None:
         """Note that the current attempt of a task is about to end, although its call may go on."""

@@ -213,6 +213,7 @@ class Reports:
         self._charge(task, reservation, report.ran_us)
         self._jitter.of(reservation)
         size = self.sizes.pop(AttemptRef(*ref), 1) if reservation is None else reservation.size
+        self._note_outage(task, report.cause)
         excused = self._excuse(task, report, failure)
         if report.failed_steps and (durable := task.body.durable) is not None:
             durable.retry = list(dict.fromkeys((*durable.retry, *report.failed_steps)))
@@ -253,6 +254,10 @@ class Reports:
             wait_s = refused_wait_s(report.retry_after_s, task.fence, self._jitter)
             return wait_s, f"a service was overloaded: {failure.message}"
         return None
+
+    def _note_outage(self, task: Task, cause: Cause) -> None:
+        if self._table.active.goals and (cause in _PASSING or cause == Cause.RATE_LIMIT):
+            self._table.lineages.note_outage(task)
 
     def _excuse(self, task: Task, report: Ended, failure: Failure) -> bool:
         """Report a failed call to the circuit breakers. Return True if the failure should not use up an attempt.

@@ -6,6 +6,8 @@ import msgspec
 
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalOptions, GoalView, Positive
+from wsaios.kernel.goals.report import REPORTED_CYCLES, tried_settings
+from wsaios.kernel.goals.settings import TriedSettings
 from wsaios.scheduler.api import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.models import Priority
@@ -51,6 +53,14 @@ async def list_goal_cycles(call: Call, goal_id: Name, cursor: Before = "", limit
     """List a goal's cycles, newest first. Each has the rules and measurements behind its decision, and its reward."""
     cycles = await call.guard.ask(requests.GoalCycles(goal_id, int(cursor or 0), limit))
     return page(cycles, limit, lambda cycle: str(cycle.number))
+
+
+@routes.add("GET", "/goals/{goal_id}/settings", Role.VIEWER)
+async def get_goal_settings(call: Call, goal_id: Name) -> TriedSettings:
+    """Get the settings that a goal has recently tried, each with its trials, mean score and cost."""
+    (goal,) = await call.guard.ask(requests.ListGoals(goal_id))
+    cycles = await call.guard.ask(requests.GoalCycles(goal_id, 0, REPORTED_CYCLES))
+    return tried_settings(goal, reversed(cycles))
 
 
 @routes.add("POST", "/goals/{goal_id}/pause", Role.OPERATOR)

@@ -7,7 +7,7 @@ import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
 import { money } from "../lib/usage.js";
-import { action, badge, card, empty, facts, heading, itemHeading, link, table } from "../lib/widgets.js";
+import { action, badge, card, empty, facts, heading, itemHeading, link, note, table } from "../lib/widgets.js";
 
 const setting = ({ workflow, actions, params }) => `${workflow || actions.join(" → ")} ${pairs(params)}`;
 
@@ -27,10 +27,43 @@ export const goalList = (page) =>
     otherwise: empty(t("No goals yet"), t("Add one with “wsaios goal add”.")),
   });
 
+const SHOWN_SETTINGS = 25;
+
+function settingsCard(goal, { settings, changed_at, outweighed }) {
+  if (settings.length === 0) return null;
+  return card(
+    t("Settings tried"),
+    table(settings.slice(0, SHOWN_SETTINGS), [
+      [t("Setting"), (tried) => (tried.is_best ? h("strong", {}, t("{0} (best)", setting(tried))) : setting(tried))],
+      [t("Trials"), (tried) => number(tried.trials), "number"],
+      [t("Failed"), (tried) => number(tried.failed), "number"],
+      [t("Interrupted"), (tried) => number(tried.interrupted), "number"],
+      [t("Mean score"), (tried) => number(tried.score, 4), "number"],
+      [t("Mean cost"), (tried) => (tried.cost === null ? number(null) : money(tried.cost)), "number"],
+    ]),
+    settings.length > SHOWN_SETTINGS && note(t("{0} more have lower rewards.", settings.length - SHOWN_SETTINGS)),
+    settings.some((tried) => tried.interrupted > 0) &&
+      note(t("Cycles that an outage or the budget has interrupted do not count as trials.")),
+    changed_at !== null && note(t("A change was noticed at cycle {0}, so earlier cycles no longer count.", changed_at)),
+    outweighed &&
+      note(
+        t(
+          "{0} has the best score, but its cost outweighs that. The goal's cost_weight is {1}.",
+          setting(outweighed),
+          goal.options.cost_weight ?? 1,
+        ),
+      ),
+  );
+}
+
 export function goalPage({ root, id, signal }) {
   const path = `/goals/${id}`;
   return poll(signal, async () => {
-    const [goal, cycles] = await Promise.all([get(path), items(`${path}/cycles`, { limit: 200 })]);
+    const [goal, cycles, tried] = await Promise.all([
+      get(path),
+      items(`${path}/cycles`, { limit: 200 }),
+      get(`${path}/settings`),
+    ]);
     const curve = (label, state, name) =>
       chart(
         label,
@@ -55,6 +88,7 @@ export function goalPage({ root, id, signal }) {
         ),
       ),
       h("div", { class: "columns" }, curve(t("Metric"), "running", "value"), curve(t("Reward"), "succeeded", "reward")),
+      settingsCard(goal, tried),
       cycles.length > 0 &&
         card(
           t("Cycles"),

@@ -6,10 +6,13 @@ from itertools import pairwise
 from statistics import fmean
 from typing import Final
 
+from msgspec.structs import replace
+
 from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.goal import GoalOptions
+from wsaios.kernel.goals.interruptions import excused
 from wsaios.kernel.goals.space import setting_key
-from wsaios.kernel.ports.search import Estimate
 
 HALF_LIFE: Final = 30
 """The number of cycles after which a measurement counts half."""
@@ -26,10 +29,10 @@ def score(cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None)
 
     The change of a cumulative metric is measured from the start of the cycle. Otherwise it is measured from `baseline`,
     because the value at the start only reflects the setting that happened to run before. In the estimates, a failed
-    cycle counts as worse than any that succeeded, and cycles before the latest drift are left out.
+    cycle counts as worse than any that succeeded, and cycles before the latest drift are left out. So are those that
+    `excused` returns.
     """
-    keys = [setting_key(cycle.strategy, cycle.params) for cycle in cycles]
-    cumulative = _is_cumulative(cycles, keys) if options.cumulative is None else options.cumulative
+    cumulative = is_cumulative(cycles, options)
     for cycle in cycles:
         start = (cycle.before if cumulative else baseline) or 0.0
         cycle.gain = 0.0 if cycle.value is None else options.weight * options.sign * (cycle.value - start)
@@ -38,12 +41,33 @@ def score(cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None)
     good = [cycle.reward for cycle in cycles if not cycle.error] or [0.0]
     spread = max(good) - min(good)
     failed = min(good) - (_MIN_SHIFT * spread or 1.0)
-    rewards = [min(failed, cycle.reward) if cycle.error else cycle.reward for cycle in cycles]
+    left_out = excused(cycles)
+    counted = [cycle for cycle in cycles if cycle.number not in left_out]
+    keys = [setting_key(cycle.strategy, cycle.params) for cycle in counted]
+    rewards = [min(failed, cycle.reward) if cycle.error else cycle.reward for cycle in counted]
     places: dict[bytes, list[int]] = {}
-    for place in range(_latest_drift(keys, rewards, _MIN_SHIFT * spread), len(cycles)):
+    for place in range(_latest_drift(keys, rewards, _MIN_SHIFT * spread), len(counted)):
         places.setdefault(keys[place], []).append(place)
-    estimates = [_estimate(cycles, rewards, indexes) for indexes in places.values()]
-    return sorted(estimates, key=lambda estimate: -estimate.reward)
+    estimates = {key: _estimate(counted, rewards, indexes) for key, indexes in places.items()}
+    if left_out:
+        _note_interruptions(estimates, cycles, left_out, failed)
+    return sorted(estimates.values(), key=lambda estimate: -estimate.reward)
+
+
+def _note_interruptions(
+    estimates: dict[bytes, Estimate], cycles: Sequence[Cycle], left_out: set[int], failed: float
+) -> None:
+    """Tell the search which settings were tried in vain, so that it gives the others a turn.
+
+    A setting without an estimate gets the reward `failed` until any cycle succeeds. It then counts as untried again.
+    """
+    last_success = max((cycle.number for cycle in cycles if not cycle.error), default=0)
+    for cycle in (cycle for cycle in cycles if cycle.number in left_out):
+        key = setting_key(cycle.strategy, cycle.params)
+        if key in estimates:
+            estimates[key] = replace(estimates[key], interrupted_at=cycle.number)
+        elif cycle.number > last_success:
+            estimates[key] = Estimate(cycle.strategy, cycle.params, failed, 1.0, [cycle.number])
 
 
 def _estimate(cycles: Sequence[Cycle], rewards: Sequence[float], places: list[int]) -> Estimate:
@@ -56,17 +80,19 @@ def _estimate(cycles: Sequence[Cycle], rewards: Sequence[float], places: list[in
     return Estimate(own[0].strategy, own[0].params, reward, sum(weights), numbers, value, rewards[places[-1]])
 
 
-def _is_cumulative(cycles: Sequence[Cycle], keys: Sequence[bytes]) -> bool:
-    """Guess whether the metric accumulates, like a counter, instead of showing a level, like a latency.
+def is_cumulative(cycles: Sequence[Cycle], options: GoalOptions) -> bool:
+    """Return whether the metric accumulates, like a counter, instead of showing a level, like a latency.
 
-    It accumulates if two cycles with the same setting give similar changes rather than similar values.
+    Unless the options say, it does if two cycles with the same setting give similar changes rather than similar values.
     """
+    if options.cumulative is not None:
+        return options.cumulative
     groups: dict[bytes, list[tuple[float, float]]] = {}
     measured = []
-    for key, cycle in zip(keys, cycles, strict=True):
+    for cycle in cycles:
         if cycle.value is not None and cycle.before is not None and not cycle.error:
             measured.append((cycle.value, cycle.value - cycle.before))
-            groups.setdefault(key, []).append(measured[-1])
+            groups.setdefault(setting_key(cycle.strategy, cycle.params), []).append(measured[-1])
     pairs = [pair for group in groups.values() for pair in pairwise(group)]
     if not pairs:
         # Until a setting is repeated, assume that a metric accumulates if it has only moved one way.
