@@ -70,6 +70,8 @@ def check_lane(handler: Handler, lanes: Mapping[str, LaneSpec], remote: Collecti
     lane = lanes.get(handler.lane)
     if lane is None:
         raise InvalidInput("lane", f"no lane {handler.lane!r}; known lanes: {', '.join(sorted([*lanes, *remote]))}")
+    if lane.mixed:
+        return "async" if handler.coroutine else "thread"
     if (lane.kind == "async") != handler.coroutine and lane.kind != "process":
         runs, actual = (
             ("coroutines", "a plain function") if lane.kind == "async" else ("plain functions", "a coroutine")

@@ -40,6 +40,8 @@ def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
         if lane.kind != fixed.get(lane.name, lane.kind):
             reason = f"must be {fixed[lane.name]!r}, because handlers that name no lane rely on it"
             raise InvalidInput(f"{field}.kind", f"{reason}; give the lane another name")
+        if lane.mixed and lane.kind != "async":
+            raise InvalidInput(f"{field}.mixed", f"needs the kind 'async', not {lane.kind!r}")
         if lane.kind == "process":
             features.require(features.PROCESS_LANE, field)
         _check_processes(field, lane)

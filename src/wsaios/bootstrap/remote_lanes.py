@@ -9,13 +9,15 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.bootstrap.shared_lanes import COPY_LANE, LISTEN_S, SharedLanes, as_one_worker
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.remote.engine import Ownership, RemoteEngine
-from wsaios.engines.remote.messages import Offer
+from wsaios.engines.remote.messages import Offer, Registration
+from wsaios.engines.remote.multiplex import Multiplexer
 from wsaios.engines.remote.router import Router
 from wsaios.engines.remote.supply import Supply
-from wsaios.engines.remote.transport import WorkerPool
+from wsaios.engines.remote.transport import SchedulerTransport, WorkerPool
 from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.ports.change import Change, Sink
 from wsaios.kernel.ports.engine import Engine, Work
@@ -46,6 +48,8 @@ class RemoteLanes:
         store: Takes the changes to that copy.
         take_offer: Gets each spec that workers offer, and returns it on the scheduler's terms.
         pools: The lanes whose number of workers the scheduler can change.
+        shared: The local lanes that copies of the application serve too, after `share`.
+        on_joined: Gets the engine, id and registration of each worker that joins.
     """
 
     loop: Loop
@@ -70,16 +74,40 @@ class RemoteLanes:
         self._listed = {handler for config in configs.values() for handler in config.handlers}
         self.pools: dict[str, WorkerPool] = {}
         self.take_offer: Callable[[HandlerSpec], HandlerSpec] = lambda spec: spec
+        self.on_joined: Callable[[RemoteEngine, str, Registration], None] = lambda *_: None
+        self.shared = SharedLanes({}, (), registered)
         self._identity = ""
+        self._log = log
         for name, config in configs.items():
             transport = transports_of(config)[0](name, config, log.warning)
             if isinstance(transport, WorkerPool):
                 self.pools[name] = transport
-            self._engines[name] = engine = RemoteEngine(name, config, transport, warn=log.warning)
-            engine.on_supply = partial(self._supplied, name)
+            self._add_engine(name, config, transport).on_supply = partial(self._supplied, name)
             for handler in config.handlers:
                 specs.setdefault(handler, HandlerSpec(handler, name))
-        self.engine = Router(local, self._engines, self._describe, self._started)
+        self.engine = Router(local, dict(self._engines), self._describe, self._started)
+
+    def _add_engine(self, lane: str, config: RemoteLane, transport: SchedulerTransport) -> RemoteEngine:
+        engine = self._engines[lane] = RemoteEngine(lane, config, transport, warn=self._log.warning)
+        engine.on_joined = lambda worker, registration: self.on_joined(engine, worker, registration)
+        return engine
+
+    def share(self, lanes: Mapping[str, LaneSpec], application: Iterable[str], transport: SchedulerTransport) -> None:
+        """Run the `application`'s handlers in these local lanes on the workers behind `transport`."""
+        self.shared = SharedLanes(lanes, application, self._registered)
+        multiplexer = Multiplexer(transport)
+        for name in lanes:
+            engine = self._add_engine(name, COPY_LANE, multiplexer.lane(name))
+            engine.listen_s = LISTEN_S
+            engine.on_supply = partial(self._shared_supplied, name)
+            self._lanes[name] = self.shared.registration(name)
+        self.engine.share({name: self._engines[name] for name in lanes}, self.shared.on_workers)
+
+    def stop_starting_local_calls(self) -> None:
+        """Start only calls that go to workers from now on."""
+        self.shared.leader_starts_calls = False
+        for name in self.shared.lanes:
+            self._register_lane(self.shared.registration(name))
 
     def answer_with(self, dispatcher: CallDispatcher) -> None:
         """Let `dispatcher` answer the requests of workers' calls."""
@@ -89,7 +117,7 @@ class RemoteLanes:
     def prepare(self, core: Core, opening: RecoveryState, *, died: bool) -> None:
         """Register the lanes with a new core. With `died`, this owner is new, and its engines are about to start."""
         for lane in self._lanes.values():
-            core.executor.lane(lane.spec, lane.handlers)
+            core.executor.lane(lane.spec, lane.handlers, lane.sharing)
         stored = [value for component, key, value in opening.facts if (component, key) == _IDENTITY]
         self._identity = stored[0] if stored else self._identity or secrets.token_hex(8)
         if not stored:
@@ -118,16 +146,22 @@ class RemoteLanes:
 
     def is_offered_now(self, handler: str) -> bool:
         """Return whether a worker that has this handler is connected."""
-        return any(handler in (lane.handlers or ()) for lane in self._lanes.values())
+        offers = (lane.sharing.offered if lane.sharing else lane.handlers for lane in self._lanes.values())
+        return any(handler in (offered or ()) for offered in offers)
 
     def workers(self) -> WorkerList:
-        """List the workers."""
-        views = [view for engine in self._engines.values() for view in engine.workers()]
-        return WorkerList(views, {name: engine.dropped for name, engine in self._engines.items()})
+        """List the workers. A copy of the application is one worker, however many lanes it serves."""
+        views_by_id: dict[str, list[WorkerView]] = {}
+        for engine in self._engines.values():
+            for view in engine.workers():
+                views_by_id.setdefault(view.id, []).append(view)
+        workers = [as_one_worker(views) for views in views_by_id.values()]
+        return WorkerList(workers, {name: engine.dropped for name, engine in self._engines.items()})
 
     def drain_worker(self, worker: str) -> WorkerView | None:
         """Tell a worker to finish its calls and exit. Return it, or None if there is no such worker."""
-        return next(filter(None, (engine.drain_worker(worker) for engine in self._engines.values())), None)
+        views = [view for engine in self._engines.values() if (view := engine.drain_worker(worker)) is not None]
+        return as_one_worker(views) if views else None
 
     def _started(self) -> None:
         """Give the core the adopted attempts before its first step, with the handlers that their reservations need."""
@@ -151,9 +185,27 @@ class RemoteLanes:
                 self._specs[name] = self.take_offer(offer.spec)
                 self.offers[name] = offer
                 self._remembered.add(name)
+                if lane in self.shared.lanes:
+                    self.shared.add_on_workers([name])
 
     def _supplied(self, lane: str, supply: Supply) -> None:
-        for name, offer in supply.handlers.items():
+        self._take_offers(lane, supply.handlers)
+        sized = LaneSpec(lane, supply.slots, resources=supply.resources)
+        self._register_lane(LaneRegistered(sized, frozenset(supply.handlers)))
+
+    def _shared_supplied(self, lane: str, supply: Supply) -> None:
+        self.shared.supplied(lane, supply)
+        # The lane comes first, so that the core never takes a new handler for one of this process.
+        self._register_lane(self.shared.registration(lane))
+        unknown = {name: offer for name, offer in supply.handlers.items() if name not in self._registered}
+        self._take_offers(lane, {name: offer for name, offer in unknown.items() if offer.spec.lane == lane})
+
+    def _register_lane(self, registration: LaneRegistered) -> None:
+        self._lanes[registration.spec.name] = registration
+        self.loop.post(registration)
+
+    def _take_offers(self, lane: str, offers: Mapping[str, Offer]) -> None:
+        for name, offer in offers.items():
             known = self._specs.get(name)
             if known is not None and known.lane != lane and (name in self._listed or name not in self._remembered):
                 continue
@@ -171,12 +223,10 @@ class RemoteLanes:
             if self.offers[name] != self._stored.get(name):
                 self._stored[name] = self.offers[name]
                 self.store(Change(_OFFERS, name, msgspec.json.decode(msgspec.json.encode(self.offers[name]))))
-        sized = LaneSpec(lane, supply.slots, resources=supply.resources)
-        self._lanes[lane] = LaneRegistered(sized, frozenset(supply.handlers))
-        self.loop.post(self._lanes[lane])
 
     def _describe(self, work: Work) -> None:
         """Copy what placement needs from the call's reservation, so that local calls need not carry it."""
+        self.shared.drop_foreign_resources(work)
         core = self.loop.core
         first = work.attempts[0]
         reservation = None if core is None else core.executor.slots.reservation((first.task, first.fence))

@@ -58,7 +58,9 @@ from wsaios.scheduler.service.service import NO_IMPORTS, Importers, Service
 
 if TYPE_CHECKING:
     from wsaios.bootstrap.remote_lanes import RemoteLanes
+    from wsaios.bootstrap.worker_advice import WorkerAdvisor
     from wsaios.engines.remote.messages import Offer
+    from wsaios.engines.remote.transport import SchedulerTransport
 
 TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())
 CEL_STEPS: Final = 1_000_000
@@ -84,6 +86,7 @@ class Wiring:
 
     tenant_quotas: TenantQuotas | None = None
     """Set by a server, for the work that runs, triggers and events create."""
+    _advisor: "WorkerAdvisor | None" = None
 
     def __init__(
         self,
@@ -108,6 +111,7 @@ class Wiring:
         """Whether tenants share fairly if neither the settings nor the ledger has a policy. A server sets it."""
         self.clock = SystemClock()
         self.log: Log = StderrLog()
+        self._handlers = handlers
         self._specs = specs
         self._unpriced = UnpricedModels(self.log)
         lanes = lanes_of(settings)
@@ -170,7 +174,7 @@ class Wiring:
         self.service.goals.queue = self.components.goals
         self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
         self.step_handlers = StepHandlers(self.service.workflows, self.lifecycle)
-        self._missing_handlers = MissingHandlerLog(self.loop, self.log)
+        self.missing_handlers = MissingHandlerLog(self.loop, self.log)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
         self._rng = random.Random()  # noqa: S311  # used for jitter, not for secrets
         self._samplers = BackgroundSamplers(self.loop.wake, random.Random())  # noqa: S311  # not for secrets
@@ -183,6 +187,22 @@ class Wiring:
         remote.store = self.changes
         remote.answer_with(self.calls)
         self.service.workers.source = remote
+        if self.settings.serves:
+            from wsaios.bootstrap import worker_advice  # noqa: PLC0415  # most schedulers have no workers
+
+            self._advisor = worker_advice.WorkerAdvisor(self.loop, self._specs, self.service.triggers.views, self.log)
+            remote.on_joined = self._advisor.check
+
+    def share_lanes(self, application: Iterable[str], transport: "SchedulerTransport") -> "RemoteLanes":
+        """Run these handlers on the workers of the application's copies. Call it before the first `start`."""
+        from wsaios.bootstrap import remote_lanes  # noqa: PLC0415  # most schedulers have no workers
+
+        if self.remote is None:
+            self.remote = remote_lanes.RemoteLanes({}, self.engine, self._handlers, self._specs, self.log)
+        self.remote.share(self.lanes, application, transport)
+        self._connect_remote(self.remote)
+        self.lifecycle.use_engine(self.remote.engine)
+        return self.remote
 
     async def start(self, who: str, declared: Sequence[TriggerSpec] = ()) -> RecoveryState:
         """Take ownership of the ledger and start scheduling, with the triggers `declared` in code.
@@ -194,15 +214,17 @@ class Wiring:
         self.reads.renew()
         recovery = await self.lifecycle.start(who)
         if self.settings.serves and not self.settings.only_client:
-            self._missing_handlers.start()
+            self.missing_handlers.start()
         TUNING.enter()
         self._tuned = True
         return recovery
 
     async def stop(self, closing: Callable[[], None] = lambda: None) -> None:
         """Shut down gracefully. `closing` is passed to `Lifecycle.stop`."""
-        self._missing_handlers.stop()
+        self.missing_handlers.stop()
         await self.lifecycle.stop(closing)
+        if self._advisor is not None:
+            self._advisor.stop()
         self.service.reuse.stop()
         self.service.fits.stop()
         self.state_watchers.stop()

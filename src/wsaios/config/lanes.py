@@ -17,7 +17,7 @@ from wsaios.kernel.task import LaneKind, LaneSpec
 
 Balance = Literal["least_connections", "round_robin", "weighted", "consistent_hash", "load"]
 SECRET_VARIABLE: Final = "WSAIOS_WORKER_SECRET"  # noqa: S105  # the variable's name
-_BUILT_IN: Final = ("default", "thread", "process", "callback")
+BUILT_IN_LANES: Final = ("default", "thread", "process", "callback")
 
 
 class LocalLane(msgspec.Struct, frozen=True):
@@ -26,7 +26,8 @@ class LocalLane(msgspec.Struct, frozen=True):
     Attributes:
         slots: How many calls run at once.
         engine: Where the tasks run.
-        kind: Whether calls run as coroutines, in threads or in processes.
+        kind: Whether calls run as coroutines, in threads or in processes. If it is omitted, an added lane runs
+            coroutines on the event loop and plain functions in threads.
         handlers: The handlers that run in this lane by default.
     """
 
@@ -119,8 +120,8 @@ def local_lanes(lanes: Mapping[str, LaneConfig], given: Sequence[LaneSpec] = ())
     specs = {lane.name: lane for lane in given}
     for name, lane in lanes.items():
         if isinstance(lane, LocalLane):
-            before = specs.get(name, LaneSpec(name, lane.slots))
-            specs[name] = replace(before, slots=lane.slots, kind=lane.kind or before.kind)
+            before = specs.get(name, LaneSpec(name, lane.slots, mixed=lane.kind is None and name not in BUILT_IN_LANES))
+            specs[name] = replace(before, slots=lane.slots, kind=lane.kind or before.kind, mixed=before.mixed and lane.kind is None)
         elif name in specs:
             raise InvalidInput(f"lanes[{name!r}]", "it is remote in the configuration file; remove it from the code")
     return tuple(specs.values())
@@ -135,7 +136,7 @@ def _lane(path: str, name: str, table: object) -> LaneConfig:
     given = check_table(path, table)
     if given.get("engine", "local") == "local":
         return convert(path, {"kind": name, **given} if name in {"thread", "process"} else given, LocalLane)
-    if name in _BUILT_IN:
+    if name in BUILT_IN_LANES:
         raise InvalidInput(path, "a built-in lane cannot be remote; give the lane another name")
     if given["engine"] == "ray":
         shared, ray = split_ray_lane(path, given)

@@ -238,6 +238,7 @@ class LaneSpec(msgspec.Struct, frozen=True):
         processes: Settings for the workers of a ``"process"`` lane.
         reserved: Slots kept, even when idle, for a priority class (``"interactive"``, ``"default"``) and higher ones.
         resources: Capacity of each resource that tasks request, such as ``{"gpu": 1.0, "memory_mb": 16_000}``.
+        mixed: A lane of kind ``"async"`` also runs plain functions, in threads, as a remote lane does.
     """
 
     name: str
@@ -246,6 +247,7 @@ class LaneSpec(msgspec.Struct, frozen=True):
     processes: Processes = Processes()
     reserved: dict[str, int] = {}
     resources: dict[str, float] = {}
+    mixed: bool = False
 
 
 class Body(msgspec.Struct, array_like=True, gc=False):

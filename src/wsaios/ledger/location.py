@@ -11,7 +11,7 @@ from wsaios.ledger.postgres.driver.address import address_of, is_postgres
 _SCHEME: Final = "sqlite:///"
 _MEMORY: Final = ":memory:"
 STARTS_OVER: Final = "a ledger in memory keeps nothing, so another run starts over and pays again"
-_ENDINGS: Final = ("", "-wal", "-shm", "-journal", ".lock", ".sock", ".port")
+_ENDINGS: Final = ("", "-wal", "-shm", "-journal", ".lock", ".sock", "-workers.sock", ".port")
 _KEYWORDS: Final = re.compile(r"(^|\s)(host|hostaddr|dbname|password|service)\s*=|^postgres(ql)?:")
 _FORMS: Final = "use a path, sqlite:///relative.db, sqlite:////absolute/path.db, sqlite:///:memory: or postgresql://user@host/database"
 _NEEDS_LEDGER: Final = (

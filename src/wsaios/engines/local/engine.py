@@ -86,6 +86,8 @@ class LocalEngine:
         """Passes a chunk to a caller in this process. Without it, as on a worker, chunks are reported to the sink."""
         self._tracker: Tracker | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
+        self._threads: dict[str, ThreadLane] = {}
+        """The threads that run the plain functions of each mixed lane."""
         self._gpu_queues: dict[str, GpuQueue] = {}
 
     async def start(self, sink: OutcomeSink) -> None:
@@ -105,6 +107,8 @@ class LocalEngine:
                 self._lanes[name] = ProcessLane(spec, tracker, self._max_result_bytes, self._grace_s)
             else:
                 self._lanes[name] = ThreadLane(spec, tracker, self._writer, base, self._max_stuck)
+            if spec.mixed:
+                self._threads[name] = ThreadLane(spec, tracker, self._writer, base, self._max_stuck)
             if 0 < (count := math.ceil(spec.resources.get(GPU, 0))) <= MAX_GPUS:
                 queue = self._gpu_queues[name] = GpuQueue(count, self._lanes[name], tracker)
                 tracker.before_flush.append(queue.advance)
@@ -112,7 +116,7 @@ class LocalEngine:
     def calling(self) -> Execution | None:
         """Return the unfinished call of this engine that the current code runs in or was started by, or None."""
         _, run = CALL.get() or (None, None)
-        return None if run is None or run.closed or run.lane not in self._lanes.values() else run
+        return None if run is None or run.closed or run.lane not in self._all_lanes() else run
 
     def running(self) -> list[Work]:
         """Return the calls that have no outcome yet. The outcomes of all others are reported before this returns."""
@@ -170,7 +174,7 @@ class LocalEngine:
     def recall(self, *, whole: bool = False) -> None:
         """Return all lanes' prefetched calls; with `whole`, return every unstarted call and report that at once."""
         if self._tracker is not None:
-            lanes: list[Lane] = [*self._gpu_queues.values(), *self._lanes.values()]
+            lanes: list[Lane] = [*self._gpu_queues.values(), *self._all_lanes()]
             for lane in lanes:
                 lane.recall(whole=whole)
             if whole:
@@ -189,7 +193,10 @@ class LocalEngine:
     @property
     def stuck(self) -> Mapping[str, int]:
         """The number of calls in each lane that are still running after their timeout."""
-        return {name: lane.stuck for name, lane in self._lanes.items()}
+        return {
+            name: lane.stuck + (self._threads[name].stuck if name in self._threads else 0)
+            for name, lane in self._lanes.items()
+        }
 
     async def probe(self, refs: Sequence[AttemptRef]) -> Mapping[AttemptRef, Literal["running", "unknown"]]:
         """Return which attempts are running. Outcomes of those that finished here are reported before this returns."""
@@ -212,8 +219,9 @@ class LocalEngine:
         """
         tracker = self._tracker
         self._tracker = None
-        lanes = self._lanes
+        lanes = self._all_lanes()
         self._lanes = {}
+        self._threads = {}
         self._gpu_queues = {}
         if tracker is None:
             return
@@ -222,8 +230,11 @@ class LocalEngine:
         tracker.stop()
         for run in list(tracker.running.values()):
             run.cancelled = True
-        for lane in lanes.values():
+        for lane in lanes:
             await lane.stop(self._grace_s)
+
+    def _all_lanes(self) -> list[CoroutineLane | ThreadLane | ProcessLane]:
+        return [*self._lanes.values(), *self._threads.values()]
 
     def _take(self, tracker: Tracker, work: Work) -> Receipt:
         lane = self._lanes.get(work.lane)
@@ -232,6 +243,8 @@ class LocalEngine:
             return Receipt.REJECTED
         if work.not_after_us is not None and self._now_us() > work.not_after_us:
             return Receipt.REJECTED
+        if not handler.coroutine:
+            lane = self._threads.get(work.lane, lane)
         run = tracker.admit(work, handler, lane)
         if run is None:
             return Receipt.ACCEPTED

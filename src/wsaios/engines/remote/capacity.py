@@ -45,7 +45,7 @@ class Capacity:
         self.limits = {
             name: int(offer.spec.limit.running[TASKS])
             for name, offer in registration.handlers.items()
-            if offer.spec.limit is not None and TASKS in offer.spec.limit.running
+            if offer.spec.limit is not None and TASKS in offer.spec.limit.running and not registration.shares_limits
         }
 
     def suits(self, work: Work) -> bool:

@@ -16,7 +16,7 @@ from wsaios.engines.remote.balancer import Balancer
 from wsaios.engines.remote.calls import Call, Calls, Key, Waiting
 from wsaios.engines.remote.capacity import ISOLATING_DEATHS, Capacity
 from wsaios.engines.remote.matching import matching
-from wsaios.engines.remote.messages import Control, Run
+from wsaios.engines.remote.messages import Advice, Control, Registration, Run
 from wsaios.engines.remote.request_messages import CallRequest, Requests
 from wsaios.engines.remote.roster import Member, Roster
 from wsaios.engines.remote.stalls import OVERRUN_S
@@ -59,6 +59,8 @@ class RemoteEngine:
         adopted: After `start`, the attempts in `ownership.running` that workers hold, by call.
         dispatcher: Answers the requests of calls; set it before `start`.
         on_supply: Called whenever what the workers offer has changed.
+        on_joined: Called with the id and registration of each worker that joins.
+        listen_s: How long a start listens for workers if attempts are recorded as running; see `Roster.open`.
     """
 
     name = "remote"
@@ -76,6 +78,8 @@ class RemoteEngine:
         self.ownership = Ownership(secrets.token_hex(8))
         self.adopted: list[list[Key]] = []
         self.on_supply: Callable[[Supply], None] = lambda _: None
+        self.on_joined: Callable[[str, Registration], None] = lambda *_: None
+        self.listen_s = 0.0
         self.dispatcher: CallDispatcher | None = None
         self._config = config
         self._now_us = now_us
@@ -100,7 +104,7 @@ class RemoteEngine:
         self.adopted = []
         self._adoptable = set(self.ownership.running)
         self.on_supply(self._supply)
-        await self._roster.open(self.ownership.ledger, self.ownership.epoch)
+        await self._roster.open(self.ownership.ledger, self.ownership.epoch, self.listen_s if self._adoptable else 0.0)
         self._adoptable = set()
         self.changed()
 
@@ -190,6 +194,11 @@ class RemoteEngine:
         self.changed()
         return member.view(self.lane)
 
+    def advise(self, worker: str, advice: list[Advice]) -> None:
+        """Make a worker log these warnings, if it is still connected."""
+        if (member := self._roster.members.get(worker)) is not None:
+            self._roster.tell(member, Control(advice=advice))
+
     def update_models(self, update: ModelUpdate) -> None:
         """Send the settings of models to every worker, and to each that joins later before its first call."""
         if update != self._models:
@@ -213,6 +222,7 @@ class RemoteEngine:
             self._roster.tell(member, Control(models=self._models))
         if obsolete:
             self._roster.tell(member, Control(cancel=obsolete))
+        self.on_joined(member.id, member.capacity.registration)
         # Summing up takes a pass over all workers, so those that join together share one.
         if self._publishing is None:
             self._publishing = asyncio.get_running_loop().call_soon(self.changed)

@@ -36,7 +36,14 @@ class Offer(msgspec.Struct, frozen=True):
 
 
 class Registration(msgspec.Struct, frozen=True):
-    """What a worker can run. `started_s` is the Unix time of its start; `WorkerView` explains the rest."""
+    """What a worker can run. `WorkerView` explains the other attributes.
+
+    Attributes:
+        started_s: The Unix time of its start.
+        app: The ``MODULE:SCHEDULER`` that its handlers come from, if any.
+        triggers: The names of the triggers which that application declares.
+        shares_limits: The limits of its handlers apply to all workers together, not to each.
+    """
 
     slots: Annotated[int, msgspec.Meta(ge=1)]
     handlers: dict[str, Offer]
@@ -48,6 +55,9 @@ class Registration(msgspec.Struct, frozen=True):
     config_version: int = 0
     config_error: str = ""
     cleans_up: bool = False
+    app: str = ""
+    triggers: tuple[str, ...] = ()
+    shares_limits: bool = False
 
 
 class Load(msgspec.Struct, frozen=True):
@@ -98,8 +108,15 @@ class Run(msgspec.Struct, tag=True):
     works: list[Work]
 
 
+class Advice(msgspec.Struct, frozen=True):
+    """A warning about a worker's set-up, which the scheduler sends for the worker to log."""
+
+    event: str
+    fields: dict[str, str]
+
+
 class Control(msgspec.Struct, tag=True):
-    """Call the `Engine` methods of the same names, with `exit` drain the worker, or update its `models`."""
+    """Call the `Engine` methods of the same names, with `exit` drain the worker, update its `models`, or advise it."""
 
     cancel: list[AttemptRef] = []
     preempt: list[AttemptRef] = []
@@ -108,6 +125,7 @@ class Control(msgspec.Struct, tag=True):
     whole: bool = False
     exit: bool = False
     models: ModelUpdate | None = None
+    advice: list[Advice] = []
 
 
 class Leaving(msgspec.Struct, tag=True):

@@ -128,9 +128,13 @@ class Roster:
         self._timer: asyncio.TimerHandle | None = None
         self._answered = asyncio.Event()
         self._foreign: set[str] = set()
+        self._seeks_workers = False
 
-    async def open(self, ledger: str, epoch: int) -> None:
-        """Start to listen, and wait a bounded time for the workers that were recently alive to join."""
+    async def open(self, ledger: str, epoch: int, listen_s: float = 0.0) -> None:
+        """Start to listen, and wait a bounded time for the workers that were recently alive to join.
+
+        If the transport keeps no recent heartbeats, give `listen_s`: the time in which every live worker is heard.
+        """
         self._ledger = ledger
         self._epoch = epoch
         self._answered = asyncio.Event()
@@ -138,6 +142,10 @@ class Roster:
         inbox = Mailbox(loop, self._receive, self._flush)
         self._timer = loop.call_later(self._config.heartbeat_s, self._tick)
         await self._transport.open(inbox.post)
+        if listen_s:
+            self._seeks_workers = True
+            await asyncio.sleep(listen_s)
+            self._seeks_workers = False
         inbox.collect()
         self._flush()
         try:
@@ -203,6 +211,9 @@ class Roster:
         if type(body) is Heartbeat and body.stalled_s:
             if member is not None and not self._listener.is_overdue(member, body.stalled_s):
                 member.missed = 0
+            elif member is None and self._seeks_workers:
+                # It may hold calls, so the start waits for it.
+                self._discover(notice, body)
             return
         if member is None or (notice.ledger, notice.session) != (self._ledger, member.session):
             if type(body) is Heartbeat:

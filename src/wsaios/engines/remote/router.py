@@ -14,6 +14,9 @@ class Router:
         local: Runs the lanes that are not in `remote`.
         describe: Fills in a remote call's `resources` and `key`.
         started: Called once all engines have started, before `start` returns.
+
+    Attributes:
+        waits_for_shared: Whether `drain` waits for the engines given to `share`. The next owner can adopt their calls.
     """
 
     name = "router"
@@ -30,11 +33,20 @@ class Router:
         self._engines = [local, *remote.values()]
         self._describe = describe
         self._started = started
+        self._shared: Mapping[str, Engine] = {}
+        self._on_workers: Callable[[str], bool] = lambda _: False
+        self.waits_for_shared = True
+
+    def share(self, engines: Mapping[str, Engine], on_workers: Callable[[str], bool]) -> None:
+        """In these local lanes, send the calls of the handlers that are `on_workers` to `engines`."""
+        self._shared = engines
+        self._on_workers = on_workers
+        self._engines += engines.values()
 
     async def start(self, sink: OutcomeSink) -> None:
         """Start all engines."""
         await self._local.start(sink)
-        await asyncio.gather(*(engine.start(sink) for engine in self._remote.values()))
+        await asyncio.gather(*(engine.start(sink) for engine in self._engines[1:]))
         self._started()
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
@@ -42,6 +54,8 @@ class Router:
         places: dict[Engine, list[int]] = {}
         for at, work in enumerate(batch):
             engine = self._remote.get(work.lane)
+            if engine is None and self._on_workers(work.handler):
+                engine = self._shared.get(work.lane)
             if engine is not None:
                 self._describe(work)
             places.setdefault(engine or self._local, []).append(at)
@@ -82,7 +96,8 @@ class Router:
 
     async def drain(self, timeout_s: float) -> bool:
         """Wait until no engine runs a call; return False on timeout."""
-        return all(await asyncio.gather(*(engine.drain(timeout_s) for engine in self._engines)))
+        engines = self._engines if self.waits_for_shared else [self._local, *self._remote.values()]
+        return all(await asyncio.gather(*(engine.drain(timeout_s) for engine in engines)))
 
     async def stop(self) -> None:
         """Stop all engines."""

@@ -1,7 +1,8 @@
 """Tell a stalled worker from a dead one.
 
 A worker is stalled while a handler holds the interpreter's lock or blocks the event loop. It sends no heartbeats then,
-so another process sends notices for it: its watchdog on Celery, and the driver on Ray.
+so another process sends notices for it: its watchdog on Celery, the driver on Ray, and its parent in a copy of an
+application.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -21,6 +22,11 @@ def stall_notice(worker: str, stalled_s: float) -> Notice:
     """Return the message that says a worker is stalled. It belongs to no session, so older schedulers ignore it."""
     heartbeat = Heartbeat(Registration(1, {}), Load(), "active", 0, 0, 0, hears=False, stalled_s=stalled_s)
     return Notice(worker, "", (0, 0), 0, 0, heartbeat)
+
+
+def exit_notice(worker: str) -> Notice:
+    """Return the message that says a worker's process has ended, so that its calls are run again at once."""
+    return Notice(worker, "", (0, 0), 0, 0, Heartbeat(Registration(1, {}), Load(), "stopped", 0, 0, 0, hears=False))
 
 
 def is_frozen(process: "psutil.Process") -> bool:

@@ -45,7 +45,10 @@ def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) 
             offers[name] = replace(offers[name], spec=mixed)
     # The scheduler pauses a task that needs more than its lane has. That must not happen because a worker is away.
     resources = {unit: min(MAX_AMOUNT, max(total[unit], most) / MILLION) for unit, most in largest.items()}
-    handlers = {name: _limited(offer, calls[name], slots) for name, offer in offers.items()}
+    if any(worker.registration.shares_limits for worker in workers):
+        handlers = offers
+    else:
+        handlers = {name: _limited(offer, calls[name], slots) for name, offer in offers.items()}
     return Supply(slots + draining_calls, resources, handlers, largest)
 
 

@@ -87,6 +87,7 @@ class Worker:
         self._lanes = lanes
         self._registration = registration
         self._measure = measure
+        self._warn = warn
         self._codec = Codec(lane, config.secret(), Command, warn)
         self._link: Link[Joined | Sequence[Report]] = Link()
         self._installation = Installation(config, warn)
@@ -146,6 +147,11 @@ class Worker:
     def draining(self) -> bool:
         """Whether it takes no more calls."""
         return self._state != "active"
+
+    @property
+    def has_joined(self) -> bool:
+        """Whether any scheduler has ever answered it."""
+        return bool(self._ledger)
 
     def send_heartbeat(self) -> None:
         """Send a heartbeat now, for a scheduler that has just begun to listen."""
@@ -316,6 +322,8 @@ class Worker:
         if control.models is not None:
             self.update_models(control.models)
             self.send_heartbeat()
+        for advice in control.advice:
+            self._warn(advice.event, **advice.fields)
         if control.recall:
             self._engine.recall(whole=control.whole)
         if control.exit:

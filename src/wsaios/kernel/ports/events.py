@@ -19,6 +19,7 @@ from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.run import NewRun, Run, StoredDefinition
+from wsaios.kernel.ports.workers import Sharing
 from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome, Shard
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb
 from wsaios.kernel.usage import Cap
@@ -290,6 +291,7 @@ class LaneRegistered(msgspec.Struct):
 
     spec: LaneSpec
     handlers: frozenset[str] | None = None
+    sharing: Sharing | None = None
 
 
 class Reorder(msgspec.Struct):

@@ -8,6 +8,20 @@ import msgspec
 WorkerState = Literal["active", "draining", "stopped"]
 
 
+class Sharing(msgspec.Struct, frozen=True):
+    """How a local lane's calls are divided between the leader's process and the workers of an application's copies.
+
+    Attributes:
+        on_workers: The handlers that only workers run. All others run in the leader.
+        offered: The handlers that a worker of this lane has now.
+        leader_slots: The most calls that run in the leader at a time.
+    """
+
+    on_workers: frozenset[str]
+    offered: frozenset[str]
+    leader_slots: int
+
+
 class WorkerView(msgspec.Struct, frozen=True):
     """One worker, as of its last heartbeat.
 

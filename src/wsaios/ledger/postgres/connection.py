@@ -21,13 +21,13 @@ _UNREACHABLE_TIMEOUT_S: Final = 10.0
 
 @cache
 def _sql() -> Mapping[str, Statement]:
-    return named("recovery", "intake", "reads", "lookups", "commit")
+    return named("recovery", "intake", "reads", "lookups", "commit", "worker_messages")
 
 
 class SharedConnection:
     """A connection that several coroutines share. It runs one operation at a time, and reconnects after a failure."""
 
-    def __init__(self, url: str, *, heard: Callable[[], None] | None = None, channel: Channel = "out") -> None:
+    def __init__(self, url: str, *, heard: Callable[[], None] | None = None, channel: str = "out") -> None:
         """Set up the connection without connecting.
 
         `heard` is called on the event loop when a notification arrives on `channel`, or may have been missed.
@@ -38,7 +38,7 @@ class SharedConnection:
         self._address = address_of(url)
         self.name = self._address.name
         self._heard = heard
-        self._channel: Channel = channel
+        self._channel = channel
         self._lock = asyncio.Lock()
         self._session: Session | None = None
         self._since: datetime | None = None

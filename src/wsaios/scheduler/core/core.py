@@ -176,7 +176,7 @@ class Core:
             ev.Reorder: self.reordering.change,
             ev.SetLimits: self.limit_settings.change,
             ev.SetQuotas: lambda event: self.cycle.caps.set_quotas(event.quotas),
-            ev.LaneRegistered: lambda event: executor.lane(event.spec, event.handlers),
+            ev.LaneRegistered: lambda event: executor.lane(event.spec, event.handlers, event.sharing),
             ev.Barrier: lambda event: table.reply(event.token),
             ev.WriteRecords: self._write_records,
             ev.Hold: self._hold,
@@ -492,7 +492,8 @@ class Core:
         self.runs.matcher.suspended = True
         for task in [task for task in self.table.tasks.values() if task.state == State.RUNNING]:
             reservation = self.executor.slots.reservation((task.id, task.fence))
-            if at_provider(task) or (reservation is not None and reservation.lane in self.executor.remote):
+            on_worker = reservation is not None and self.executor.is_remote(reservation.lane, reservation.shard.handler)
+            if at_provider(task) or on_worker:
                 # It keeps running on its worker or at its provider, and the next owner adopts it.
                 continue
             if self.table.cancel_attempt(task):

@@ -53,6 +53,15 @@ class Lifecycle:
         self._pruning.start()
         return opening
 
+    def use_engine(self, engine: Engine) -> None:
+        """Replace the engine, also in the loop. Call it before the first `start`."""
+        self._engine = engine
+        self._loop.use_engine(engine)
+
+    def limit_grace(self, grace_s: float) -> None:
+        """Let `stop` wait for at most this long."""
+        self._grace_s = min(self._grace_s, grace_s)
+
     def leaving(self) -> bool:
         """Return whether running tasks are being left to the next owner, after the grace period or a failure."""
         return self._requeued or not self._loop.running()

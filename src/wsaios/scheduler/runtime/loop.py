@@ -145,6 +145,10 @@ class Loop:
         self.provider_lane.adopt(self.core)
         return opening
 
+    def use_engine(self, engine: Engine) -> None:
+        """Replace the engine. Call it before the first `start`."""
+        self._engine = engine
+
     def post(self, event: Event, rows: int = 0, size_bytes: int = 0) -> None:
         """Queue an event for the next step. `rows` and `size_bytes` count as pending until it is committed."""
         if rows:

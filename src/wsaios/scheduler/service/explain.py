@@ -262,7 +262,7 @@ def _suspected(core: Core, task: Task) -> str:
 def absent(core: Core, handler: str, lane: str) -> Blocker | None:
     """Return the blocker for a handler or lane that no scheduler or worker offers, or None."""
     remote = core.executor.remote
-    if lane in remote and handler not in remote[lane]:
+    if core.executor.is_remote(lane, handler) and not core.executor.can_run(lane, handler):
         detail = f"{NO_WORKER} yet: waiting for a worker with {handler!r} to join lane {lane!r}"
         return Blocker("handler", detail, "no_worker")
     if handler not in core.executor.handlers:

@@ -15,11 +15,15 @@ class MissingHandlerLog:
     """Logs each missing handler or lane once.
 
     It must be missing in two checks in a row, because a workflow's handlers are registered only after its tasks exist.
+
+    Attributes:
+        expects_worker: This process is starting a worker, so tasks that wait for one are not logged.
     """
 
     def __init__(self, loop: Loop, log: Log) -> None:
         self._loop = loop
         self._log = log
+        self.expects_worker = False
         self._timer: asyncio.TimerHandle | None = None
         self._seen: set[Blocker] = set()
         self._logged: set[Blocker] = set()
@@ -39,6 +43,8 @@ class MissingHandlerLog:
             return
         core = self._loop.core
         missing = set() if core is None else set(missing_handlers_and_lanes(core))
+        if self.expects_worker:
+            missing = {blocker for blocker in missing if blocker.cause != "no_worker"}
         for absence in sorted(missing & self._seen - self._logged):
             self._logged.add(absence)
             self._log.warning(

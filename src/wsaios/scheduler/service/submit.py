@@ -395,5 +395,5 @@ class SubmitService:
             return
         if new.lane not in lanes:
             raise UnknownLane(new.lane, list(lanes))
-        if core is not None and new.lane not in core.executor.remote:
+        if core is not None and new.lane not in core.executor.mixed:
             check_kind(new.lane, self._spec(new.handler), lanes)

@@ -5,6 +5,7 @@ from typing import Any
 
 from wsaios.bootstrap.lanes import MAX_SLOTS
 from wsaios.bootstrap.settings import GRACE_S, Settings, check_settings
+from wsaios.config.lanes import BUILT_IN_LANES
 from wsaios.definitions.calls import check_integer, check_name, seconds
 from wsaios.definitions.limits import limits_of
 from wsaios.kernel.errors import InvalidInput
@@ -58,7 +59,6 @@ def _lanes_of(given: Mapping[str, int | LaneSpec]) -> tuple[LaneSpec, ...]:
             specs.append(lane)
         else:
             kind: Any = name if name in {"thread", "process"} else "async"
-            specs.append(
-                LaneSpec(check_name("lanes", name), check_integer(f"lanes[{name!r}]", lane, 1, MAX_SLOTS), kind)
-            )
+            slots = check_integer(f"lanes[{check_name('lanes', name)!r}]", lane, 1, MAX_SLOTS)
+            specs.append(LaneSpec(name, slots, kind, mixed=name not in BUILT_IN_LANES))
     return tuple(specs)

@@ -40,6 +40,15 @@ def started(pid: int) -> str:
     return "" if state in _DEAD else rest[18]
 
 
+def is_stopped(pid: int) -> bool:
+    """Return whether a signal or a debugger has stopped a local process. Without /proc, the answer is False."""
+    try:
+        stat = (_PROC / f"{pid}/stat").read_text("utf-8", "replace")
+    except OSError:
+        return False
+    return stat.rpartition(")")[2].split()[0] in {"T", "t"}
+
+
 def _exists(pid: int) -> bool:
     try:
         os.kill(pid, 0)

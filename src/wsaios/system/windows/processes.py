@@ -53,6 +53,11 @@ def _process(pid: int, access: int) -> Iterator[int]:
         api.close_handle(handle)
 
 
+def is_stopped(_pid: int) -> bool:
+    """Return False: Windows has no signal that stops a process."""
+    return False
+
+
 def parent_lives(parent: int) -> bool:
     """Return whether the process that started this one still runs. A virtual environment's launcher may be between."""
     return bool(started(parent))

@@ -249,7 +249,7 @@ class IntakeReader:
             try:
                 spec = handlers.get(new.handler)
                 new = task_from_intake(left, spec, self._limits.bytes_for(left.task.handler), record.at_us)
-                if core is not None and new.lane not in core.executor.remote:
+                if core is not None and new.lane not in core.executor.mixed:
                     check_kind(new.lane, spec, lanes)
             except InvalidInput as error:
                 refused[number] = str(error)

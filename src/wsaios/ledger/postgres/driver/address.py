@@ -81,7 +81,7 @@ def checked_schema(schema: str) -> str:
     return schema
 
 
-def channel_of(schema: str, channel: Channel) -> str:
+def channel_of(schema: str, channel: str) -> str:
     """Return the name of a ledger's LISTEN/NOTIFY channel."""
     return f"wsaios_{channel}_{md5(schema.encode(), usedforsecurity=False).hexdigest()[:16]}"
 

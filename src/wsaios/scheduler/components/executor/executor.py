@@ -3,8 +3,9 @@
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from wsaios.kernel.limit import Limit
+from wsaios.kernel.limit import TASKS, Limit
 from wsaios.kernel.policy import Facts, Fcfs, Multifactor, Ordering, Plain, Priority
+from wsaios.kernel.ports.workers import Sharing
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Effective, Flag, HandlerSpec, LaneSpec, Options, Shard, Task, effective
@@ -55,10 +56,12 @@ class Executor(ReadyIndex):
         self.suspects: dict[int, Task] = {}
         self._effective: dict[tuple[Options | None, str], Effective] = {}
 
-    def lane(self, spec: LaneSpec, handlers: frozenset[str] | None = None) -> None:
+    def lane(self, spec: LaneSpec, handlers: frozenset[str] | None = None, sharing: Sharing | None = None) -> None:
         """Add a lane, or update its slots and resources. A remote lane starts only tasks of its workers' `handlers`."""
         self.slots.limit(spec.name, spec.slots, spec.reserved)
         self.kinds[spec.name] = spec.kind
+        if spec.mixed or handlers is not None:
+            self.mixed.add(spec.name)
         workers = spec.processes.count if spec.kind == "process" else None
         self.queue_slots[spec.name] = 0 if workers is None else max(0, spec.slots - workers)
         self._own(Limit(f"lane:{spec.name}", dict(spec.resources)))
@@ -70,6 +73,20 @@ class Executor(ReadyIndex):
             changed = handlers ^ self.remote.get(spec.name, frozenset())
             self.remote[spec.name] = handlers
             for name in sorted(changed & self.handlers.keys()):
+                self.handler(self.handlers[name])
+
+        if sharing is not None:
+            self._share(spec, sharing)
+
+    def _share(self, spec: LaneSpec, sharing: Sharing) -> None:
+        could_run = {name: self.can_run(spec.name, name) for name in self.handlers}
+        self.shared[spec.name] = sharing
+        # The lane has the slots of all copies, but the leader's own calls may take only those of one.
+        running = {TASKS: float(sharing.leader_slots)} if 0 < sharing.leader_slots < spec.slots else {}
+        if self.slots.limiters.limit_leader(spec.name, running, sharing.on_workers):
+            self._clear_waits()
+        for name, before in could_run.items():
+            if self.can_run(spec.name, name) != before:
                 self.handler(self.handlers[name])
 
     def handler(self, spec: HandlerSpec) -> None:

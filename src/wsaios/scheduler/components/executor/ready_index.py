@@ -4,6 +4,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from wsaios.kernel.ports.workers import Sharing
 from wsaios.kernel.task import HandlerSpec, LaneKind, Shard, keyed, lane_of
 from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
 from wsaios.scheduler.components.executor.ordering.timings import Timings
@@ -28,6 +29,8 @@ class ReadyIndex:
         suspended: Calls that stopped at a checkpoint.
         kinds: The kind of each lane.
         remote: For each remote lane, the handlers that its workers have.
+        shared: The local lanes that workers serve too.
+        mixed: The lanes that run both coroutines and plain functions.
         queue_slots: By lane, how many more slots than workers it has. A call in such a slot waits for a worker.
     """
 
@@ -41,9 +44,29 @@ class ReadyIndex:
         self.kinds: dict[str, LaneKind] = {}
         self.queue_slots: dict[str, int] = {}
         self.remote: dict[str, frozenset[str]] = {}
+        self.shared: dict[str, Sharing] = {}
+        self.mixed: set[str] = set()
         self._touched: dict[int, ShardWindow] = {}
         self._awake: set[str] = set()
         self._numbers: dict[str, int] = {}
+
+    def is_remote(self, lane: str, handler: str) -> bool:
+        """Return whether the handler's calls in this lane run on workers."""
+        sharing = self.shared.get(lane)
+        return lane in self.remote if sharing is None else handler in sharing.on_workers
+
+    def runs_on_event_loop(self, lane: str, handler: str) -> bool:
+        """Return whether the handler's calls in this lane are coroutines in the scheduler's process."""
+        spec = self.handlers.get(handler)
+        in_thread = lane in self.mixed and spec is not None and spec.kind == "thread"
+        return self.kinds.get(lane) == "async" and not in_thread and not self.is_remote(lane, handler)
+
+    def can_run(self, lane: str, handler: str) -> bool:
+        """Return whether some process takes the handler's calls in this lane now."""
+        sharing = self.shared.get(lane)
+        if sharing is None:
+            return lane not in self.remote or handler in self.remote[lane]
+        return handler in sharing.offered if handler in sharing.on_workers else sharing.leader_slots > 0
 
     def open(self, shard: Shard, *, complete: bool) -> ShardWindow:
         """Return the shard's window, creating it if needed. Pass `complete=False` if the ledger holds rows of it."""
@@ -124,7 +147,7 @@ class ReadyIndex:
             lane = lane_of(window.shard, self.handlers)
             if window.parked == "seal":
                 continue
-            if spec is None or (lane in self.remote and spec.name not in self.remote[lane]):
+            if spec is None or not self.can_run(lane, spec.name):
                 window.parked = "handler"
             elif lane not in self.lanes:
                 window.parked = "lane"

@@ -222,7 +222,7 @@ class Functions:
         if task.body.flags & (Flag.ONCE | Flag.TRANSIENT):
             return None
         lane = lane_of(shard, executor.handlers)
-        frees_slot = executor.kinds.get(lane) == "async" and lane not in executor.remote
+        frees_slot = executor.runs_on_event_loop(lane, shard.handler)
         return SUSPEND_AFTER_S if frees_slot and executor.options(task, shard.handler).timeout_s is None else 0.0
 
     def _write(self, event: ev.WriteStep) -> None:

@@ -38,6 +38,7 @@ class Limiters:
         self.run_us = run_us
         self._set: dict[str, Limit] = {}
         self._own: dict[str, Limit] = {}
+        self._on_workers: dict[str, frozenset[str]] = {}
         self._former: dict[str, Limiter] = {}
         self._of: dict[Under, tuple[Limiter, ...]] = {}
         self.usage = Usage(self.limiters)
@@ -65,6 +66,14 @@ class Limiters:
         self._changed()
         return True
 
+    def limit_leader(self, lane: str, running: dict[str, float], on_workers: frozenset[str]) -> bool:
+        """Limit the calls of a shared lane that run in the scheduler's process; return whether anything changed."""
+        moved = self._on_workers.get(lane) != on_workers
+        self._on_workers[lane] = on_workers
+        if moved:
+            self._changed()
+        return self.own(Limit(f"leader:{lane}", running)) or moved
+
     def of(self, shard: Shard, lane: str) -> tuple[Limiter, ...]:
         """Return the limiters that apply to the shard's tasks in the lane.
 
@@ -78,6 +87,8 @@ class Limiters:
             names = [f"lane:{lane}", f"handler:{shard.handler}"]
             if shard.handler != CALLBACK_HANDLER:
                 names.append(f"tenant:{shard.tenant}")
+            if lane in self._on_workers and shard.handler not in self._on_workers[lane]:
+                names.append(f"leader:{lane}")
             if shard.concurrency_key:
                 names.append(f"key:{shard.concurrency_key}")
             limiters = [self._limiter(name) for name in names]

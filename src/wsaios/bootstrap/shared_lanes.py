@@ -1,0 +1,81 @@
+"""Local lanes that the workers of an application's copies serve too."""
+
+from collections.abc import Container, Iterable, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from wsaios.config.lanes import RemoteLane
+from wsaios.engines.remote.supply import Supply
+from wsaios.kernel.ports.engine import Work
+from wsaios.kernel.ports.events import LaneRegistered
+from wsaios.kernel.ports.workers import Sharing, WorkerView
+from wsaios.kernel.task import LaneSpec
+
+# Copies bring their own transport, so nothing reads the name of the engine.
+COPY_LANE: Final = RemoteLane("celery", heartbeat_s=1.0, missed_heartbeats=5, adopt_s=5.0)
+"""The timings of every shared lane."""
+LISTEN_S: Final = 1.5 * COPY_LANE.heartbeat_s
+"""The time in which a new leader hears every live worker."""
+
+
+class SharedLanes:
+    """Decides which calls go to workers, and describes each lane to the core.
+
+    Args:
+        lanes: The local lanes. Their slots and resources are those of one copy.
+        application: The handlers that every copy runs.
+        registered: All handlers that this process has.
+
+    Attributes:
+        leader_starts_calls: Whether the other handlers, such as models, may still start in this process.
+    """
+
+    def __init__(self, lanes: Mapping[str, LaneSpec], application: Iterable[str], registered: Container[str]) -> None:
+        self.lanes = dict(lanes)
+        self.leader_starts_calls = True
+        self._registered = registered
+        self._on_workers = frozenset(application)
+        self._supplies = dict.fromkeys(lanes, Supply())
+
+    def on_workers(self, handler: str) -> bool:
+        """Return whether a handler's calls go to workers."""
+        return handler in self._on_workers
+
+    def supplied(self, lane: str, supply: Supply) -> None:
+        """Take note of what a lane's workers offer. During a deploy, they may have handlers that the leader lacks."""
+        self._supplies[lane] = supply
+        self.add_on_workers(supply.handlers)
+
+    def add_on_workers(self, handlers: Iterable[str]) -> None:
+        """Send the calls of these handlers to workers, unless this process has them."""
+        self._on_workers |= {name for name in handlers if name not in self._registered}
+
+    def registration(self, lane: str) -> LaneRegistered:
+        """Return the lane with the slots and resources of all copies, and never fewer than the leader's own."""
+        own = self.lanes[lane]
+        supply = self._supplies[lane]
+        slots = max(own.slots, supply.slots)
+        resources = {unit: max(amount, supply.resources.get(unit, 0.0)) for unit, amount in own.resources.items()}
+        processes = replace(own.processes, count=own.processes.count and own.processes.count * slots // own.slots)
+        sharing = Sharing(self._on_workers, frozenset(supply.handlers), own.slots if self.leader_starts_calls else 0)
+        return LaneRegistered(replace(own, slots=slots, resources=resources, processes=processes), sharing=sharing)
+
+    def drop_foreign_resources(self, work: Work) -> None:
+        """Keep only the resources that the call's lane declares. The core alone counts those of other limits."""
+        if work.resources and (lane := self.lanes.get(work.lane)) is not None:
+            work.resources = tuple((unit, amount) for unit, amount in work.resources if unit in lane.resources)
+
+
+def as_one_worker(views: list[WorkerView]) -> WorkerView:
+    """Describe a copy, given its worker in each lane."""
+    return replace(
+        views[0],
+        lane=",".join(view.lane for view in views),
+        state="draining" if any(view.state == "draining" for view in views) else "active",
+        slots=sum(view.slots for view in views),
+        running=sum(view.running for view in views),
+        handlers=sorted({handler for view in views for handler in view.handlers}),
+        resources={unit: amount for view in views for unit, amount in view.resources.items()},
+        dropped=sum(view.dropped for view in views),
+    )
