@@ -162,16 +162,11 @@ class Wiring:
             signs_callbacks=settings.only_client or bool(callback_keys(settings)),
             importers=importers,
         )
-        self.loop.start_look_ups = self.service.reuse.start
-        self.loop.start_fits = self.service.fits.start
-        self.loop.references = References(self.service.blobs.get, settings.limits.bytes_for(MODEL))
-        self.service.component_calls.components = self.components
+        self._connect_service()
         self.calls = CallDispatcher(self.service, self.loop, self.clock)
         self.engine.connect = partial(LocalOwner, self.calls, lambda call: call.answer(self.components))
         if self.remote is not None:
             self._connect_remote(self.remote)
-        self.service.rollouts.log = self.log
-        self.service.goals.queue = self.components.goals
         self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
         self.step_handlers = StepHandlers(self.service.workflows, self.lifecycle)
         self.missing_handlers = MissingHandlerLog(self.loop, self.log)
@@ -181,6 +176,15 @@ class Wiring:
         self._tuned = False
         self._loaded = False
         self._declared: Sequence[TriggerSpec] = ()
+
+    def _connect_service(self) -> None:
+        service = self.service
+        self.loop.start_look_ups = service.reuse.start
+        self.loop.start_fits = service.fits.start
+        self.loop.references = References(service.blobs.get, self.settings.limits.bytes_for(MODEL))
+        service.component_calls.components = self.components
+        service.rollouts.log = self.log
+        service.goals.queue = self.components.goals
 
     def _connect_remote(self, remote: "RemoteLanes") -> None:
         remote.loop = self.loop

@@ -19,7 +19,11 @@ class WorkerAdvisor:
     """Compares each joining worker with the scheduler's handlers and triggers."""
 
     def __init__(
-        self, loop: Loop, specs: Mapping[str, HandlerSpec], triggers: Callable[[], Awaitable[list[TriggerView]]], log: Log
+        self,
+        loop: Loop,
+        specs: Mapping[str, HandlerSpec],
+        triggers: Callable[[], Awaitable[list[TriggerView]]],
+        log: Log,
     ) -> None:
         self._loop = loop
         self._specs = specs
@@ -75,5 +79,8 @@ class WorkerAdvisor:
         fix = f"start the scheduler with `wsaios work --app {registration.app}`"
         if registration.shares_limits:
             fix = "restart the copy that leads, so that it runs the same code as this one"
-        fields = {"triggers": ", ".join(idle), "reason": f"the scheduler that owns the ledger does not have them; {fix}"}
+        fields = {
+            "triggers": ", ".join(idle),
+            "reason": f"the scheduler that owns the ledger does not have them; {fix}",
+        }
         return [Advice("nobody fires some triggers of this application", fields)]

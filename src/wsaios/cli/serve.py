@@ -22,6 +22,8 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
 
 if TYPE_CHECKING:
+    from wsaios.sdk.copies.application import Application
+    from wsaios.sdk.copies.copy import Copy
     from wsaios.sdk.embedded.scheduler import Scheduler
     from wsaios.transport.cluster.membership import Membership
 
@@ -40,6 +42,9 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
         str | None,
         typer.Option("--app", metavar="MODULE:SCHEDULER", help="Serve this Scheduler, with its handlers and settings."),
     ] = None,
+    copy: Annotated[
+        bool, typer.Option("--copy", help="Share the work of --app with its other copies, as `wsaios work --app` does.")
+    ] = False,
     watch: Annotated[
         str | None,
         typer.Option("--watch", metavar="FOLDER", help="Publish the workflows in this folder whenever they change."),
@@ -99,8 +104,8 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
     """
     with reporting_errors():
         from wsaios.cli.workflow.follow import run_loop
-        from wsaios.engines.invoke.handler_import import import_function
         from wsaios.ledger.location import locate
+        from wsaios.sdk.copies.application import Application
         from wsaios.sdk.embedded.scheduler import view_of
         from wsaios.server import run
         from wsaios.server.app import Server
@@ -114,18 +119,24 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
         origin = Path.cwd()
         if watch is not None and not Path(watch).is_dir():
             raise InputError(watch, "", "there is no such folder")
+        if app is not None and (config is not None or standby):
+            raise InvalidInput("--app", "its Scheduler has its own settings; pass config= or standby= to that instead")
+        if copy and app is None:
+            raise InvalidInput("--copy", "needs --app, the application that the copies run")
         if tls_cert is None and (tls_key or tls_client_ca):
             raise InvalidInput("--tls-cert", "is needed for the other TLS options")
         key_file, ca_file = (name and str(origin / name) for name in (tls_key, tls_client_ca))
         tls = None if tls_cert is None else Tls(str(origin / tls_cert), key_file, ca_file)
 
         async def main() -> None:
-            scheduler = _scheduler(origin, app, ledger, config, standby=standby)
-            for name in handler or ():
-                scheduler.add_handler(name, import_function(name, origin))
+            application = None if app is None else Application(app, str(origin), tuple(handler or ()))
+            if application is None:
+                scheduler = _scheduler(origin, handler or [], ledger, config, standby=standby)
+            else:
+                scheduler = application.load(ledger)
             view = view_of(scheduler)
             view.extend_grace_for_models(drain)
-            view.registry.add_listed_handlers(origin)
+            working = _join_copies(scheduler, application).working if application and copy else None
             if rules is not None:
                 await scheduler.watch_rules(origin / rules)
             server = Server(scheduler)
@@ -149,6 +160,7 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
                 if metrics_port is not None:
                     print_stderr(f"metrics at {await scheduler.serve_metrics(metrics_port, host=metrics_host)}")
                 role = " as a standby" if scheduler.on_standby else ""
+                role = f" as a copy of {app}" if copy else role
                 addresses = " and ".join(listener.address for listener in listeners)
                 print_stderr(
                     f"serving {locate(scheduler.url).name}{role} on {addresses} (see /ui/, /docs); Ctrl-C stops"
@@ -156,7 +168,7 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
                 if not (app or scheduler.on_standby or has_chat_model(view.registry)):
                     print_stderr(_NO_CHAT_MODEL)
 
-            await run.serve(server, listeners, started)
+            await run.serve(server, listeners, started, working)
 
         START_UP.finish()
         run_loop(main())
@@ -176,26 +188,25 @@ def _advertise(membership: "Membership | None", given: str | None, served: list[
         raise InvalidInput("--advertise", "needs a [cluster] table in the configuration file")
 
 
-def _scheduler(origin: Path, app: str | None, ledger: str | None, config: str | None, *, standby: bool) -> "Scheduler":
-    from wsaios.bootstrap.ledgers import ledger_url
-    from wsaios.bootstrap.settings import Settings
-    from wsaios.engines.invoke.handler_import import import_object
-    from wsaios.ledger.location import locate
-    from wsaios.registry.working_dir import lanes_from
-    from wsaios.sdk.embedded.scheduler import Scheduler
+def _join_copies(scheduler: "Scheduler", application: "Application") -> "Copy":
+    from wsaios.sdk.copies.copy import Copy, why_alone
 
-    if app is None:
-        settings = Settings(lanes_from(origin), who="wsaios serve")
-        return Scheduler(ledger, config=config, settings=settings, standby=standby or None)
-    if config is not None or standby:
-        raise InvalidInput("--app", "its Scheduler has its own settings; pass config= or standby= to that instead")
-    wanted = None if ledger is None else locate(ledger_url(ledger))
-    if ledger is not None:
-        # A Scheduler that names no ledger reads this.
-        os.environ["WSAIOS_LEDGER"] = ledger
-    imported = import_object(app, origin, "--app")
-    if not isinstance(imported, Scheduler):
-        raise InvalidInput("--app", f"{app} is {type(imported).__name__}, not a wsaios.Scheduler")
-    if wanted is not None and (wanted.path or wanted) != (locate(imported.url).path or locate(imported.url)):
-        raise InvalidInput("--ledger", f"{app} names its own ledger, {locate(imported.url).name}")
-    return imported
+    if (reason := why_alone(scheduler)) is not None:
+        raise InvalidInput("--copy", reason)
+    return Copy(scheduler, application)
+
+
+def _scheduler(
+    origin: Path, handlers: list[str], ledger: str | None, config: str | None, *, standby: bool
+) -> "Scheduler":
+    from wsaios.bootstrap.settings import Settings
+    from wsaios.engines.invoke.handler_import import import_function
+    from wsaios.registry.working_dir import lanes_from
+    from wsaios.sdk.embedded.scheduler import Scheduler, view_of
+
+    settings = Settings(lanes_from(origin), who="wsaios serve")
+    scheduler = Scheduler(ledger, config=config, settings=settings, standby=standby or None)
+    for name in handlers:
+        scheduler.add_handler(name, import_function(name, origin))
+    view_of(scheduler).registry.add_listed_handlers(origin)
+    return scheduler

@@ -1,7 +1,7 @@
-"""``wsaios work``: run a standalone scheduler."""
+"""``wsaios work``: run a standalone scheduler, or one copy of an application."""
 
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
@@ -17,6 +17,19 @@ from wsaios.cli.options import (
 from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InputError, InvalidInput
+
+if TYPE_CHECKING:
+    from wsaios.sdk.copies.application import Application
+    from wsaios.sdk.embedded.scheduler import Scheduler
+
+
+class _Duties(NamedTuple):
+    """What the command does besides running tasks."""
+
+    workflows: Path | None
+    rules: Path | None
+    metrics_port: int | None
+    metrics_host: str
 
 
 def work(
@@ -43,11 +56,33 @@ def work(
         typer.Option("--rules", metavar="FOLDER", help="Load the goal rules in this folder whenever they change."),
     ] = None,
     *,
+    app: Annotated[
+        str | None,
+        typer.Option(
+            "--app",
+            metavar="MODULE:SCHEDULER",
+            help="Run a copy of this application. Start it again for more capacity.",
+        ),
+    ] = None,
+    grace: Annotated[
+        float | None,
+        typer.Option(
+            "--grace",
+            min=0,
+            max=86_400,
+            help="Seconds that running calls get after a signal. If omitted: the Scheduler's grace_s, by default 10.",
+        ),
+    ] = None,
+    reload: Annotated[
+        bool, typer.Option("--reload", help="Restart when a Python file changes. For development.")
+    ] = False,
     metrics_port: MetricsPortOption = None,
     metrics_host: MetricsHostOption = "127.0.0.1",
     log_format: LogFormatOption = LogFormat.TEXT,  # noqa: ARG001  # its callback applies it
 ) -> None:
     """Run a scheduler that executes the ledger's tasks and fires its triggers, until SIGINT or SIGTERM.
+
+    With --app, any number of copies share one ledger. One leads and fires the triggers, and all run the functions.
 
     Each model in the configuration file is the handler model/NAME.
 
@@ -60,49 +95,108 @@ def work(
             raise InputError(watch, "", "there is no such folder")
         if lane is not None and not handler:
             raise InvalidInput("--lane", "it applies only to --handler functions; give at least one --handler")
-        run_loop(
-            _work(
-                handler or [], lane, watch, rules, ledger, config, metrics_port=metrics_port, metrics_host=metrics_host
-            )
-        )
+        if app is not None and config is not None:
+            raise InvalidInput("--app", "its Scheduler has its own settings; pass config= to that instead")
+        origin = Path.cwd()
+        if reload:
+            from wsaios.cli.reloader import run_reloading
+
+            raise typer.Exit(run_loop(run_reloading(origin, [*filter(None, [app]), *(handler or ())])))
+        workflows = None if watch is None else origin / watch
+        duties = _Duties(workflows, None if rules is None else origin / rules, metrics_port, metrics_host)
+        if app is None:
+            run_loop(_work(handler or [], lane, ledger, config, grace, duties))
+        else:
+            from wsaios.sdk.copies.application import Application
+
+            START_UP.finish()
+            application = Application(app, str(origin), tuple(handler or ()), lane)
+            # Import it before the event loop runs, as the worker process does: Django refuses queries on a loop.
+            run_loop(_work_as_copy(application.load(ledger), application, grace, duties))
 
 
 async def _work(
     handlers: list[str],
     lane: str | None,
-    folder: str | None,
-    rules: str | None,
     ledger: str | None,
     config: str | None,
-    *,
-    metrics_port: int | None,
-    metrics_host: str,
+    grace_s: float | None,
+    duties: _Duties,
 ) -> None:
-    from wsaios.bootstrap.settings import Settings
+    from wsaios.bootstrap.settings import GRACE_S, Settings
     from wsaios.engines.invoke.handler_import import import_function
-    from wsaios.ledger.location import locate
     from wsaios.registry.working_dir import lanes_from
     from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 
     START_UP.finish()
     origin = Path.cwd()
-    scheduler = Scheduler(ledger, config=config, settings=Settings(lanes_from(origin), who="wsaios work"))
+    settings = Settings(lanes_from(origin), grace_s=GRACE_S if grace_s is None else grace_s, who="wsaios work")
+    scheduler = Scheduler(ledger, config=config, settings=settings)
     for name in handlers:
         scheduler.add_handler(name, import_function(name, origin), lane=lane)
-    view = view_of(scheduler)
-    view.registry.add_listed_handlers(origin)
-    if rules is not None:
-        await scheduler.watch_rules(origin / rules)
-    view.share_traces()
-    await scheduler.watch_config()
+    view_of(scheduler).registry.add_listed_handlers(origin)
+    await _prepare(scheduler, duties)
     await scheduler.start()
+    await _run_alone(scheduler, duties)
+
+
+async def _work_as_copy(
+    scheduler: "Scheduler", application: "Application", grace_s: float | None, duties: _Duties
+) -> None:
+    import asyncio
+
+    from wsaios.sdk.copies.copy import Copy, start_alone, why_alone
+    from wsaios.sdk.embedded.scheduler import view_of
+    from wsaios.sdk.embedded.signals import Signals, wait_for_stop
+
+    view = view_of(scheduler)
+    if grace_s is not None:
+        view.set_grace(grace_s)
+    await _prepare(scheduler, duties)
+    if (reason := why_alone(scheduler)) is not None:
+        await start_alone(scheduler, reason)
+        await _run_alone(scheduler, duties)
+        return
+    copy = Copy(scheduler, application)
+    await scheduler.start()
+    stop = asyncio.Event()
+    view.set_on_stop(stop)
+    signals = Signals(stop.set)
+    signals.listen()
     try:
-        if folder is not None:
-            await scheduler.watch_workflows(origin / folder)
-        if metrics_port is not None:
-            print_stderr(f"metrics at {await scheduler.serve_metrics(metrics_port, host=metrics_host)}")
-        doing = "standing by for" if scheduler.on_standby else "working on"
-        print_stderr(f"{doing} {locate(scheduler.url).name}; Ctrl-C stops")
+        async with copy.working(stop.set):
+            role = "another process leads" if scheduler.on_standby else "this copy leads"
+            await _announce(scheduler, duties, "working on", f" as a copy of {application.name} ({role})")
+            await wait_for_stop(stop, view.wait_stopped())
+    finally:
+        await scheduler.stop()
+        signals.close()
+
+
+async def _prepare(scheduler: "Scheduler", duties: _Duties) -> None:
+    from wsaios.sdk.embedded.scheduler import view_of
+
+    if duties.rules is not None:
+        await scheduler.watch_rules(duties.rules)
+    view_of(scheduler).share_traces()
+    await scheduler.watch_config()
+
+
+async def _run_alone(scheduler: "Scheduler", duties: _Duties) -> None:
+    """Run a started scheduler that has no worker process."""
+    try:
+        await _announce(scheduler, duties, "standing by for" if scheduler.on_standby else "working on")
         await scheduler.run()
     finally:
         await scheduler.stop()
+
+
+async def _announce(scheduler: "Scheduler", duties: _Duties, doing: str, how: str = "") -> None:
+    """Begin the duties that need a started scheduler, and say that it runs."""
+    from wsaios.ledger.location import locate
+
+    if duties.workflows is not None:
+        await scheduler.watch_workflows(duties.workflows)
+    if duties.metrics_port is not None:
+        print_stderr(f"metrics at {await scheduler.serve_metrics(duties.metrics_port, host=duties.metrics_host)}")
+    print_stderr(f"{doing} {locate(scheduler.url).name}{how}; Ctrl-C stops")

@@ -71,7 +71,7 @@ def start(
         features.require(features.REMOTE_WORKER, "worker")
         from wsaios.cli.workflow.follow import run_loop
         from wsaios.sdk.embedded.signals import Signals
-        from wsaios.sdk.worker import WorkerOptions, WorkerProgram, app_registry, start_watchdog
+        from wsaios.sdk.worker import WorkerOptions, WorkerProgram, import_app, start_watchdog
 
         origin = Path.cwd()
         try:
@@ -90,7 +90,7 @@ def start(
         )
 
         async def main() -> bool:
-            program = WorkerProgram(config, origin, options, app_registry(app, origin, "--app"), watchdog=watchdog)
+            program = WorkerProgram(config, origin, options, import_app(app, origin, "--app"), watchdog=watchdog)
             signals = Signals(lambda: program.worker.drain(grace))
             signals.listen()
             offered = f"{program.slots} slots for {', '.join(program.names)}"

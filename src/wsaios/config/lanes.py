@@ -121,7 +121,9 @@ def local_lanes(lanes: Mapping[str, LaneConfig], given: Sequence[LaneSpec] = ())
     for name, lane in lanes.items():
         if isinstance(lane, LocalLane):
             before = specs.get(name, LaneSpec(name, lane.slots, mixed=lane.kind is None and name not in BUILT_IN_LANES))
-            specs[name] = replace(before, slots=lane.slots, kind=lane.kind or before.kind, mixed=before.mixed and lane.kind is None)
+            specs[name] = replace(
+                before, slots=lane.slots, kind=lane.kind or before.kind, mixed=before.mixed and lane.kind is None
+            )
         elif name in specs:
             raise InvalidInput(f"lanes[{name!r}]", "it is remote in the configuration file; remove it from the code")
     return tuple(specs.values())

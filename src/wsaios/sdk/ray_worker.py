@@ -11,7 +11,7 @@ from wsaios.engines.ray.pipe import Setup
 from wsaios.engines.remote.transport import WorkerTransport
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.sdk.worker import WorkerOptions, WorkerProgram, app_registry, lane_of
+from wsaios.sdk.worker import WorkerOptions, WorkerProgram, import_app, lane_of
 
 
 def program_of(setup: Setup, name: str, transport: WorkerTransport) -> WorkerProgram:
@@ -19,7 +19,7 @@ def program_of(setup: Setup, name: str, transport: WorkerTransport) -> WorkerPro
     lane = setup.ray
     file = Path(setup.ray.file)
     folder = file.parent if lane.address == LOCAL else Path.cwd()
-    app = app_registry(lane.app, folder, "app")
+    app = import_app(lane.app, folder, "app")
     # Ray shows an actor only its own GPUs, so they are numbered from 0. A share of a GPU is one device.
     gpus = {GPU: math.ceil(lane.gpus)} if lane.gpus else {}
     options = WorkerOptions(

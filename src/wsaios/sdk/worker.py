@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from wsaios.engines.celery.watchdog import Watchdog
 
 _CACHE_TIMEOUT_S: Final = 15.0
+_UNANSWERED_S: Final = 10.0
 
 
 class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,11 +65,19 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     batch_size: int | None = None
 
 
+class WorkerApp(NamedTuple):
+    """The user's `Scheduler` at `name`, as a worker uses it, with the names of the triggers that it declares."""
+
+    name: str
+    registry: Registry
+    triggers: tuple[str, ...]
+
+
 class WorkerProgram:
     """A worker with its handlers and models.
 
     Args:
-        app: The registry of the user's `Scheduler`. Its handlers are offered beside those in `options` or in the
+        app: The user's `Scheduler`. Its handlers are offered beside those in `options` or in the
             lane's table.
         hosted: The worker's id and transport, if its host provides them, as a Ray actor does.
         watchdog: Reports the worker as alive while a handler blocks it.
@@ -85,7 +94,7 @@ class WorkerProgram:
         path: str | None,
         folder: Path,
         options: WorkerOptions,
-        app: Registry | None = None,
+        app: WorkerApp | None = None,
         hosted: tuple[str, WorkerTransport] | None = None,
         *,
         watchdog: "Watchdog | None" = None,
@@ -93,7 +102,7 @@ class WorkerProgram:
         config = read_config(path, folder)
         self.lane, lane = lane_of(config, options.lane)
         warn = StderrLog().warning
-        worker, transport = hosted or (_new_id(), transports_of(lane)[1](self.lane, lane, warn))
+        worker, transport = hosted or (new_worker_id(), transports_of(lane)[1](self.lane, lane, warn))
         self._lane_config = lane
         self._watchdog = watchdog
         self.failed = False
@@ -105,13 +114,16 @@ class WorkerProgram:
         self.slots = check_integer(
             option("slots"), len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS
         )
-        self._registry = registry = app or _registry_of(config)
+        self._registry = registry = _registry_of(config) if app is None else app.registry
+        self._app = app or WorkerApp("", registry, ())
         registry.connect(lambda _: None, Records(_ask_for_cache, MODEL_CACHE))
         wanted = list(options.handlers or lane.handlers)
         for name in wanted:
             self._add(name, config, folder)
         if app is not None:
-            wanted += [handler.name for handler in app.handlers if handler.name not in {API_HANDLER, CALLBACK_HANDLER}]
+            wanted += [
+                handler.name for handler in registry.handlers if handler.name not in {API_HANDLER, CALLBACK_HANDLER}
+            ]
         self._handlers = {handler.name: handler for handler in registry.handlers if handler.name in wanted}
         self.names = sorted(self._handlers)
         if not self.names:
@@ -165,6 +177,8 @@ class WorkerProgram:
         if (traces := self._registry.traces) is not None:
             traces.start()
             traces.share()
+        patience_s = max(_UNANSWERED_S, self._lane_config.heartbeat_s * self._lane_config.missed_heartbeats)
+        check = asyncio.get_running_loop().call_later(patience_s, self._warn_if_unanswered)
         try:
             await self._config.watch()
             self._registry.start()
@@ -173,12 +187,24 @@ class WorkerProgram:
             IN_WORKER.set()
             await self.worker.run()
         finally:
+            check.cancel()
             IN_WORKER.clear()
             self._measuring.shutdown(wait=False)
             await self._config.close()
             await self._registry.stop()
             if traces is not None:
                 await traces.stop()
+
+    def _warn_if_unanswered(self) -> None:
+        if self.worker.has_joined:
+            return
+        fields = {"handlers": ", ".join(self.names)}
+        fix = f"start one that has the same [lanes.{self.lane}], such as `wsaios work`"
+        if self._app.name:
+            fix = f"start one that has the same [lanes.{self.lane}], such as `wsaios work --app {self._app.name}`"
+        if self._app.triggers:
+            fields["triggers"] = ", ".join(self._app.triggers)
+        StderrLog().warning("this worker gets no tasks yet", **fields, reason=f"no scheduler has answered it; {fix}")
 
     def _consumer_died(self, reason: str) -> None:
         StderrLog().error("the worker's consumer has died; exiting", lane=self.lane, reason=reason)
@@ -240,6 +266,8 @@ class WorkerProgram:
             started_s=self._started_s,
             config_version=self._config.version,
             config_error=self._config.error,
+            app=self._app.name,
+            triggers=self._app.triggers,
         )
 
     async def _measure(self) -> Load:
@@ -270,8 +298,8 @@ async def _ask_for_cache(request: Request[A]) -> A:
         raise LedgerUnavailable("the ledger", "its scheduler does not answer") from None
 
 
-def app_registry(name: str | None, folder: Path, field: str) -> Registry | None:
-    """Import the `Scheduler` at MODULE:NAME, if one is named, and return its registry. Raises `InvalidInput`."""
+def import_app(name: str | None, folder: Path, field: str) -> WorkerApp | None:
+    """Import the `Scheduler` at MODULE:NAME, if one is named. Raises `InvalidInput`."""
     if name is None:
         return None
     from wsaios.sdk.embedded.scheduler import Scheduler, view_of  # noqa: PLC0415  # most workers need none
@@ -279,7 +307,8 @@ def app_registry(name: str | None, folder: Path, field: str) -> Registry | None:
     app = import_object(name, folder, field)
     if not isinstance(app, Scheduler):
         raise InvalidInput(field, f"{name} is {type(app).__name__}, not a wsaios.Scheduler")
-    return view_of(app).registry
+    view = view_of(app)
+    return WorkerApp(name, view.registry, view.declared_triggers())
 
 
 def _registry_of(config: Config) -> Registry:
@@ -296,7 +325,8 @@ def _registry_of(config: Config) -> Registry:
     return registry
 
 
-def _new_id() -> str:
+def new_worker_id() -> str:
+    """Return an id that names this machine, and that no other worker has."""
     return f"{re.sub(r'[^A-Za-z0-9.-]', '-', socket.gethostname())}-{secrets.token_hex(3)}"
 
 

@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import Protocol
 
 from wsaios.sdk.embedded.scheduler import view_of
-from wsaios.sdk.embedded.signals import Signals
+from wsaios.sdk.embedded.signals import Signals, wait_for_stop
 from wsaios.server.app import Server
 from wsaios.system import processes
 
@@ -23,8 +23,15 @@ class Listener(Protocol):
         """Release the port, even if it never served."""
 
 
-async def serve(server: Server, listeners: Sequence[Listener], started: Callable[[], Awaitable[None]]) -> None:
+async def serve(
+    server: Server,
+    listeners: Sequence[Listener],
+    started: Callable[[], Awaitable[None]],
+    working: Callable[[Callable[[], None]], AbstractAsyncContextManager[None]] | None = None,
+) -> None:
     """Start the scheduler, then the listeners, and call `started`. At SIGTERM or SIGINT stop them in reverse order.
+
+    If the scheduler is a copy of an application, `working` is its `Copy.working`.
 
     Raises:
         WsaiosError: the scheduler cannot start, or had to stop by itself.
@@ -42,14 +49,10 @@ async def serve(server: Server, listeners: Sequence[Listener], started: Callable
         # A handler that calls stop() ends the server, as it ends Scheduler.run.
         view.set_on_stop(stop)
         await stack.enter_async_context(server.lifespan())
+        if working is not None:
+            await stack.enter_async_context(working(stop.set))
         for listener in listeners:
             await stack.enter_async_context(listener.listening())
         stack.callback(server.gateway.waits.close)
         await started()
-        failed = asyncio.ensure_future(view.wait_stopped())
-        stopping = asyncio.ensure_future(stop.wait())
-        stack.callback(failed.cancel)
-        stack.callback(stopping.cancel)
-        await asyncio.wait((failed, stopping), return_when=asyncio.FIRST_COMPLETED)
-        if failed.done():
-            raise failed.result()
+        await wait_for_stop(stop, view.wait_stopped())

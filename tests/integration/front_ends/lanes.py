@@ -12,7 +12,7 @@ from tests.selection import sampled
 from tests.servers.ray import INSIDE, check_isolated
 from tests.servers.wsaios_serve import Served
 from tests.servers.wsaios_worker import WorkerProcess
-from wsaios.sdk.worker import WorkerOptions, WorkerProgram
+from wsaios.sdk.worker import WorkerApp, WorkerOptions, WorkerProgram
 
 LANES = ["ray"] if os.environ.get(INSIDE) else ["local", sampled("celery", pytest.mark.slow)]
 _SLOTS = 8
@@ -46,7 +46,8 @@ def served_in(lane, folder, fixture):
 @asynccontextmanager
 async def worker_here(folder, app=None, handlers=()):
     """Run a worker in this process, which costs much less than starting one."""
-    program = WorkerProgram(None, folder, WorkerOptions(slots=_SLOTS, handlers=handlers), app)
+    options = WorkerOptions(slots=_SLOTS, handlers=handlers)
+    program = WorkerProgram(None, folder, options, app and WorkerApp("app:scheduler", app, ()))
     running = asyncio.ensure_future(program.run())
     try:
         yield program

@@ -15,7 +15,7 @@ from wsaios.engines.remote.messages import Codec, Command, Heartbeat, Notice
 from wsaios.engines.remote.request_messages import Requests
 from wsaios.scheduler.api import requests
 from wsaios.sdk.embedded.scheduler import view_of
-from wsaios.sdk.worker import WorkerOptions, WorkerProgram
+from wsaios.sdk.worker import WorkerApp, WorkerOptions, WorkerProgram
 
 
 class Site(Wire):
@@ -65,7 +65,7 @@ def site(tmp_path, monkeypatch):
     names = {"__name__": "features_copy"}
     source = (tmp_path / "features.py").read_text().replace('handler(lane="process")', "handler()")
     exec(source, names)  # noqa: S102
-    app = view_of(names["scheduler"]).registry
+    app = WorkerApp("features:scheduler", view_of(names["scheduler"]).registry, ())
 
     async def build():
         return WorkerProgram(str(config), tmp_path, WorkerOptions(slots=2), app, hosted=("w", WorkerEnd(site)))

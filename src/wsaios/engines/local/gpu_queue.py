@@ -20,12 +20,12 @@ class GpuQueue:
         self._lane = lane
         self._tracker = tracker
         self._holding: list[Execution] = []
-        self._waiting: dict[Execution, Callable[[], object]] = {}
+        self._waiting: dict[Execution, tuple[Lane, Callable[[], object]]] = {}
 
     def add(self, run: Execution, proceed: Callable[[], object]) -> None:
         """Call `proceed` once this call has its GPUs."""
+        self._waiting[run] = run.lane, proceed
         run.lane = self
-        self._waiting[run] = proceed
         self.advance()
 
     def advance(self) -> None:
@@ -41,8 +41,8 @@ class GpuQueue:
                 self._holding.append(run)
                 for attempt in run.attempts:
                     attempt.gpus = gpus
-                run.lane = self._lane
-                self._waiting.pop(run)()
+                run.lane, proceed = self._waiting.pop(run)
+                proceed()
 
     def begin(self, run: Execution) -> bool:
         """Pass a call to the lane."""

@@ -13,6 +13,11 @@ def with_lane(lane: str, message: bytes) -> bytes:
     return lane.encode() + _SEPARATOR + message
 
 
+def lane_of(data: bytes) -> str:
+    """Return the lane of a message, without copying the rest."""
+    return data[: data.find(_SEPARATOR)].decode(errors="replace")
+
+
 def split_lane(data: bytes) -> tuple[str, bytes]:
     """Return the lane and the message that `with_lane` has joined."""
     lane, _, message = data.partition(_SEPARATOR)

@@ -16,10 +16,10 @@ from wsaios.kernel.ports.durable_events import DurableEvent
 from wsaios.kernel.ports.engine import AttemptRef, Report, Resumed, Work
 from wsaios.kernel.ports.job_actions import JobAction
 from wsaios.kernel.ports.ledger import Commit
+from wsaios.kernel.ports.workers import Sharing
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.run import NewRun, Run, StoredDefinition
-from wsaios.kernel.ports.workers import Sharing
 from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome, Shard
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb
 from wsaios.kernel.usage import Cap

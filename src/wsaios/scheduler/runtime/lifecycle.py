@@ -23,6 +23,7 @@ class Lifecycle:
         waits: After each `start`, start no task until `go`: more urgent work may not have reached the core yet.
         drained: `hold` or `drain` was called, so `go` has no effect.
         stopping: Set once `stop` lets no more tasks start, so that calls which only wait need not use the grace period.
+        grace_s: How long `stop` waits for running tasks.
         model_grace_s: The grace period of model calls, if it is the longer one. Interrupted calls may be billed.
     """
 
@@ -31,7 +32,7 @@ class Lifecycle:
         self._engine = engine
         self._reader = reader
         self._pruning = pruning
-        self._grace_s = grace_s
+        self.grace_s = grace_s
         self._stopped = self._requeued = self.drained = False
         self.waits = False
         self.model_grace_s = 0.0
@@ -57,10 +58,6 @@ class Lifecycle:
         """Replace the engine, also in the loop. Call it before the first `start`."""
         self._engine = engine
         self._loop.use_engine(engine)
-
-    def limit_grace(self, grace_s: float) -> None:
-        """Let `stop` wait for at most this long."""
-        self._grace_s = min(self._grace_s, grace_s)
 
     def leaving(self) -> bool:
         """Return whether running tasks are being left to the next owner, after the grace period or a failure."""
@@ -108,10 +105,10 @@ class Lifecycle:
             barrier: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
             self._loop.post(Barrier(barrier))
             # No step runs while the ledger is unavailable, so limit this wait to the grace period too.
-            done, _ = await asyncio.wait((asyncio.gather(barrier, return_exceptions=True),), timeout=self._grace_s)
+            done, _ = await asyncio.wait((asyncio.gather(barrier, return_exceptions=True),), timeout=self.grace_s)
             self.stopping.set()
             until_s = time.monotonic() + self.model_grace_s
-            drained = await self._engine.drain(self._grace_s if done else 0.0)
+            drained = await self._engine.drain(self.grace_s if done else 0.0)
             while not drained and self._calls_models() and (left_s := until_s - time.monotonic()) > 0:
                 drained = await self._engine.drain(min(left_s, _DRAIN_POLL_S))
             if self._loop.running():

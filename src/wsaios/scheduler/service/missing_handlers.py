@@ -1,6 +1,7 @@
 """Log the handlers and lanes that ready tasks wait for but that this scheduler does not have."""
 
 import asyncio
+from collections.abc import Callable
 from typing import Final
 
 from wsaios.kernel.ports.log import Log
@@ -17,13 +18,13 @@ class MissingHandlerLog:
     It must be missing in two checks in a row, because a workflow's handlers are registered only after its tasks exist.
 
     Attributes:
-        expects_worker: This process is starting a worker, so tasks that wait for one are not logged.
+        expects_worker: Returns whether this process is starting a worker. Tasks that wait for one are not logged then.
     """
 
     def __init__(self, loop: Loop, log: Log) -> None:
         self._loop = loop
         self._log = log
-        self.expects_worker = False
+        self.expects_worker: Callable[[], bool] = lambda: False
         self._timer: asyncio.TimerHandle | None = None
         self._seen: set[Blocker] = set()
         self._logged: set[Blocker] = set()
@@ -43,7 +44,7 @@ class MissingHandlerLog:
             return
         core = self._loop.core
         missing = set() if core is None else set(missing_handlers_and_lanes(core))
-        if self.expects_worker:
+        if self.expects_worker():
             missing = {blocker for blocker in missing if blocker.cause != "no_worker"}
         for absence in sorted(missing & self._seen - self._logged):
             self._logged.add(absence)

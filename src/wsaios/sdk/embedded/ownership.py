@@ -38,6 +38,8 @@ class Ownership:
 
     def __init__(self, url: str, wiring: Wiring, resolver: HandlerResolver, declarations: Declarations) -> None:
         self.epoch = 0
+        self.copy_name: str | None = None
+        """If the scheduler is a copy of an application, the name under which others see it as the owner."""
         self.duties: list[Duty] = []
         self.prerequisites: list[Prerequisite] = []
         self._url = url
@@ -61,7 +63,7 @@ class Ownership:
         waits_for_server = lifecycle.waits
         lifecycle.waits = True
         try:
-            opening = await self._wiring.start(self._wiring.settings.who, self._declarations.specs())
+            opening = await self._wiring.start(self.copy_name or self._wiring.settings.who, self._declarations.specs())
         finally:
             lifecycle.waits = waits_for_server
         self.epoch = opening.epoch

@@ -28,7 +28,7 @@ from wsaios.kernel.ports.durable_events import Subtask
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.states import State
-from wsaios.kernel.task import API_HANDLER, MODEL, LaneSpec
+from wsaios.kernel.task import API_HANDLER, COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, LaneSpec
 from wsaios.ledger.location import locate
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.monitoring.traces.setup import trace_exporter, trace_loop
@@ -78,7 +78,9 @@ if TYPE_CHECKING:
     from wsaios.inference.serving.cost_estimates import Preview
 
 if TYPE_CHECKING:
+    from wsaios.engines.remote.transport import SchedulerTransport
     from wsaios.sdk.embedded.metrics import Metrics
+    from wsaios.sdk.embedded.work_sharing import WorkSharing
     from wsaios.transport.cluster.members import Health
     from wsaios.transport.cluster.members import Role as MemberRole
     from wsaios.transport.cluster.membership import Membership
@@ -181,6 +183,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         if registry.traces is not None:
             trace_loop(wiring.loop, registry.traces)
         self._built_in = BuiltinHandlers(registry, settings, wiring.log, wiring.lifecycle.leaving)
+        self._built_in_names = {COMMAND_HANDLER, WORKFLOW_HANDLER, *(handler.name for handler in registry.handlers)}
         self._config = SchedulerConfig(wiring, settings, config, ModelChanges(registry, registry.runs_locally))
         for name, model in config.models.items():
             if registry.runs_locally(f"{MODEL}{name}"):
@@ -219,11 +222,29 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             metrics=self._enable_metrics,
             wait_stopped=self._wait_stopped,
             set_on_stop=self._runs.add,
+            application_handlers=self._application_handlers,
+            declared_triggers=lambda: tuple(spec.name for spec in self._declarations.specs()),
+            share_work=self._share_work,
             _wiring=self._wiring,
             _home=self.home,
             _follower=self._config.follower,
             _monitor=self._monitor,
         )
+
+    def _application_handlers(self) -> list[str]:
+        registry = self._registry
+        specs = (registry.specs[handler.name] for handler in registry.handlers)
+        own = (spec for spec in specs if spec.name not in self._built_in_names and not spec.name.startswith(MODEL))
+        return [spec.name for spec in own if spec.lane in registry.lanes and not spec.implicit]
+
+    def _share_work(self, transport: "SchedulerTransport", who: str) -> "WorkSharing":
+        from wsaios.sdk.embedded import work_sharing  # noqa: PLC0415  # most schedulers have no workers
+
+        sharing = work_sharing.WorkSharing(self._wiring, self._application_handlers(), transport)
+        self._monitor.check(self._config.follower.config.alerts)
+        self._can_stand_by = True
+        self._ownership.copy_name = who
+        return sharing
 
     async def start(self) -> None:
         """Acquire the ledger, recover the work of a crashed owner, and start running tasks.
@@ -349,6 +370,17 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             self._membership.join()
         self._plugins.start()
         self._registry.start()
+        if self.on_standby and self._ownership.copy_name is None:
+            self._report_idle_standby()
+
+    def _report_idle_standby(self) -> None:
+        """Tell someone who has started a second process for more capacity that it adds none."""
+        if handlers := self._application_handlers():
+            self._wiring.log.warning(
+                "this scheduler is on standby, and runs no task until it takes over",
+                handlers=", ".join(sorted(handlers)),
+                reason="to run tasks in every process, start each with `wsaios work --app MODULE:SCHEDULER`",
+            )
 
     def _describe(self) -> "tuple[MemberRole, Health, int]":
         """Return this scheduler's role, health and epoch, for its record in etcd."""

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final
 
@@ -59,6 +59,19 @@ class Signals:
             self._on_stop()
         elif number == signals.INTERRUPT:
             os._exit(130)
+
+
+async def wait_for_stop(requested: asyncio.Event, failure: Awaitable[BaseException]) -> None:
+    """Wait until a stop is `requested`. If `failure` completes first, raise the error that it returns."""
+    failed = asyncio.ensure_future(failure)
+    stopping = asyncio.ensure_future(requested.wait())
+    try:
+        await asyncio.wait((failed, stopping), return_when=asyncio.FIRST_COMPLETED)
+        if failed.done():
+            raise failed.result()
+    finally:
+        failed.cancel()
+        stopping.cancel()
 
 
 def end_by_sigterm() -> None:

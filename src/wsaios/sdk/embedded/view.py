@@ -21,7 +21,9 @@ from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.reload.follower import Follower, Part
 
 if TYPE_CHECKING:
+    from wsaios.engines.remote.transport import SchedulerTransport
     from wsaios.sdk.embedded.metrics import Metrics
+    from wsaios.sdk.embedded.work_sharing import WorkSharing
     from wsaios.transport.cluster.membership import Membership
 
 Role = Literal["owner", "standby"]
@@ -47,6 +49,11 @@ class SchedulerView:
         metrics: Starts counting, if that has not begun, and returns its metrics.
         wait_stopped: Waits until it has stopped by itself and will not restart, and returns the cause.
         set_on_stop: Takes an event to set when `Scheduler.stop` is called.
+        application_handlers: Returns the names of the program's own functions in local lanes. Models, built-in
+            handlers and functions that were imported on first use are not among them.
+        declared_triggers: Returns the names of the triggers that the program declares.
+        share_work: Makes it a copy of its application, before its start. It takes the transport to the copies' workers,
+            and its name as the ledger's owner.
     """
 
     registry: Registry
@@ -57,6 +64,9 @@ class SchedulerView:
     metrics: "Callable[[], Metrics]"
     wait_stopped: Callable[[], Awaitable[BaseException]]
     set_on_stop: Callable[[asyncio.Event], None]
+    application_handlers: Callable[[], list[str]]
+    declared_triggers: Callable[[], tuple[str, ...]]
+    share_work: "Callable[[SchedulerTransport, str], WorkSharing]"
     _wiring: Wiring
     _home: LoopBinding
     _follower: Follower
@@ -71,6 +81,16 @@ class SchedulerView:
     def config(self) -> Config:
         """The configuration that is in force."""
         return self._follower.config
+
+    @property
+    def serves(self) -> bool:
+        """Whether it accepts clients and runs their work."""
+        return self._wiring.settings.serves and not self._wiring.settings.only_client
+
+    @property
+    def grace_s(self) -> float:
+        """How long a stop waits for running tasks."""
+        return self._wiring.lifecycle.grace_s
 
     @property
     def max_payload_bytes(self) -> int:
@@ -101,6 +121,10 @@ class SchedulerView:
     def enable_alerts(self) -> None:
         """Turn alerts on, unless the configuration turns them off."""
         self._monitor.enable_by_default()
+
+    def set_grace(self, grace_s: float) -> None:
+        """Let a stop wait this long for running tasks, whatever the settings say."""
+        self._wiring.lifecycle.grace_s = grace_s
 
     def extend_grace_for_models(self, grace_s: float) -> None:
         """Let a stop wait this long for running model calls, even if other tasks get less."""

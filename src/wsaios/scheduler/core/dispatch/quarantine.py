@@ -159,11 +159,11 @@ class Quarantine:
         return True
 
     def _lane(self, task: Task) -> str | None:
-        """Return the task's lane, or None if its handler or lane is unknown, paused or restricted."""
+        """Return the task's lane, or None if its handler or lane is unknown, without a worker, paused or restricted."""
         shard = self._table.shards[task.shard]
         lane = lane_of(shard, self._executor.handlers)
         known = shard.handler in self._executor.handlers and lane in self._executor.lanes
-        return lane if known and self._allows(shard, lane) else None
+        return lane if known and self._executor.can_run(lane, shard.handler) and self._allows(shard, lane) else None
 
     def _pause_if_oversized(self, task: Task, lane: str) -> bool:
         """Pause the task if it needs more than a limit's total capacity, and return whether it does."""

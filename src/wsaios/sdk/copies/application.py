@@ -1,0 +1,63 @@
+"""Import an application, and decide which of its handlers every copy runs."""
+
+import os
+from pathlib import Path
+
+import msgspec
+
+from wsaios.bootstrap.ledgers import ledger_url
+from wsaios.engines.invoke.handler_import import import_function, import_object
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
+from wsaios.ledger.location import locate
+from wsaios.sdk.embedded.scheduler import Scheduler, view_of
+from wsaios.sdk.embedded.view import SchedulerView
+
+
+class Application(msgspec.Struct, frozen=True):
+    """What a process needs in order to build the application's `Scheduler`.
+
+    Attributes:
+        name: Its ``MODULE:SCHEDULER``.
+        folder: The working directory before any of its modules was imported.
+        handlers: Further functions to register, as ``MODULE:FUNCTION``.
+        lane: The lane of those functions.
+    """
+
+    name: str
+    folder: str
+    handlers: tuple[str, ...] = ()
+    lane: str | None = None
+
+    def load(self, ledger: str | None = None) -> Scheduler:
+        """Import the scheduler, and register the further functions. It uses `ledger` unless it names its own.
+
+        Raises:
+            InvalidInput, UnknownHandler: it cannot be imported, is no `Scheduler`, or names another ledger.
+        """
+        folder = Path(self.folder)
+        wanted = None if ledger is None else locate(ledger_url(ledger))
+        if ledger is not None:
+            # A Scheduler that names no ledger reads this.
+            os.environ["WSAIOS_LEDGER"] = ledger
+        scheduler = import_object(self.name, folder, option("app"))
+        if not isinstance(scheduler, Scheduler):
+            raise InvalidInput(option("app"), f"{self.name} is {type(scheduler).__name__}, not a wsaios.Scheduler")
+        own = locate(scheduler.url)
+        if wanted is not None and (wanted.path or wanted) != (own.path or own):
+            raise InvalidInput(option("ledger"), f"{self.name} names its own ledger, {own.name}")
+        for name in self.handlers:
+            scheduler.add_handler(name, import_function(name, folder), lane=self.lane)
+        view_of(scheduler).registry.add_listed_handlers(folder)
+        return scheduler
+
+
+def handlers_by_lane(view: SchedulerView) -> dict[str, list[str]]:
+    """Return the application's handlers that each local lane can run, since a task may name any such lane."""
+    registry = view.registry
+    kinds = {name: registry.specs[name].kind for name in view.application_handlers()}
+    runnable = {
+        lane.name: [name for name, kind in kinds.items() if lane.mixed or kind == lane.kind]
+        for lane in registry.lanes.values()
+    }
+    return {lane: names for lane, names in runnable.items() if names}

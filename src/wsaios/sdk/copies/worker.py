@@ -1,0 +1,141 @@
+"""The worker process of a copy: it imports the application, and runs the calls that the leader sends."""
+
+import asyncio
+import os
+import time
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.bootstrap.interpreter import TUNING
+from wsaios.bootstrap.shared_lanes import COPY_LANE
+from wsaios.engines.invoke.owner import IN_WORKER
+from wsaios.engines.invoke.schema import arguments_schema
+from wsaios.engines.remote.load_average import estimated_load
+from wsaios.engines.remote.messages import Load, Offer, Registration
+from wsaios.engines.remote.worker import Worker
+from wsaios.kernel.version import __version__
+from wsaios.registry.event_loop import loop_factory
+from wsaios.registry.handler_info import describe
+from wsaios.sdk.copies.application import handlers_by_lane
+from wsaios.sdk.copies.parent_link import ParentLink
+from wsaios.sdk.copies.worker_setup import DRAINED, WorkerSetup
+from wsaios.sdk.embedded.scheduler import view_of
+from wsaios.sdk.embedded.view import SchedulerView
+from wsaios.sdk.observed_engine import ObservedEngine
+from wsaios.system import signals
+
+_ORPHAN_EXIT_S: Final = 3.0
+
+
+def main(descriptor: int) -> int:
+    """Serve until the worker has been drained or its parent is gone, and return the exit status."""
+    link = ParentLink(descriptor)
+    first_message = link.receive()
+    if first_message is None:
+        return 1
+    setup = msgspec.msgpack.decode(first_message, type=WorkerSetup)
+    if setup.json_logs:
+        from wsaios.monitoring.json_log import use_json_logs  # noqa: PLC0415  # structlog is slow to import
+
+        use_json_logs()
+    view = view_of(setup.application.load())
+    with asyncio.Runner(loop_factory=loop_factory()) as runner:
+        runner.run(CopyWorker(setup, view, link).run())
+    return DRAINED
+
+
+class CopyWorker:
+    """One `Worker` for each lane that can run a handler of the application. They share an id, and stop together."""
+
+    def __init__(self, setup: WorkerSetup, view: SchedulerView, link: ParentLink) -> None:
+        self._setup = setup
+        self._view = view
+        self._link = link
+        self._workers: list[Worker] = []
+
+    async def run(self) -> None:
+        """Serve until SIGTERM, or until the leader drains a lane."""
+        for lane, names in handlers_by_lane(self._view).items():
+            # One lane is enough to tell the leader about the triggers.
+            triggers = () if self._workers else self._view.declared_triggers()
+            self._workers.append(self._worker_of(lane, names, triggers))
+        if not self._workers:
+            return
+        loop = asyncio.get_running_loop()
+        signals.add_handler(loop, signals.TERMINATE, lambda: self._drain(self._setup.grace_s))
+        self._link.listen(lambda: self._exit_as_orphan(loop))
+        traces = self._view.registry.traces
+        if traces is not None:
+            traces.start()
+            traces.share()
+        TUNING.enter()
+        IN_WORKER.set()
+        try:
+            runs = [asyncio.create_task(worker.run()) for worker in self._workers]
+            await asyncio.wait(runs, return_when=asyncio.FIRST_COMPLETED)
+            self._drain(None)
+            await asyncio.gather(*runs)
+        finally:
+            if traces is not None:
+                await traces.stop()
+
+    def _drain(self, grace_s: float | None) -> None:
+        for worker in self._workers:
+            worker.drain(grace_s)
+
+    def _exit_as_orphan(self, loop: asyncio.AbstractEventLoop) -> None:
+        """End the process, because no outcome can reach the leader any more. A handler may be blocking the loop."""
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(self._drain, 0.0)
+        time.sleep(_ORPHAN_EXIT_S)
+        os._exit(1)
+
+    def _worker_of(self, lane: str, names: list[str], triggers: tuple[str, ...]) -> Worker:
+        registry = self._view.registry
+        spec = registry.lanes[lane]
+        registration = Registration(
+            spec.slots,
+            {name: self._offer_of(name) for name in names},
+            resources=spec.resources,
+            release=__version__,
+            started_s=time.time(),
+            cleans_up=True,
+            app=self._setup.application.name,
+            triggers=triggers,
+            shares_limits=True,
+        )
+        warn = self._view.log.warning
+        engine = ObservedEngine(
+            registry.handlers,
+            # The leader gives each call its GPUs.
+            {lane: replace(spec, resources={})},
+            warn,
+            None if registry.traces is None else registry.traces.emit,
+            {"wsaios.worker.id": self._setup.worker, "wsaios.lane": lane},
+        )
+        return Worker(
+            self._setup.worker,
+            lane,
+            COPY_LANE,
+            self._link.lane(lane),
+            engine,
+            lanes=dict.fromkeys(names, lane),
+            registration=lambda: registration,
+            measure=_measure,
+            warn=warn,
+        )
+
+    def _offer_of(self, name: str) -> Offer:
+        registry = self._view.registry
+        handler = registry.handlers.get(name)
+        assert handler is not None  # noqa: S101  # the names come from the registry
+        return Offer(
+            registry.specs[name], registry.schemas.get(name) or arguments_schema(handler), describe(registry, name)
+        )
+
+
+async def _measure() -> Load:
+    return estimated_load()

@@ -1,0 +1,113 @@
+"""One worker process of a copy, as its parent starts, watches and stops it."""
+
+import asyncio
+import socket
+import subprocess
+import sys
+import time
+from typing import Final
+
+import msgspec
+
+from wsaios.bootstrap.shared_lanes import COPY_LANE
+from wsaios.engines.local.tracker import silent
+from wsaios.engines.remote.messages import Codec, Command, Notice
+from wsaios.engines.remote.multiplex import lane_of, with_lane
+from wsaios.engines.remote.stalls import LATE, exit_notice, stall_notice
+from wsaios.kernel.ports.log import Log
+from wsaios.sdk.copies.relay import Relay
+from wsaios.sdk.copies.worker_setup import WorkerSetup
+from wsaios.system import processes
+from wsaios.transport.unix.worker_messages import MessageStream
+
+_CHECK_S: Final = 0.25
+_EXIT_S: Final = 3.0
+"""How long a worker may take to exit after its grace period."""
+
+
+class WorkerProcess:
+    """Relays the messages of a worker process, and speaks for it while a handler blocks it and when it has ended.
+
+    Attributes:
+        lanes: The lanes that it has sent messages for. There are none while it imports the application.
+    """
+
+    def __init__(self, setup: WorkerSetup, relay: Relay, log: Log) -> None:
+        self.id = setup.worker
+        self.lanes: set[str] = set()
+        self._setup = setup
+        self._relay = relay
+        self._log = log
+        self._silent_s = 0.0
+        self._kill_at_s: float | None = None
+        self._process: subprocess.Popen[bytes] | None = None
+
+    async def run(self) -> int:
+        """Start the process, and return its exit status when it has ended."""
+        own_end, its_end = socket.socketpair()
+        with own_end:
+            with its_end:
+                self._process = process = self._start(its_end.fileno())
+            stream = MessageStream(self._received)
+            try:
+                await self._relay.attach(self.id, stream.send)
+                stream.send(msgspec.msgpack.encode(self._setup))
+                await asyncio.get_running_loop().connect_accepted_socket(lambda: stream, own_end.dup())
+                await self._watch(process, stream)
+            finally:
+                process.kill()
+                process.wait()
+                await stream.close()
+                self._tell_leader(exit_notice(self.id))
+                await self._relay.detach()
+        return process.returncode
+
+    def drain(self) -> None:
+        """Make the process finish its calls and exit. It is killed if it outlasts its grace period."""
+        if self._kill_at_s is None:
+            self._kill_at_s = time.monotonic() + self._setup.grace_s + _EXIT_S
+            if self._process is not None:
+                self._process.terminate()
+
+    def _start(self, descriptor: int) -> subprocess.Popen[bytes]:
+        # With -P, a file of the application cannot hide a module that WSAIOS imports.
+        command = [sys.executable, "-P", "-m", "wsaios.sdk.copies", str(descriptor)]
+        folder = self._setup.application.folder
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, cwd=folder, pass_fds=(descriptor,))  # noqa: S603
+        if self._kill_at_s is not None:
+            process.terminate()
+        return process
+
+    async def _watch(self, process: subprocess.Popen[bytes], stream: MessageStream) -> None:
+        """Wait until the process has ended, and its last messages have been passed on."""
+        while process.poll() is None:
+            if stream.closed.done():
+                await asyncio.sleep(_CHECK_S / 10)
+            else:
+                await asyncio.wait([stream.closed], timeout=_CHECK_S)
+                self._cover_stall(process)
+            if self._kill_at_s is not None and time.monotonic() > self._kill_at_s:
+                process.kill()
+        # A process that a handler has forked can keep the socket open.
+        await asyncio.wait([stream.closed], timeout=_CHECK_S)
+
+    def _cover_stall(self, process: subprocess.Popen[bytes]) -> None:
+        """Report the worker as alive while it sends nothing. A pause of this process does not count as silence."""
+        self._silent_s += _CHECK_S
+        if not self.lanes or self._silent_s <= LATE * COPY_LANE.heartbeat_s or processes.is_stopped(process.pid):
+            return
+        if self._silent_s > COPY_LANE.max_stall_s:
+            reason = f"a handler has blocked it for more than {COPY_LANE.max_stall_s:g} s"
+            self._log.error("the worker is hung; killing it", worker=self.id, reason=reason)
+            process.kill()
+        else:
+            self._tell_leader(stall_notice(self.id, self._silent_s))
+
+    def _received(self, message: bytes) -> None:
+        self._silent_s = 0.0
+        self.lanes.add(lane_of(message))
+        self._relay.report(message)
+
+    def _tell_leader(self, notice: Notice) -> None:
+        for lane in self.lanes:
+            self._relay.report(with_lane(lane, Codec(lane, COPY_LANE.secret(), Command, silent).encode(notice)))

@@ -1,0 +1,24 @@
+"""What a copy's parent and its worker process agree on."""
+
+from typing import Final
+
+import msgspec
+
+from wsaios.sdk.copies.application import Application
+
+DRAINED: Final = 86
+"""The exit status of a worker that was drained. A handler that ends the process is unlikely to choose it."""
+
+
+class WorkerSetup(msgspec.Struct, frozen=True):
+    """The parent's first message to its worker process.
+
+    Attributes:
+        worker: The worker's id, which is new for each process.
+        grace_s: How long running calls get after SIGTERM.
+    """
+
+    application: Application
+    worker: str
+    grace_s: float
+    json_logs: bool

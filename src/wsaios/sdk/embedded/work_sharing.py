@@ -1,0 +1,38 @@
+"""What a copy of an application needs of its scheduler."""
+
+from collections.abc import Callable, Iterable
+
+from wsaios.bootstrap.wiring import Wiring
+from wsaios.engines.remote.transport import SchedulerTransport
+from wsaios.kernel.ports.workers import WorkerView
+
+
+class WorkSharing:
+    """Sends the calls of the `application`'s handlers to the workers behind `transport`, while it leads."""
+
+    def __init__(self, wiring: Wiring, application: Iterable[str], transport: SchedulerTransport) -> None:
+        self._wiring = wiring
+        self._remote = wiring.share_lanes(application, transport)
+
+    def workers(self) -> list[WorkerView]:
+        """List the workers of all copies."""
+        shared = self._remote.shared.lanes
+        return [worker for worker in self._remote.workers().items if worker.lane.partition(",")[0] in shared]
+
+    def expect_worker(self, is_starting: Callable[[], bool]) -> None:
+        """Do not log that tasks wait for a worker while this returns True."""
+        self._wiring.missing_handlers.expects_worker = is_starting
+
+    def prepare_to_stop(self) -> None:
+        """Start no more calls in this process, and let a stop leave the workers' calls to the next leader."""
+        self._remote.stop_starting_local_calls()
+        self._remote.engine.waits_for_shared = False
+
+    def has_local_calls(self) -> bool:
+        """Return whether a call is running in this process, other than those that only wait for other tasks."""
+        core = self._wiring.loop.core
+        if core is None or not self._wiring.engine.count_running():
+            return False
+        return any(
+            not self._remote.shared.on_workers(shard.handler) for shard in core.executor.slots.shards(released=False)
+        )
