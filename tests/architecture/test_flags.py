@@ -18,6 +18,10 @@ OF_OTHER_PROGRAMS = {
 }
 # A whole command line to run in a shell is the same for every front end.
 IN_COMMAND_LINES = {
+    "bootstrap/worker_advice.py": {"--app"},
+    "sdk/copies/idle_warning.py": {"--app", "--copy"},
+    "sdk/embedded/scheduler.py": {"--app"},
+    "sdk/worker.py": {"--app"},
     "ledger/sqlite/connection.py": {"--ledger"},
     "scheduler/runtime/clock_check.py": {"--ledger"},
     "registry/working_dir.py": {"--ledger"},
