@@ -43,11 +43,11 @@ def _obtain(what, command):
 
 
 @contextmanager
-def llama_cpp(folder):
-    """Yield the base URL of a server that answers one request at a time, always with the likeliest token."""
-    port = free_port()
+def llama_cpp(folder, slots=1, port=None):
+    """Yield the base URL of a server with one thread, which always answers with the likeliest token."""
+    port = port or free_port()
     command = [_program(_LLAMA, "llama-server"), "-m", _GGUF, "--alias", MODEL, "--host", "127.0.0.1", "--port", port]
-    command += ["-t", 1, "-np", 1, "-c", 4096, "--seed", 1, "--temp", 0, "--cache-ram", 512, "--no-webui"]
+    command += ["-t", 1, "-np", slots, "-c", 4096, "--seed", 1, "--temp", 0, "--cache-ram", 512, "--no-webui"]
     command += ["--chat-template-file", HERE / "tools.jinja"]
     with _running(command, {}, folder / "llama.log", f"http://127.0.0.1:{port}/health"):
         yield f"http://127.0.0.1:{port}/v1"

@@ -10,6 +10,10 @@ from threading import Event, Lock, Thread
 KEY = "sk-the-key-of-the-provider"
 USAGE = {"prompt_tokens": 7, "completion_tokens": 3, "total_tokens": 10}
 TOOL_CALL = {"id": "call_1", "type": "function", "function": {"name": "weather", "arguments": '{"city": "Lima"}'}}
+EXTRAS = {
+    "choices": [{"index": 0, "delta": {"reasoning_content": "error", "mood": [1]}, "finish_reason": None}],
+    "timings": {"ms": 2.5},
+}
 _SHARED = {"id": "chatcmpl-theirs", "created": 1, "model": "theirs"}
 
 
@@ -74,6 +78,8 @@ class _Request(BaseHTTPRequestHandler):
             self._delta({"tool_calls": [TOOL_CALL | {"index": 0, "function": function | {"arguments": ""}}]})
             for letter in function["arguments"]:
                 self._delta({"tool_calls": [{"index": 0, "function": {"arguments": letter}}]})
+        if command == "extras":
+            self._event(EXTRAS)
         for letter in {"tools": "", "leak": f"{KEY} sk"}.get(command, prompt):
             self._delta({"content": letter})
         if command == "hold":

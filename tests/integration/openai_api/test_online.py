@@ -12,7 +12,7 @@ from http.client import HTTPConnection
 import pytest
 
 from tests.integration.openai_api.batch_helpers import chat, client_of, create, poll, refused, until
-from tests.integration.openai_api.online_provider import KEY, TOOL_CALL, USAGE, Provider
+from tests.integration.openai_api.online_provider import EXTRAS, KEY, TOOL_CALL, USAGE, Provider
 from tests.integration.service.helpers import ok, unique
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
@@ -346,3 +346,19 @@ def test_a_standby_answers_in_one_piece(tmp_path, provider, request, database):
             connection.request("POST", "/v1/chat/completions", body, {"Authorization": f"Bearer {ADMIN_KEY}"})
             provider.signal("held", name).wait()
         provider.signal("left", name).wait()
+
+
+@pytest.mark.parametrize(
+    "method, path, status",
+    [("POST", "/v1/messages", 404), ("POST", "/api/chat", 404), ("DELETE", "/v1/chat/completions", 405)],
+)
+def test_a_route_that_does_not_exist_answers_with_those_that_do(server, rest, method, path, status):
+    response = rest.request(method, server.url + path)
+    message = response.json()["error"]["message"] if path.startswith("/v1") else response.json()["detail"]
+    assert response.status_code == status
+    assert all(route in message for route in (f"no route {method} {path}", "POST /v1/responses", "GET /v1/models"))
+
+
+def test_a_stream_keeps_reasoning_and_unknown_fields(client):
+    (chunk,) = [chunk.to_dict() for chunk in ask(client, "extras", stream=True) if "timings" in chunk.to_dict()]
+    assert (chunk["timings"], chunk["choices"][0]["delta"]) == (EXTRAS["timings"], EXTRAS["choices"][0]["delta"])

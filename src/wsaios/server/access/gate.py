@@ -1,12 +1,13 @@
 """`Access`: what a server calls for each request, to authenticate it, limit its rate and get its guard."""
 
+import asyncio
 import hmac
 import os
 import time
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from wsaios.config.access import AccessConfig, request_rate
 from wsaios.kernel.errors import RateLimited, Unauthenticated
@@ -30,6 +31,13 @@ _ENVIRONMENT_ADMIN: Final = Identity(KEY_VARIABLE, DEFAULT_TENANT, Role.ADMIN)
 _JWT_CACHE_S: Final = 10.0
 _MAX_CACHED: Final = 10_000
 _MAX_CREDENTIAL_CHARS: Final = 8192
+
+
+class _Check(NamedTuple):
+    """A verification of a credential that is in progress."""
+
+    begun_s: float
+    identity: "asyncio.Future[Identity]"
 
 
 class Access:
@@ -57,6 +65,7 @@ class Access:
         self._log = AuditLog(responder)
         self._owners: Owners = {}
         self._verified: dict[str, tuple[Identity, float]] = {}
+        self._checks: dict[str, _Check] = {}
         self._admin_key = os.fsencode(os.environ.get(KEY_VARIABLE, "").strip())
         self._jwt: JwtVerifier | None = None
         if config.jwt is not None:
@@ -98,16 +107,13 @@ class Access:
         given = credential.encode(errors="surrogatepass")
         if self._admin_key and hmac.compare_digest(given, self._admin_key):
             return _ENVIRONMENT_ADMIN
-        if self._jwt is None or KEY.fullmatch(credential) or len(credential) > _MAX_CREDENTIAL_CHARS:
-            (identity, expires_s) = await self.keys.verify(credential)
-            cache_s = CACHE_S
-        else:
-            (identity, expires_s) = await self._jwt.verify(credential)
-            cache_s = _JWT_CACHE_S
-        if len(self._verified) >= _MAX_CACHED:
-            self._verified.clear()
-        self._verified[credential] = identity, now_s + min(cache_s, expires_s - time.time())
-        return identity
+        # The streams of one key all find it expired at the same moment. They share a check while that is recent.
+        check = self._checks.get(credential)
+        if check is None or now_s >= check.begun_s + CACHE_S:
+            check = _Check(now_s, asyncio.ensure_future(self._verify(credential, now_s)))
+            self._checks[credential] = check
+            check.identity.add_done_callback(partial(self._forget_check, credential))
+        return await asyncio.shield(check.identity)
 
     def trusted_until_s(self, credential: str | None) -> float:
         """Return the monotonic time until which a credential that was just authenticated needs no other check."""
@@ -158,3 +164,23 @@ class Access:
         """Close the connections to Redis, if any."""
         if self._redis is not None:
             await self._redis.close()
+
+    async def _verify(self, credential: str, now_s: float) -> Identity:
+        """Verify a key or a JWT, and remember its identity for a time that counts from `now_s`."""
+        if self._jwt is None or KEY.fullmatch(credential) or len(credential) > _MAX_CREDENTIAL_CHARS:
+            identity, expires_s = await self.keys.verify(credential)
+            cache_s = CACHE_S
+        else:
+            identity, expires_s = await self._jwt.verify(credential)
+            cache_s = _JWT_CACHE_S
+        if len(self._verified) >= _MAX_CACHED:
+            self._verified.clear()
+        self._verified[credential] = identity, now_s + min(cache_s, expires_s - time.time())
+        return identity
+
+    def _forget_check(self, credential: str, done: "asyncio.Future[Identity]") -> None:
+        if (check := self._checks.get(credential)) is not None and check.identity is done:
+            del self._checks[credential]
+        # All callers may have left, and asyncio would then log the error as unhandled.
+        if not done.cancelled():
+            done.exception()
