@@ -63,27 +63,35 @@ def start_batch(service):
 
 
 def generating(url):
-    """Return the server's own ids of the requests that are generating tokens in its slots."""
+    """Return how many of the server's slots are generating tokens."""
     slots = httpx.get(url.removesuffix("/v1") + "/slots", trust_env=False, timeout=_WAIT_S).raise_for_status().json()
-    return {slot["id_task"] for slot in slots if slot["is_processing"] and slot["next_token"][0]["n_decoded"]}
+    return sum(bool(slot["is_processing"] and slot["next_token"][0]["n_decoded"]) for slot in slots)
 
 
-def wait_for_rows(url, count):
+def wait_for_rows(url):
+    """Wait until the batch uses every slot but one."""
     until_s = time.monotonic() + _WAIT_S
-    while len(rows := generating(url)) < count:
+    while (rows := generating(url)) < SLOTS - 1:
         if time.monotonic() > until_s:
-            raise RuntimeError(f"the batch runs {len(rows)} rows instead of {count}")
+            raise RuntimeError(f"the batch runs only {rows} rows")
         time.sleep(0.2)
-    return rows
 
 
-def time_chats(label, service, url, rows):
-    """Print the times of some chats, and return whether all `rows` ran from before the first until after the last."""
+def rows_ended(service):
+    (batch,) = service.http.get(f"{service.url}/v1/batches").raise_for_status().json()["data"]
+    return batch["request_counts"]["completed"] + batch["request_counts"]["failed"]
+
+
+def time_chats(label, service):
     times_s = [first_token_s(service, number) for number in range(CHATS)]
-    kept = rows <= generating(url)
-    times = f"median {statistics.median(times_s):.2f} s, longest {max(times_s):.2f} s"
-    print(f"{label}: {times}, beside {len(rows)} rows{'' if kept else ', of which one ended'}", flush=True)
-    return kept
+    print(f"{label}: median {statistics.median(times_s):.2f} s, longest {max(times_s):.2f} s", flush=True)
+
+
+def chats_pass_rows(label, service):
+    """Time some chats, and return whether no row ended meanwhile, so that none can have waited for one."""
+    before = rows_ended(service)
+    time_chats(label, service)
+    return rows_ended(service) == before
 
 
 def main():
@@ -94,13 +102,15 @@ def main():
         (folder / "wsaios.toml").write_text(configuration(f"http://127.0.0.1:{port}/v1"))
         with Served(folder, env={"NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1"}) as service:
             with servers.llama_cpp(folder, SLOTS, port) as url:
-                first_token_s(service, "Warm up")
-                time_chats("idle", service, url, set())
+                time_chats("warming up", service)
+                time_chats("idle", service)
                 start_batch(service)
-                passed = time_chats("beside a batch", service, url, wait_for_rows(url, SLOTS - 1))
+                wait_for_rows(url)
+                passed = chats_pass_rows("beside a batch", service)
             with servers.llama_cpp(folder, SLOTS, port) as url:
-                passed &= time_chats("at once after a restart", service, url, set())
-                passed &= time_chats("beside the resumed batch", service, url, wait_for_rows(url, SLOTS - 1))
+                passed &= chats_pass_rows("at once after a restart", service)
+                wait_for_rows(url)
+                passed &= chats_pass_rows("beside the resumed batch", service)
                 service.kill()
     print("No chat waited for a row." if passed else "A chat may have waited for a row.")
     return int(not passed)

@@ -217,3 +217,17 @@ async def test_a_new_ledger_and_its_logs_are_private(service, tmp_path):
     modes = {each.name: each.stat().st_mode & 0o777 for each in tmp_path.glob("work.db*")}
     assert {"work.db", "work.db-wal"} <= modes.keys()
     assert set(modes.values()) == {0o600}
+
+
+async def test_requests_with_one_key_share_its_check_and_one_that_leaves_cancels_no_other(service, monkeypatch):
+    access = service.access
+    key = await access.keys.create("a", Role.VIEWER, by=ADMIN)
+    verify = access.keys.verify
+    checked = []
+    monkeypatch.setattr(access.keys, "verify", lambda text: checked.append(text) or verify(text))
+    monkeypatch.setattr("wsaios.server.access.gate.CACHE_S", 60)
+    leaving, *staying = [asyncio.ensure_future(access.authenticate(key)) for _ in range(5)]
+    await asyncio.sleep(0)
+    leaving.cancel()
+    assert [identity.tenant for identity in await asyncio.gather(*staying)] == ["a"] * 4
+    assert checked == [key]
