@@ -9,7 +9,7 @@ import typer
 from wsaios.cli.connect import open_client
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, table
-from wsaios.kernel.usage import GROUPS, UsageRow, format_money
+from wsaios.kernel.usage import GROUPS, UsageRow, describe_stated_cost, format_money
 from wsaios.kernel.views import amount
 
 _COUNTS: Final = {
@@ -59,6 +59,8 @@ def _lines(rows: Sequence[UsageRow], groups: Sequence[str]) -> Iterator[str]:
     yield from table([*groups, *(_COUNTS[name] for name in counts), "cost"], cells)
     if unpriced := sum(row.unpriced for row in rows):
         yield f"the cost leaves out {amount(unpriced, 'call')} without a price or without token counts"
+    if stated := describe_stated_cost(sum(row.stated_cost_usd for row in rows), sum(row.cost_usd for row in rows)):
+        yield stated
     if estimated := sum(row.estimated for row in rows):
         yield f"the totals include estimates for {amount(estimated, 'call')} that got no answer or no token counts"
 

@@ -8,13 +8,23 @@ from itertools import product
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
+from msgspec.structs import replace
+
+from wsaios.config.provider_hosts import cloud_of
+from wsaios.inference.formats.model_rules import plain_name, undated_name
 from wsaios.kernel.prices import PriceList, PricePeriod, Rates
 from wsaios.kernel.usage import USD
 
 if TYPE_CHECKING:
-    from genai_prices.types import ModelInfo, ModelPrice
+    from genai_prices.types import ModelInfo, ModelPrice, Provider
 
 _PUBLIC_HOST: Final = re.compile(r".+\.(?!(?:local|localhost|internal|svc|test)$)[a-z]+")
+_CLOUDS: Final[dict[str | None, str]] = {"Bedrock": "aws"}
+"""The provider of each cloud that has hosts which genai-prices does not know."""
+_RESELLERS: Final = frozenset({"aws", "azure", "google", "openrouter"})
+_FLEX: Final = "flex"
+_FLEX_AT_HALF: Final = re.compile(r"gemini-3\.(1-flash-lite|5-flash-lite|[5-8]-flash)")
+"""Google's models whose flex tier genai-prices lacks. The source, also for Azure's, is LiteLLM's list of prices."""
 _EPOCH: Final = date(1970, 1, 1)
 _TIER_NAMES: Final = ({"service_tier"}, {"speed"}, {"processing"})
 """The conditions of the price variants that count as service tiers. ``fast`` is a speed, and ``batch`` a processing."""
@@ -34,8 +44,11 @@ def is_public(base_url: str) -> bool:
 
 
 @lru_cache(maxsize=1024)
-def published_price(base_url: str, model: str) -> PriceList | None:
-    """Return a model's price at the provider whose API is at `base_url`; None if either is unknown."""
+def published_price(base_url: str, model: str, runs: str | None = None) -> PriceList | None:
+    """Return a model's price at the provider whose API is at `base_url`; None if either is unknown.
+
+    `model` is the name that the server is asked for, and `runs` that of the model behind it, if that is known.
+    """
     # Loading the data takes 0.4 s, which a server on a private network should not cost.
     if not is_public(base_url) or not installed():
         return None
@@ -44,14 +57,34 @@ def published_price(base_url: str, model: str) -> PriceList | None:
 
     url = urlsplit(base_url)
     origin = f"https://{url.hostname}"
-    provider = next((provider for provider in providers if _is_at(provider.api_pattern, origin, url.path)), None)
-    info = None if provider is None else provider.find_model(model, all_providers=providers)
+    cloud = cloud_of(base_url)
+    at_address = (provider for provider in providers if _is_at(provider.api_pattern, origin, url.path))
+    provider = next(at_address, None) or next((known for known in providers if known.id == _CLOUDS.get(cloud)), None)
+    info = None if provider is None else _find_model(provider, providers, model, runs or model)
     if provider is None or info is None:
         return None
-    periods = _periods(info, own=any(info is listed for listed in provider.models))
+    periods = _periods(info, _tiers(provider, info))
     if not all(period.rates for period in periods):
         return None
+    if provider.id == "google" and _FLEX_AT_HALF.fullmatch(info.id):
+        periods = _with_flex_at_half(periods)
     return PriceList(periods, USD, f"genai-prices {__version__} for {provider.name}'s {info.id}")
+
+
+def _find_model(provider: "Provider", providers: "list[Provider]", model: str, runs: str) -> "ModelInfo | None":
+    """Find the entry of the model `runs`, under any form of its name that this provider has."""
+    # What a name adds to the same model, such as ``global.`` or ``:free``, may decide the price.
+    says_more = plain_name(model) != model.lower() and undated_name(model) == undated_name(runs)
+    name = model if says_more else runs
+    info = provider.find_model(name, all_providers=providers)
+    if info is not None or provider.id not in _RESELLERS or name.endswith(":free"):
+        return info
+    other_scope = "regional." if model.startswith("global.") else "global."
+    listed = (known for known in provider.models if not known.id.startswith(other_scope))
+    alike = [known for known in listed if undated_name(known.id) == undated_name(name)]
+    return provider.find_model(plain_name(name), all_providers=providers) or min(
+        alike, key=lambda known: len(known.id), default=None
+    )
 
 
 def _is_at(pattern: str, origin: str, path: str) -> bool:
@@ -60,12 +93,29 @@ def _is_at(pattern: str, origin: str, path: str) -> bool:
     return match is not None and "." not in origin[match.end() :]
 
 
-def _periods(info: "ModelInfo", *, own: bool) -> tuple[PricePeriod, ...]:
-    """Ask for the model's prices at each moment from today on at which they may change.
+def _tiers(provider: "Provider", info: "ModelInfo") -> list[Any]:
+    """Return the model's price variants that apply. One that resells it has none, but Azure has OpenAI's flex tier."""
+    variants = info.price_variants or []
+    if any(info is listed for listed in provider.models):
+        return variants
+    return [variant for variant in variants if provider.id == "azure" and variant.when == {"service_tier": _FLEX}]
 
-    The service tiers of a model apply only at its `own` provider, and not at one that resells it.
-    """
-    variants = (info.price_variants or []) if own else []
+
+def _with_flex_at_half(periods: tuple[PricePeriod, ...]) -> tuple[PricePeriod, ...]:
+    if any(period.service_tier == _FLEX for period in periods):
+        return periods
+    standard = (period for period in periods if not period.service_tier)
+    flex = (replace(period, rates=tuple(map(_halved, period.rates)), service_tier=_FLEX) for period in standard)
+    return tuple(sorted((*periods, *flex), key=lambda period: (period.first_day, period.from_us)))
+
+
+def _halved(rates: Rates) -> Rates:
+    kinds = ("input", "output", "cached_input", "cache_write", "reasoning")
+    return replace(rates, **{kind: getattr(rates, kind) / 2 for kind in kinds})
+
+
+def _periods(info: "ModelInfo", variants: list[Any]) -> tuple[PricePeriod, ...]:
+    """Ask for the prices of the model and its variants at each moment from today on at which they may change."""
     conditional = info.prices if isinstance(info.prices, list) else []
     constraints: list[Any] = [price.constraint for price in conditional] + [variant.constraint for variant in variants]
     today = datetime.now(UTC).date()

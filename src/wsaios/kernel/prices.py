@@ -110,17 +110,35 @@ class PriceList(msgspec.Struct, frozen=True):
         return service_tier == BATCH_TIER and all(period.service_tier != BATCH_TIER for period in self.periods)
 
 
-def priced(spend: Spend, charges: Sequence[Charge], price_of: Callable[[str], PriceList | None], now_us: int) -> Spend:
-    """Return `spend` with the cost of the requests that it sums up. `price_of` takes the handler of a model."""
+def priced(
+    spend: Spend,
+    charges: Sequence[Charge],
+    price_of: Callable[[str], PriceList | None],
+    now_us: int,
+    takes_dollars: Callable[[], bool] = lambda: True,
+) -> Spend:
+    """Return `spend` with the cost of the requests that it sums up.
+
+    `price_of` takes the handler of a model. A cost that a server states counts if it is higher, but only beside other
+    dollars. For a model without a price, `takes_dollars` returns whether all other costs are in dollars.
+    """
     nanocost = nanodollars = unpriced = 0
     for charge in charges:
         price = price_of(charge.handler)
-        if price is None or not charge.counted:
+        cost = price.nanocost(charge, now_us) if price is not None and charge.counted else None
+        is_dollars = price is not None and price.currency == USD
+        has_dollars = charge.stated_nanodollars is not None or charge.published_nanodollars is not None
+        if has_dollars and (is_dollars or ((price is None or price.free) and takes_dollars())):
+            is_declared = price is not None and not price.source
+            if charge.published_nanodollars is not None and not is_declared:
+                cost = charge.published_nanodollars
+            cost = max(cost or 0, charge.stated_nanodollars or 0)
+            is_dollars = True
+        if cost is None:
             unpriced += 1
             continue
-        cost = price.nanocost(charge, now_us)
         nanocost += cost
-        nanodollars += cost if price.currency == USD else 0
+        nanodollars += cost if is_dollars else 0
     return replace(spend, nanocost=nanocost, nanodollars=nanodollars, unpriced=unpriced)
 
 

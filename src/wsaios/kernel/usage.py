@@ -56,6 +56,8 @@ class Usage(_Totals, frozen=True, kw_only=True):
             counts.
         cost_usd: The part of `cost` that is known to be in US dollars. It is usually either 0 or equal to `cost`. It
             lies in between only if the currency of the prices has changed, or was not always declared.
+        stated_cost_usd: What servers have said that the calls cost, in US dollars. `cost` includes it, unless the
+            prices are not declared to be in dollars.
     """
 
     cached_input_tokens: int = 0
@@ -63,6 +65,7 @@ class Usage(_Totals, frozen=True, kw_only=True):
     reasoning_tokens: int = 0
     estimated: int = 0
     cost_usd: float = 0.0
+    stated_cost_usd: float = 0.0
 
 
 class UsageRow(Usage, frozen=True):
@@ -102,6 +105,7 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
     estimated: int = 0
     nanodollars: int = 0
     cut_prompts: int = 0
+    stated_nanodollars: int = 0
 
     def __add__(self, later: "Spend") -> "Spend":
         return Spend(
@@ -119,6 +123,7 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
             self.estimated + later.estimated,
             self.nanodollars + later.nanodollars,
             self.cut_prompts + later.cut_prompts,
+            self.stated_nanodollars + later.stated_nanodollars,
         )
 
     def view(self) -> Usage:
@@ -136,6 +141,7 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
             reasoning_tokens=self.reasoning_tokens,
             estimated=self.estimated,
             cost_usd=self.nanodollars / BILLION,
+            stated_cost_usd=self.stated_nanodollars / BILLION,
         )
 
 
@@ -150,6 +156,9 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
         counted: False if the tokens are unknown.
         service_tier: Selects other prices than the standard ones, if the model has any under this name.
         long_cache_write_tokens: How many of the cache writes are kept for an hour.
+        stated_nanodollars: What the server says that the request costs, if it does.
+        published_nanodollars: Its cost at the published price of the model that the answer names, if that has another
+            price than the one that the scheduler knows.
     """
 
     handler: str
@@ -162,6 +171,8 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
     counted: bool = True
     service_tier: str = ""
     long_cache_write_tokens: int = 0
+    stated_nanodollars: int | None = None
+    published_nanodollars: int | None = None
 
     def spend(self) -> Spend:
         """Return the usage of the request, without a cost."""
@@ -175,6 +186,7 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
             cache_write_tokens=self.cache_write_tokens,
             reasoning_tokens=self.reasoning_tokens,
             estimated=int(self.estimated),
+            stated_nanodollars=self.stated_nanodollars or 0,
         )
 
 
@@ -256,9 +268,18 @@ def format_usage(usage: Usage) -> str:
         text += f" ({read}{';' if any(cache.values()) else ','} {written})"
     if usage.unpriced < usage.calls:
         text += f", cost {'at least ' if usage.unpriced else ''}{format_money(usage.cost, usage.cost_usd)}"
+    if stated := describe_stated_cost(usage.stated_cost_usd, usage.cost_usd):
+        text += f"; {stated}"
     if usage.estimated:
         text += f"; estimated for {usage.estimated:,} of {usage.calls:,} {'call' if usage.calls == 1 else 'calls'}"
     return text
+
+
+def describe_stated_cost(stated_cost_usd: float, cost_usd: float) -> str:
+    """Say what servers have billed, if the recorded dollars leave some of it out. Otherwise return an empty text."""
+    if round(stated_cost_usd - cost_usd, 9) <= 0:
+        return ""
+    return f"the server states {format_cost(stated_cost_usd)} {USD}, which counts only beside prices in {USD}"
 
 
 def _with_parts(total: int, direction: str, parts: Mapping[str, int]) -> str:

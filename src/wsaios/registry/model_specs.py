@@ -65,7 +65,7 @@ class ModelSpecs:
         if not self._in_dollars():
             return None
         declared = config.backend in ON_SERVER and (config.base_url or config.endpoints)
-        return offered or (provider_price(endpoints_of(name, config)) if declared else None)
+        return offered or (provider_price(endpoints_of(name, config), config.family) if declared else None)
 
 
 def _share(offer: HandlerSpec, config: ModelConfig) -> float:

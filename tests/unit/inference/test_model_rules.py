@@ -59,8 +59,11 @@ def test_warning_starts_90_days_before_a_shutdown(model, today, warning):
     assert shutdown_warning(model, date.fromisoformat(today)) == warning
 
 
-def test_azure_has_its_own_dates():
-    assert shutdown_of("gpt-4o-mini", on_azure=True).day == date(2027, 4, 14)
+def test_each_cloud_has_its_own_dates():
+    assert shutdown_of("gpt-4o-mini", "Azure").day == date(2027, 4, 14)
+    assert shutdown_of("google/gemini-2.5-pro", "Vertex").day == date(2026, 10, 20)
+    assert shutdown_of("claude-haiku-4-5@20251001", "Vertex").day == date(2027, 2, 28)
+    assert shutdown_of("us.anthropic.claude-opus-4-5-20251101-v1:0", "Bedrock") is None
 
 
 @pytest.mark.slow

@@ -14,6 +14,7 @@ from wsaios.inference.anthropic.allowance import Allowance
 from wsaios.inference.anthropic.prompt_cache import PromptCache
 from wsaios.inference.anthropic.requests import Translation, translate
 from wsaios.inference.anthropic.responses import ChatChunks, chat_response
+from wsaios.inference.anthropic.rules import is_known
 from wsaios.inference.backend import OnAllowance
 from wsaios.inference.conversation_memory import current_caller
 from wsaios.inference.errors import InvalidRequest
@@ -34,6 +35,7 @@ class MessagesClient(HttpClient):
         super().__init__(timeout_s, on_allowance)
         self._allowance = Allowance(on_allowance)
         self._caches = defaultdict[tuple[str, str], PromptCache](PromptCache)
+        self._answered_models: dict[tuple[str, str], str] = {}
 
     async def post(self, server: Server, path: str, body: Mapping[str, Any]) -> Any:
         """Send a request and return the translated response."""
@@ -71,7 +73,9 @@ class MessagesClient(HttpClient):
             raise InvalidRequest(f"a model of the anthropic backend answers chat requests, but not /v1{path}")
         caller = current_caller.get()
         cache = self._caches[server.base_url, server.model]
-        translation = translate(body, server.model, caller.recall)
+        # A deployment's name is only a first guess at its model.
+        model = self._answered_models.get((server.base_url, server.model), server.model)
+        translation = translate(body, model, caller.recall)
         return translation, cache.mark(translation.request, may_divide=not (caller.online or translation.conversation))
 
     async def _finish(
@@ -83,6 +87,8 @@ class MessagesClient(HttpClient):
             UnusableAnswer: it does not do what the request demanded.
         """
         self._allowance.count(last.get("usage"))
+        if isinstance(model := last.get("model"), str) and is_known(model):
+            self._answered_models[server.base_url, server.model] = model
         caller = current_caller.get()
         (choice,) = last["choices"]
         if choice["finish_reason"] in {"stop", "tool_calls"} and (

@@ -34,6 +34,7 @@ class _Usage(msgspec.Struct):
     output_tokens_details: _OutputDetails | None = None
     cache_creation: dict[str, Any] | None = None
     speed: str | None = None
+    cost: Any = None
 
 
 class _Block(msgspec.Struct, omit_defaults=True):
@@ -233,6 +234,8 @@ def _usage(usage: _Usage | None) -> dict[str, Any]:
         "prompt_tokens_details": {"cached_tokens": cached, "cache_write_tokens": written},
         "completion_tokens_details": {"reasoning_tokens": thinking or 0},
     }
+    if usage.cost is not None:
+        counts["cost"] = usage.cost  # OpenRouter
     if usage.cache_creation:
         counts["cache_creation"] = usage.cache_creation
     return {"usage": counts} | ({"service_tier": "fast" if usage.speed == "fast" else "default"} if usage.speed else {})

@@ -66,6 +66,14 @@ _NAME: Final = re.compile(r"claude-(.+?)(?:-\d{8}|-latest)?(?:-v\d+)?(?:[@:\[].*
 
 def rules_of(model: str) -> Rules | None:
     """Return a model's rules, or None if it is not Claude. A cloud's prefix and version are ignored."""
+    return _listed_rules(model) or (_NEWEST if model.startswith("claude-") else None)
+
+
+def is_known(model: str) -> bool:
+    """Return whether `RULES` lists a model."""
+    return _listed_rules(model) is not None
+
+
+def _listed_rules(model: str) -> Rules | None:
     match = _NAME.search(model)
-    known = RULES.get(match[1].replace(".", "-")) if match else None
-    return known or (_NEWEST if model.startswith("claude-") else None)
+    return RULES.get(match[1].replace(".", "-")) if match else None

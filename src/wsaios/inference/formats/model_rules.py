@@ -1,6 +1,7 @@
 """What the chat API of OpenAI's and Google's models accepts, on whichever host they run.
 
-Sources: the openai package, and the model profiles of Pydantic AI. Claude's rules are in `anthropic/rules.py`.
+Sources: the openai and openrouter packages, and the model profiles of Pydantic AI. Claude needs only its cache marker
+here, when a router offers it. The rules of Anthropic's own API are in `anthropic/rules.py`.
 """
 
 import re
@@ -28,6 +29,7 @@ class Rules(NamedTuple):
         ignores: The parameters that it accepts, but that have no effect.
         breakpoints: Whether its prompt cache finds shared text only at a marker, and charges for each write.
         cache_tokens: The shortest start of a prompt that it caches.
+        cache_control: Whether that marker is Anthropic's ``cache_control``, and not OpenAI's breakpoint.
     """
 
     provider: Literal["openai", "gemini", ""] = ""
@@ -39,6 +41,7 @@ class Rules(NamedTuple):
     ignores: frozenset[str] = frozenset()
     breakpoints: bool = False
     cache_tokens: int = 1024
+    cache_control: bool = False
 
 
 UNKNOWN: Final = Rules()
@@ -62,18 +65,32 @@ RULES: Final = {
     **dict.fromkeys(("gpt-5-chat", "gpt-4.1", "gpt-4o", "gpt-4", "gpt-3.5"), _GPT_4),
     **dict.fromkeys(("gemini-3.8-flash", "gemini-3.7-flash", "gemini-3.6-flash", "gemini-3.5-flash"), _GEMINI_3_5),
     "gemini-3.5-flash-lite": _GEMINI_3_5._replace(reasons=False),
+    "gemini-4": _GEMINI_3_5,
     "gemini": _GEMINI_3,
     **dict.fromkeys(("gemini-3.1-flash-lite", "gemini-2.5-flash-lite", "gemini-2.0", "gemini-1.5"), _GEMINI_2),
+    "claude": Rules(breakpoints=True, cache_control=True),
 }
 """By the start of a model's name, up to a hyphen. The longest start applies."""
-_VENDOR: Final = re.compile(r"^(?:.*/)?(?:ft:|openai\.)?")
+_VENDOR: Final = re.compile(r"^(?:.*/)?(?:ft:|(?:[a-z-]+\.)?(?:openai|anthropic)\.)?")
+_VARIANT: Final = re.compile(r"(-v?1:0|[:@].*)$")
+_SNAPSHOT: Final = re.compile(r"-(\d{4}-\d\d-\d\d|\d{8}|latest)$")
 _LATER_GPT: Final = re.compile(r"gpt-[6-9]\b")
 _DEFAULTS: Final = {"temperature": (None, 1), "top_p": (None,)}
 
 
 def plain_name(model: str) -> str:
-    """Return a model's name without what a router or a fine-tuning adds, as in ``openai/NAME`` and ``ft:NAME:ID``."""
-    return _VENDOR.sub("", model.lower()).partition(":")[0]
+    """Return a model's name without what a router, a cloud or a fine-tuning adds.
+
+    Examples are ``openai/NAME``, ``us.anthropic.NAME-v1:0``, ``NAME@DATE`` and ``ft:NAME:ID``.
+    """
+    name = _VARIANT.sub("", _VENDOR.sub("", model.lower()))
+    # Routers write Claude's version with a dot.
+    return name.replace(".", "-") if name.startswith("claude-") else name
+
+
+def undated_name(model: str) -> str:
+    """Return the `plain_name` of a model without the date of its snapshot."""
+    return _SNAPSHOT.sub("", plain_name(model))
 
 
 def rules_of(model: str) -> Rules:

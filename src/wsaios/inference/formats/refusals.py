@@ -9,6 +9,7 @@ from wsaios.kernel.ports.model import ErrorResponse
 
 CACHE_OPTIONS: Final = "prompt_cache_options"
 BREAKPOINT: Final = "prompt_cache_breakpoint"
+CACHE_CONTROL: Final = "cache_control"
 LESS_REASONING: Final = f"set the parameter {EFFORT} to none or low, because reasoning counts against the limit"
 _BAD_PARAMETER: Final = (400, 422)
 _UNSUPPORTED: Final = re.compile(r"unsupported|not support|unknown|unrecognized|not permitted", re.IGNORECASE)
@@ -23,7 +24,8 @@ def refused_field(error: ErrorResponse) -> str | None:
         return None
     text = str(error.body)
     param = error.body.get("param") if isinstance(error.body, dict) else None
-    if CACHE_OPTIONS in text or BREAKPOINT in text:
+    # We put ``cache_control`` only on a part of a message. As a parameter, it is the user's.
+    if CACHE_OPTIONS in text or BREAKPOINT in text or (CACHE_CONTROL in text and param != CACHE_CONTROL):
         return BREAKPOINT
     if param and isinstance(param, str):
         return param

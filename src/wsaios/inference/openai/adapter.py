@@ -10,8 +10,17 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from wsaios.config.convert import key_path
 from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig
-from wsaios.engines.provider.classify import blames_input
-from wsaios.inference.formats.model_rules import EFFORT, UNKNOWN, Rules, apply_rules, needing_no_reasoning, rules_of
+from wsaios.config.provider_hosts import cloud_of
+from wsaios.engines.provider.classify import blames_input, cause_of
+from wsaios.inference.formats.model_rules import (
+    EFFORT,
+    UNKNOWN,
+    Rules,
+    apply_rules,
+    needing_no_reasoning,
+    rules_of,
+    undated_name,
+)
 from wsaios.inference.formats.refusals import (
     BREAKPOINT,
     CACHE_OPTIONS,
@@ -22,13 +31,15 @@ from wsaios.inference.formats.refusals import (
     rules_after,
     way_out,
 )
-from wsaios.inference.formats.shutdowns import shutdown_warning
+from wsaios.inference.formats.shutdowns import shutdown_of, shutdown_warning
 from wsaios.inference.openai.breakpoints import is_short, with_breakpoints
 from wsaios.inference.openai.errors import ApiError, Unsupported
 from wsaios.inference.openai.failover import Warn
 from wsaios.inference.openai.server import AZURE_URL, Server, for_online_calls
 from wsaios.inference.shared_starts import Marker, SharedStarts, awaited_prefix
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import ModelOutput
 
 T = TypeVar("T")
@@ -48,7 +59,8 @@ class Adapter:
     """Prepares the requests to one server. Only chat requests are changed.
 
     Attributes:
-        rules: Those of the model's family, as corrected by the server's refusals.
+        rules: Those of the model's family, as corrected by the server's refusals. Unless the family is declared, it is
+            guessed from the name that the server is asked for, until an answer names a model that is known.
     """
 
     def __init__(self, config: ModelConfig, endpoint: EndpointConfig, say: Callable[[str], None]) -> None:
@@ -57,32 +69,49 @@ class Adapter:
         self._defaults = config.params
         self._say = say
         self._starts = SharedStarts(expects_system=False)
-        self._may_need_breakpoints = not self._translated and rules_of(self._model) is UNKNOWN
         self._accepted: set[str] = set()
-        on_azure = re.search(AZURE_URL, endpoint.base_url) is not None
-        self._shutdown = shutdown_warning(self._model, datetime.now(UTC).date(), on_azure=on_azure)
+        self._has_family = config.family is not None
+        self._answered_name = ""
+        self._cloud = "Azure" if re.search(AZURE_URL, endpoint.base_url) else cloud_of(endpoint.base_url)
+        self._shutdown = shutdown_warning(self._model, datetime.now(UTC).date(), self._cloud)
         self.rules = UNKNOWN if self._translated else rules_of(self._model)
+        self._may_need_breakpoints = not self._translated and self.rules is UNKNOWN
 
     def warn_of_shutdown(self) -> None:
         """Tell the user, once, if the model has been shut down or soon will be."""
         if self._shutdown is not None:
             self._say(self._shutdown)
 
+    def note_model(self, origin: Origin | None) -> None:
+        """Follow the model that an answer names, since a deployment may be named after another."""
+        if origin is None or self._has_family or origin.version == self._answered_name:
+            return
+        self._answered_name = name = origin.version
+        if rules_of(name) is UNKNOWN and shutdown_of(name, self._cloud) is None:
+            return
+        if not self._translated and rules_of(name) is not rules_of(self._model):
+            self.rules = rules_of(name)
+            self._may_need_breakpoints = False
+        is_other_shutdown = shutdown_of(name, self._cloud) != shutdown_of(self._model, self._cloud)
+        if is_other_shutdown or undated_name(name) != undated_name(self._model):
+            self._model = name
+            self._shutdown = shutdown_warning(name, datetime.now(UTC).date(), self._cloud)
+
     def prepare(self, body: Body, rules: Rules, *, whole: bool = False) -> Prepared:
         """Return a request in the form that `rules` demand. The messages of a `whole` request stay as they are."""
-        self.warn_of_shutdown()
         # The body of most rows has no parameter to which a rule could apply.
         if rules is UNKNOWN or "messages" not in body or (len(body) == 1 and is_short(body)):
             return Prepared(body)
         sent = apply_rules(body, rules)
         markers = list[Marker]()
         if rules.breakpoints and not whole:
-            sent, markers = with_breakpoints(sent, self._starts)
+            sent, markers = with_breakpoints(sent, self._starts, rules)
         added = _added(body, sent)
         return Prepared(sent, added | {BREAKPOINT} if markers else added, awaited_prefix(markers))
 
     def report(self, prepared: Prepared) -> None:
-        """Tell the user, once, where a request does not do quite what its parameters say."""
+        """Tell the user, once, where a request does not do quite what its parameters say, or its model ends."""
+        self.warn_of_shutdown()
         if EFFORT in prepared.added:
             names = " and ".join(needing_no_reasoning(prepared.body, self.rules))
             self._say(f"{self._model} is called with {EFFORT}=none, because it does not take {names} while it reasons")
@@ -119,9 +148,13 @@ class Adapter:
                     self._may_need_breakpoints &= rules.breakpoints == first.breakpoints
                 if self._may_need_breakpoints and _was_written_unasked(body, result):
                     self.rules = self.rules._replace(breakpoints=True)
+                self.note_model(result.origin if isinstance(result, ModelOutput) else None)
                 self.accept(prepared.added)
                 self.report(prepared)
                 return result
+        if cause_of(refusals[rules][0]) == Cause.ACCOUNT:
+            # No answer may ever name the model, and its end may be the reason.
+            self.warn_of_shutdown()
         # If no other form helped, a vague refusal was about the row, and those that followed were about our guesses.
         refusal, sent = next((attempt for attempt in refusals.values() if is_vague(attempt[0])), refusals[rules])
         raise refusal if whole else explained(refusal, rules, sent)
@@ -195,8 +228,9 @@ class Adapters:
     """The `Adapter` of each of a model's endpoints. Raises `InvalidInput` if its `family` is not known."""
 
     def __init__(self, name: str, config: ModelConfig, endpoints: Sequence[EndpointConfig], warn: Warn) -> None:
-        if config.family is not None and rules_of(config.family) is UNKNOWN:
-            reason = f"must be the name of a GPT or Gemini model, such as gpt-6-luna, not {config.family!r:.80}"
+        if config.family is not None and rules_of(config.family) is UNKNOWN and "embed" not in config.family:
+            kinds = "a GPT, Gemini, Claude or embedding model"
+            reason = f"must be the name of {kinds}, such as gpt-6-luna, not {config.family!r:.80}"
             raise InvalidInput(key_path(key_path("models", name), "family"), reason)
         self._warn = warn
         self._said: set[str] = set()

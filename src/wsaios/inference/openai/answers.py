@@ -75,6 +75,7 @@ class _Vector(msgspec.Struct):
 class _Embeddings(msgspec.Struct):
     data: list[_Vector]
     usage: Any = None
+    model: Any = None
 
 
 def piece_of(document: object) -> ModelOutput:
@@ -105,7 +106,8 @@ def piece_of(document: object) -> ModelOutput:
 
 def is_void(output: ModelOutput) -> bool:
     """Return whether an answer is empty, has used no tokens and gives no reason for that. No model has run then."""
-    if output.input_tokens or output.output_tokens or ending_of_reason(output.finish_reason) in _EXPLAINED:
+    is_billed = output.input_tokens or output.output_tokens or output.stated_cost_usd
+    if is_billed or ending_of_reason(output.finish_reason) in _EXPLAINED:
         return False
     if isinstance(output.value, dict):
         response = output.value
@@ -170,7 +172,7 @@ def vectors_of(document: object, texts: Sequence[str], *, packed: bool = False) 
         UnusableAnswer: the response has another format, or not exactly one vector per text.
     """
     response = _convert(document, _Embeddings)
-    total = counted(None, None, response.usage).input_tokens
+    used = counted(None, None, response.usage)
     vectors = {
         at if row.index is None else row.index: row.embedding if packed else _numbers(row.embedding)
         for at, row in enumerate(response.data)
@@ -179,10 +181,14 @@ def vectors_of(document: object, texts: Sequence[str], *, packed: bool = False) 
         message = f"the response does not have one vector for each of the {len(texts)} texts"
         raise UnusableAnswer(message, _paid(document))
     ends = list(accumulate((len(text) + 1 for text in texts), initial=0))
-    return [
-        ModelOutput(vectors[at], None, None if total is None else total * end // ends[-1] - total * start // ends[-1])
-        for at, (start, end) in enumerate(pairwise(ends))
-    ]
+    origin = _Completion(model=response.model).origin
+    outputs = []
+    for at, (start, end) in enumerate(pairwise(ends)):
+        total = used.input_tokens
+        tokens = None if total is None else total * end // ends[-1] - total * start // ends[-1]
+        cost = used.stated_cost_usd and used.stated_cost_usd * (end - start) / ends[-1]
+        outputs.append(ModelOutput(vectors[at], None, tokens, origin=origin, stated_cost_usd=cost))
+    return outputs
 
 
 def _numbers(vector: list[float] | str) -> list[float]:

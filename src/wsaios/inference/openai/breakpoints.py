@@ -1,11 +1,12 @@
-"""Mark the shared start of a chat request for the models of OpenAI that cache only up to a breakpoint."""
+"""Mark the shared start of a chat request for models that cache only up to a marker: newer GPTs, and Claude."""
 
 from collections.abc import Mapping
 from typing import Any, Final
 
 import msgspec
 
-from wsaios.inference.formats.refusals import BREAKPOINT, CACHE_OPTIONS
+from wsaios.inference.formats.model_rules import Rules
+from wsaios.inference.formats.refusals import BREAKPOINT, CACHE_CONTROL, CACHE_OPTIONS
 from wsaios.inference.shared_starts import MAX_MARKERS, Marker, Place, SharedStarts
 
 _MIN_BYTES: Final = 2048
@@ -27,14 +28,15 @@ def places_of(messages: list[dict[str, Any]]) -> list[Place]:
     return places
 
 
-def with_breakpoints(body: dict[str, Any], starts: SharedStarts) -> tuple[dict[str, Any], list[Marker]]:
+def with_breakpoints(body: dict[str, Any], starts: SharedStarts, rules: Rules) -> tuple[dict[str, Any], list[Marker]]:
     """Return a request in which only the text that earlier ones had too is written to the cache, and its markers.
 
     A short request stays as it is. So does one with cache settings of its own, and an agent's conversation, whose next
     turn reads what the provider writes by default.
     """
     messages = body["messages"]
-    if CACHE_OPTIONS in body or is_short(body) or any(message["role"] == "tool" for message in messages):
+    has_settings = CACHE_OPTIONS in body or any(CACHE_CONTROL in owner for owner in (body, *messages))
+    if has_settings or is_short(body) or any(message["role"] == "tool" for message in messages):
         return body, []
     places = places_of(messages)
     if not all(is_plain(parts[at]) for _, parts, at in places):
@@ -42,14 +44,17 @@ def with_breakpoints(body: dict[str, Any], starts: SharedStarts) -> tuple[dict[s
     # A conversation that grows is read at the marker of its turn before, so there may be several.
     candidates = starts.markers(preamble_of(body), places, may_divide=True)
     markers = [marker for marker in candidates if marker.place[1][marker.place[2]].get("text") != ""][-MAX_MARKERS:]
+    field = CACHE_CONTROL if rules.cache_control else BREAKPOINT
     for marker in reversed(markers):
-        marker.put(BREAKPOINT, {"mode": "explicit"})
+        marker.put(field, {"type": "ephemeral"} if rules.cache_control else {"mode": "explicit"})
     contents = (parts for _, parts, at in places if not at)
     marked = []
     for message in messages:
         parts = [] if message.get("content") == [] else next(contents)
-        marked.append(message | {"content": parts} if any(BREAKPOINT in part for part in parts) else message)
-    return body | {"messages": marked, CACHE_OPTIONS: {"mode": "explicit"}}, markers
+        marked.append(message | {"content": parts} if any(field in part for part in parts) else message)
+    # Claude writes nothing that is not marked, but GPT has to be told so.
+    options = {} if rules.cache_control else {CACHE_OPTIONS: {"mode": "explicit"}}
+    return body | {"messages": marked} | options, markers
 
 
 def is_short(body: Mapping[str, Any]) -> bool:
@@ -58,7 +63,7 @@ def is_short(body: Mapping[str, Any]) -> bool:
 
 
 def is_plain(part: object) -> bool:
-    """Return whether a part of a message is well formed, and has no breakpoint."""
-    if not isinstance(part, dict) or BREAKPOINT in part:
+    """Return whether a part of a message is well formed, and has no cache marker."""
+    if not isinstance(part, dict) or BREAKPOINT in part or CACHE_CONTROL in part:
         return False
     return isinstance(part.get("text" if part.get("type") == "text" else "type"), str)

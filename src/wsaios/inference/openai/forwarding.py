@@ -47,7 +47,9 @@ class Forwarder:
             request = ApiRequest(url, adapter.with_fitting_effort(body))
             return await self._responses.answer(send, request, params, server)
         if given.at_most_once:
-            return await send(ApiRequest(url, adapter.with_fitting_defaults(body)), server)
+            output = await send(ApiRequest(url, adapter.with_fitting_defaults(body)), server)
+            adapter.note_model(output.origin)
+            return output
         return await adapter.send(lambda sent: send(ApiRequest(url, sent), server), body, whole=True)
 
     async def _post(self, request: ApiRequest, server: Server) -> ModelOutput:

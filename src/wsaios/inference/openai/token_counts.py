@@ -11,6 +11,8 @@ _DETAILS: Final = (
     "output_tokens_details",
     "cache_creation",
 )
+_VERTEX_TIERS: Final = {"ON_DEMAND_FLEX": "flex", "ON_DEMAND_PRIORITY": "priority"}
+_MAX_COST_USD: Final = 1e6
 _INPUT: Final = ("prompt_tokens", "input_tokens")
 _OUTPUT: Final = ("completion_tokens", "output_tokens")
 _CACHED: Final = ("cached_tokens", "prompt_cache_hit_tokens", "cache_read_input_tokens")
@@ -26,12 +28,14 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
     tier = service_tier if isinstance(service_tier, str) and service_tier != "auto" else ""
     if not isinstance(usage, dict):
         return ModelOutput(value, finish_reason, service_tier=tier)
+    tier = tier or _vertex_tier(usage)
+    cost = _stated_cost(usage)
     parts = [usage, *(part for name in _DETAILS if isinstance(part := usage.get(name), dict))]
     read = _count([usage], _INPUT)
     written = _count([usage], _OUTPUT)
     total = _count([usage], ("total_tokens",))
     if not (read or written or total):
-        return ModelOutput(value, finish_reason, service_tier=tier)
+        return ModelOutput(value, finish_reason, service_tier=tier, stated_cost_usd=cost)
     cached = _count(parts, _CACHED) or 0
     stored = _count(parts, _WRITTEN) or 0
     reasoning = _count(parts, ("reasoning_tokens",)) or 0
@@ -53,7 +57,22 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
         reasoning = reasoning or unlisted
     for_an_hour = _count(parts, ("ephemeral_1h_input_tokens",)) or 0
     counts = read, written, cached, stored, reasoning
-    return ModelOutput(value, finish_reason, *counts, service_tier=tier, long_cache_write_tokens=for_an_hour)
+    return ModelOutput(
+        value, finish_reason, *counts, service_tier=tier, long_cache_write_tokens=for_an_hour, stated_cost_usd=cost
+    )
+
+
+def _stated_cost(usage: dict[str, Any]) -> float | None:
+    """Return the dollars that a router such as OpenRouter bills for the request."""
+    cost: Any = usage.get("cost")
+    return float(cost) if type(cost) in {int, float} and 0 <= cost <= _MAX_COST_USD else None
+
+
+def _vertex_tier(usage: dict[str, Any]) -> str:
+    match usage:
+        case {"extra_properties": {"google": {"traffic_type": str(traffic_type)}}}:
+            return _VERTEX_TIERS.get(traffic_type, "")
+    return ""
 
 
 def _count(parts: list[dict[str, Any]], names: tuple[str, ...]) -> int | None:

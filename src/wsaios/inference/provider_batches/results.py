@@ -48,7 +48,8 @@ class JobResults:
         params = [definition.params, None if model is None else model.config.params]
         for _, error in status.errors:
             hide_credentials(error, params)
-        self._reader = AnswerReader(api, job, host.writer, self._adapter, params, holds=definition.holds(job.handler))
+        holds = definition.holds(job.handler)
+        self._reader = AnswerReader(api, job, host.writer, model, self._adapter, params, holds=holds)
 
     async def commit(self, commit: Commit) -> None:
         """Download the results, and commit those that are not committed yet."""

@@ -36,7 +36,6 @@ from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, ProgressReport, Report, Returned
 from wsaios.kernel.ports.job_actions import RowSize
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
-from wsaios.kernel.prices import BATCH_TIER
 from wsaios.kernel.provider_batch import Job, Ref
 from wsaios.kernel.usage import Charge
 
@@ -176,6 +175,7 @@ class AnswerReader:
         api: BatchApi,
         job: Job,
         writer: JsonWriter,
+        model: ServedModel | None,
         adapter: Adapter | None,
         params: Sequence[object],
         *,
@@ -183,6 +183,7 @@ class AnswerReader:
     ) -> None:
         self._params = params
         self._adapter = adapter
+        self._prices = None if model is None else model.answered_prices
         self._api = api
         self._handler = job.handler
         self._origin = job.origin
@@ -208,7 +209,7 @@ class AnswerReader:
         async def call(_: object) -> list[Answer]:
             return [self._output(row, reading, given, response)]
 
-        meter = Meter(cast("Any", self), self._handler, remote=True)
+        meter = Meter(cast("Any", self), self._handler, self._prices, remote=True, in_batch=True)
         (answer,) = await meter.call(call, [given])
         answer = checked_answer(given, answer, from_provider=True, online=False)
         final = await judged(given, answer, reading.asked + 1, reading.schema_retries)
@@ -225,7 +226,7 @@ class AnswerReader:
 
     def _charge(self, _: int, charge: Charge) -> None:
         """Take a charge from the `Meter`, as a `Context` does."""
-        self._charges.append(replace(charge, service_tier=BATCH_TIER))
+        self._charges.append(charge)
 
     def _output(self, row: SentRow, reading: Reading, given: ModelInput, response: dict[str, Any]) -> Answer:
         server = self._api.server
@@ -238,6 +239,9 @@ class AnswerReader:
                 output = delivered(piece_of(response), given, server)
         except UnusableAnswer as error:
             return UnusableAnswer(server.key.redact(str(error)), error.paid)
+        if self._adapter is not None:
+            self._adapter.note_model(output.origin)
+            self._adapter.warn_of_shutdown()
         output = answered_by(output, self._origin)
         output = shared(output) if row.cache_key else output
         return output if output.input_tokens else replace(output, input_tokens=row.input_tokens, estimated=True)

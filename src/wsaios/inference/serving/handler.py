@@ -24,6 +24,7 @@ from wsaios.inference.serving.layers import HandlerCall, layers_of, stack
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.online import OnlineRows
 from wsaios.inference.serving.online_share import online_calls
+from wsaios.inference.serving.pricing import AnsweredPrices
 from wsaios.inference.serving.rate_limits import RateLimits
 from wsaios.inference.serving.results import UnknownReasons, checked_answer, result_of, with_thinking
 from wsaios.inference.serving.spans import ModelSpans
@@ -47,6 +48,7 @@ class ServedModel:
         batch_size: The default number of rows per call.
         limits: Adds the requests and tokens per minute to the handler's spec.
         price: The user's own, or else the one that its provider has published. `Models` keeps it up to date.
+        answered_prices: Corrects a published price by the model that the answers name; None if `family` settles that.
         cache: Answers identical requests; None if the model has no cache.
         conversations: Keeps what clients need to continue a translated conversation.
         fallback: The model that answers in its place, while the scheduler is degraded.
@@ -75,6 +77,7 @@ class ServedModel:
         if len(backend.endpoints) == 1:
             backend.on_allowance = self.limits.announce
         self.price: PriceList | None = None
+        self.answered_prices = None if config.family else AnsweredPrices(backend.endpoints)
         self.cache = cache
         self.conversations = conversations
         self.fallback: ServedModel | None = None
@@ -155,7 +158,7 @@ class ServedModel:
         inputs = [given for given in results if isinstance(given, ModelInput)]
         if not inputs:
             return results
-        meter = Meter(context, MODEL + self.name, remote=self.backend.remote)
+        meter = Meter(context, MODEL + self.name, self.answered_prices, remote=self.backend.remote)
         call = HandlerCall(context, online, meter, asked.conversations, any(map(is_responses, inputs)))
         for given, answer in zip(inputs, await self._ask(call, inputs), strict=True):
             results[given.row] = self._deliver(call, given, answer)

@@ -46,6 +46,6 @@ def _listed(name: str, model: ModelConfig, config: Config) -> ListedModel:
     if (own := own_price(name, model, config)) is not None:
         price: PriceList | None = own.price_list()
     else:
-        price = provider_price(endpoints) if all_in_dollars(config.own_prices) else None
+        price = provider_price(endpoints, model.family) if all_in_dollars(config.own_prices) else None
     described = None if price is None else format_price(price, time.time_ns() // 1000)
     return ListedModel(name, model.backend, runs_on, described)

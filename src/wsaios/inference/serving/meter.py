@@ -1,6 +1,7 @@
 """Count the tokens of each request that one call of a model's handler makes. The scheduler prices them."""
 
 import asyncio
+import time
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any, Final
@@ -16,10 +17,11 @@ from wsaios.inference.openai.failover import on_unanswered
 from wsaios.inference.openai.token_counts import counted
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.estimates import estimate_input, estimate_output
+from wsaios.inference.serving.pricing import AnsweredPrices
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 from wsaios.kernel.prices import BATCH_TIER
-from wsaios.kernel.usage import Charge, Spend
+from wsaios.kernel.usage import BILLION, Charge, Spend
 
 _MAX_TOKENS: Final = 10**9
 _NAME_CHARS: Final = 64
@@ -31,11 +33,17 @@ class Meter:
 
     Args:
         handler: That of the model which gets the requests.
+        prices: Finds the published price of the model that an answer names.
+        in_batch: Whether the requests went through a provider's batch API.
         remote: Whether the model is on a server. A server may bill a request that it does not answer, or whose tokens
             it does not report, so those tokens are estimated.
     """
 
-    def __init__(self, context: Context, handler: str, *, remote: bool) -> None:
+    def __init__(
+        self, context: Context, handler: str, prices: AnsweredPrices | None, *, remote: bool, in_batch: bool = False
+    ) -> None:
+        self._prices = prices
+        self._in_batch = in_batch
         self._context = context
         self._handler = handler
         self._remote = remote
@@ -109,7 +117,8 @@ class Meter:
         written = safe_count(answer.output_tokens)
         cached = min(safe_count(answer.cached_input_tokens), read)
         stored = min(safe_count(answer.cache_write_tokens), read - cached)
-        return Charge(
+        stated = answer.stated_cost_usd
+        charge = Charge(
             self._handler,
             input_tokens=read,
             output_tokens=written,
@@ -118,10 +127,20 @@ class Meter:
             reasoning_tokens=min(safe_count(answer.reasoning_tokens), written),
             estimated=bool(answer.estimated),
             counted=answer.input_tokens is not None or answer.output_tokens is not None,
-            # A server may echo the tier that was asked for. Only a call that we sent in a batch costs the batch price.
-            service_tier="" if answer.service_tier == BATCH_TIER else safe_name(answer.service_tier or ""),
+            service_tier=self._tier_of(answer),
             long_cache_write_tokens=min(safe_count(answer.long_cache_write_tokens), stored),
+            stated_nanodollars=None if stated is None else round(stated * BILLION),
         )
+        price = None if self._prices is None or not charge.counted else self._prices.of(answer.origin)
+        if price is None:
+            return charge
+        return replace(charge, published_nanodollars=price.nanocost(charge, time.time_ns() // 1000))
+
+    def _tier_of(self, answer: ModelOutput) -> str:
+        if self._in_batch:
+            return BATCH_TIER
+        # A server may echo the tier that was asked for. Only a call that we sent in a batch costs the batch price.
+        return "" if answer.service_tier == BATCH_TIER else safe_name(answer.service_tier or "")
 
 
 def tokens_of(answer: ModelOutput) -> int:

@@ -7,14 +7,17 @@ from msgspec.structs import replace
 
 from wsaios.config.file import Config
 from wsaios.config.model_prefixes import as_written
-from wsaios.config.models import EndpointConfig, ModelConfig, name_on_server
+from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig, name_on_server
 from wsaios.config.prices import Price
 from wsaios.inference.formats.model_rules import rules_of
+from wsaios.inference.openai.failover import endpoint_id
 from wsaios.inference.published_prices import installed, is_public, published_price
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.extras import install_command
 from wsaios.kernel.prices import PriceList
 
 _CACHE_WRITE_FACTOR: Final = 1.25
+_MAX_ORIGINS: Final = 1000
 
 
 def own_price(name: str, model: ModelConfig, config: Config) -> Price | None:
@@ -25,25 +28,59 @@ def own_price(name: str, model: ModelConfig, config: Config) -> Price | None:
     known_as = model.model or name_on_server(name, model.backend)
     written = (as_written(model) or model).model or known_as
     price = model.price or config.prices.get(name) or config.prices.get(known_as) or config.prices.get(written)
-    names = (
-        [model.family] if model.family else [endpoint.model or known_as for endpoint in model.endpoints] or [known_as]
-    )
-    if price is None or price.cache_write is not None or not any(rules_of(known).breakpoints for known in names):
+    names = [endpoint.model or known_as for endpoint in model.endpoints] or [known_as]
+    if model.family:
+        names = [model.family]
+    charges_more = model.backend == OPENAI and any(rules_of(known).breakpoints for known in names)
+    if price is None or price.cache_write is not None or not charges_more:
         return price
     return replace(price, cache_write=price.input * _CACHE_WRITE_FACTOR)
 
 
-def provider_price(endpoints: Sequence[EndpointConfig]) -> PriceList | None:
+def provider_price(endpoints: Sequence[EndpointConfig], family: str | None) -> PriceList | None:
     """Return the published price if all endpoints have the same, since any of them may answer."""
-    prices = [published_price(endpoint.base_url, endpoint.model or "") for endpoint in endpoints]
+    prices = [published_price(endpoint.base_url, endpoint.model or "", family) for endpoint in endpoints]
     rates = {None if price is None else price.periods for price in prices}
     return prices[0] if len(rates) == 1 else None
 
 
-def why_unpriced(endpoints: Sequence[EndpointConfig]) -> str:
+class AnsweredPrices:
+    """The published prices of the models that a model's answers name, since its own name may be a deployment's.
+
+    Attributes:
+        latest: What `of` has last returned, if it ever found a price.
+    """
+
+    def __init__(self, endpoints: Sequence[EndpointConfig]) -> None:
+        self._endpoints = endpoints
+        self._by_origin: dict[tuple[str, str], PriceList | None] = {}
+        self.latest: PriceList | None = None
+
+    def of(self, origin: Origin | None) -> PriceList | None:
+        """Return the price for an answer; None if there is none, or if it is the one that `provider_price` gives."""
+        if origin is None:
+            return None
+        key = (origin.endpoint, origin.version)
+        if key not in self._by_origin:
+            if len(self._by_origin) >= _MAX_ORIGINS:
+                self._by_origin.clear()
+            self._by_origin[key] = self._find(origin)
+        price = self._by_origin[key]
+        self.latest = price or self.latest
+        return price
+
+    def _find(self, origin: Origin) -> PriceList | None:
+        for endpoint in self._endpoints:
+            if origin.endpoint == endpoint_id(endpoint) or len(self._endpoints) == 1:
+                price = published_price(endpoint.base_url, endpoint.model or "", origin.version)
+                return None if price == provider_price(self._endpoints, None) else price
+        return None
+
+
+def why_unpriced(endpoints: Sequence[EndpointConfig], family: str | None) -> str:
     """Return what keeps a model without a price from getting a published one; empty if there can be none."""
     if not installed() and any(is_public(endpoint.base_url) for endpoint in endpoints):
         return f"providers' published prices need the extra [prices]; run: {install_command('prices')}"
-    if provider_price(endpoints) is not None:
+    if provider_price(endpoints, family) is not None:
         return 'its published price is in US dollars, and is used only if all your prices have currency = "USD"'
     return ""

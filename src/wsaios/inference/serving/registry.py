@@ -49,7 +49,7 @@ from wsaios.inference.system_one.model import SystemOneModel
 from wsaios.inference.weights import MINILM
 from wsaios.kernel.errors import InvalidInput, UnknownModel
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.prices import format_price
+from wsaios.kernel.prices import PriceList, format_price
 from wsaios.scheduler.api.records import Records
 
 _Keyed = TypeVar("_Keyed", ModelConfig, EndpointConfig)
@@ -212,18 +212,23 @@ class Models:
             if model.config.price is not None:
                 model.price = model.config.price.price_list()
             else:
-                model.price = provider_price(model.backend.endpoints) if in_dollars else None
+                model.price = provider_price(model.backend.endpoints, model.config.family) if in_dollars else None
 
     def describe_prices(self) -> dict[str, str]:
         """Return the current price and its source, for each model that has one."""
         now_us = time.time_ns() // 1000
-        return {
-            name: format_price(model.price, now_us) for name, model in self.served.items() if model.price is not None
-        }
+        prices = {name: self._price_in_use(model) for name, model in self.served.items()}
+        return {name: format_price(price, now_us) for name, price in prices.items() if price is not None}
+
+    def _price_in_use(self, model: ServedModel) -> PriceList | None:
+        if model.config.price is not None or model.answered_prices is None or not self.in_dollars():
+            return model.price
+        return model.answered_prices.latest or model.price
 
     def why_unpriced(self, name: str) -> str:
         """Return what keeps a model without a price from getting a published one; empty if there can be none."""
-        return why_unpriced(self.served[name].backend.endpoints)
+        model = self.served[name]
+        return why_unpriced(model.backend.endpoints, model.config.family)
 
     def build(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Create a model from `completed` settings, without adding it."""

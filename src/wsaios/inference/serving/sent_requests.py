@@ -33,7 +33,7 @@ class SentRequests:
             body |= response_formats(given.schema, given.params)[0]
         body = apply_rules(body, self._rules)
         if self._rules.breakpoints and given.request is None:
-            body = with_breakpoints(body, self._starts)[0]
+            body = with_breakpoints(body, self._starts, self._rules)[0]
         return {"messages": body.pop("messages"), "params": body}
 
     def cache_use(self, given: ModelInput) -> tuple[int, int]:

@@ -74,6 +74,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
         long_cache_write_tokens: How many of the cache writes are kept for an hour, which costs more.
         prompt_cut: Whether the server seems to have read only a part of the prompt.
         origin: Which endpoint and model version answered, and whether a cache has the answer. WSAIOS sets it.
+        stated_cost_usd: What the server says that the request costs, in US dollars; None if it does not say.
     """
 
     value: Any
@@ -92,6 +93,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
     long_cache_write_tokens: int = 0
     prompt_cut: bool = False
     origin: Origin | None = None
+    stated_cost_usd: float | None = None
 
 
 class UnusableAnswer(Exception):
