@@ -23,7 +23,7 @@ _CLOUDS: Final[dict[str | None, str]] = {"Bedrock": "aws"}
 """The provider of each cloud that has hosts which genai-prices does not know."""
 _RESELLERS: Final = frozenset({"aws", "azure", "google", "openrouter"})
 _FLEX: Final = "flex"
-_FLEX_AT_HALF: Final = re.compile(r"gemini-3\.(1-flash-lite|5-flash-lite|[5-8]-flash)")
+FLEX_AT_HALF: Final = re.compile(r"gemini-3\.(1-flash-lite|5-flash-lite|[5-8]-flash)")
 """Google's models whose flex tier genai-prices lacks. The source, also for Azure's, is LiteLLM's list of prices."""
 _EPOCH: Final = date(1970, 1, 1)
 _TIER_NAMES: Final = ({"service_tier"}, {"speed"}, {"processing"})
@@ -66,7 +66,7 @@ def published_price(base_url: str, model: str, runs: str | None = None) -> Price
     periods = _periods(info, _tiers(provider, info))
     if not all(period.rates for period in periods):
         return None
-    if provider.id == "google" and _FLEX_AT_HALF.fullmatch(info.id):
+    if provider.id == "google" and FLEX_AT_HALF.fullmatch(info.id):
         periods = _with_flex_at_half(periods)
     return PriceList(periods, USD, f"genai-prices {__version__} for {provider.name}'s {info.id}")
 

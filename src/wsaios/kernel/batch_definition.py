@@ -123,8 +123,8 @@ class Stop(msgspec.Struct, frozen=True):
 
     Attributes:
         reason: ``outage``, ``account``, ``refused``, ``unusable``, ``attachment``, ``cap``, ``uncounted``, ``reuse``,
-            ``provider_batch``, ``not_online``, ``not_found``, ``cheap_model`` or ``cap_above``, which is the cap of
-            work that started the batch.
+            ``failing``, ``provider_batch``, ``not_online``, ``not_found``, ``cheap_model`` or ``cap_above``, which is
+            the cap of work that started the batch.
         message: The provider's last error, or the cap that was reached.
     """
 
@@ -142,6 +142,7 @@ _REASONS: Final = {
     "account": "every call fails because of a setting or the account",
     "refused": "the provider refused all of the first rows for the same reason",
     "unusable": "all of the first rows were paid for, and none gave a usable answer",
+    "failing": "many rows failed alike, and so did a request that had succeeded before",
     "attachment": "the provider refuses these attachments",
     "reuse": "the answers of earlier batches could not be read",
     "provider_batch": "the provider's batch API cannot be used",

@@ -2,6 +2,7 @@
 
 import pytest
 
+import wsaios
 from tests.acceptance.model_service import Reply, chat, error, events
 from tests.integration.models.backend import ask, loaded, question
 from wsaios.engines.provider.classify import cause_of
@@ -47,3 +48,52 @@ async def test_an_empty_answer_with_tokens_or_a_reason_is_the_models_own(service
 async def test_a_retired_model_and_used_up_credits_are_account_errors(service, reply):
     service.script = lambda _: reply
     assert cause_of(await ask(base_url=service.url)) == Cause.ACCOUNT
+
+
+ROWS = [{"text": f"row {n}"} for n in range(100)]
+
+
+def length(text):
+    return len(text)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "fault, options",
+    [
+        (error(400, "Upstream error 8f3a-77c1."), {}),
+        (chat(None), {"cache": True}),
+        (error(418, "Unheard of."), {"max_attempts": 1}),
+        (error(400, "Upstream error."), {"then": [length]}),
+    ],
+)
+def test_a_failure_of_any_form_stops_the_run_and_leaves_its_rows_for_the_next(service, fault, options):
+    def run():
+        return wsaios.map(ROWS, model="m", base_url=service.url, prompt="{text}", running=4, quiet=True, **options)
+
+    service.script = lambda _: fault if len(service.requests) > 20 else None
+    with pytest.raises(wsaios.BatchStopped, match="had succeeded before"):
+        run()
+    *rows, probe = service.requests
+    assert probe.body in [request.body for request in rows[:24]]
+    service.reset()
+    assert not any(row["error"] for row in run())
+    assert 80 <= len(service.requests) < 84
+
+
+async def test_a_probe_counts_in_the_usage_and_changes_no_result(service):
+    service.script = lambda request: None if "good" in str(request.body) else error(400, "This row is bad.")
+    async with wsaios.Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("m", base_url=service.url, running=1)
+        batch = await scheduler.submit_many("model/m", [{"prompt": "good"}, *[{"prompt": "bad"}] * 60], keep=True)
+        assert (await batch.wait()).ended == {"succeeded": 1, "failed": 60}
+        (usage,) = await scheduler.usage(batch=batch.id)
+    assert (len(service.requests), usage.calls, usage.tokens) == (62, 2, sum(service.bill))
+
+
+async def test_an_unknown_status_for_all_of_the_first_rows_stops_the_batch(service):
+    service.script = lambda _: error(418, "Unheard of.")
+    async with wsaios.Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("m", base_url=service.url, running=4)
+        await (await scheduler.submit_many("model/m", [{"prompt": "tea"}] * 200, max_attempts=1)).wait()
+    assert len(service.requests) < 60

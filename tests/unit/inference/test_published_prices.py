@@ -7,7 +7,7 @@ import pytest
 from genai_prices import Usage
 from genai_prices.data import providers
 
-from wsaios.inference.published_prices import published_price
+from wsaios.inference.published_prices import FLEX_AT_HALF, published_price
 from wsaios.kernel.usage import Charge
 
 URLS = {
@@ -39,7 +39,8 @@ def test_a_request_costs_what_the_library_says_at_any_length_time_and_service_ti
             )
             context = {"processing" if tier == "batch" else "service_tier": tier} if tier else None
             bill = info.calc_price(usage, provider, genai_request_timestamp=at, price_context=context).total_price
-            if tier == "batch" and not any(each.when == context for each in info.price_variants or ()):
+            is_halved = tier == "batch" or (tier == "flex" and name == "google" and FLEX_AT_HALF.fullmatch(info.id))
+            if is_halved and not any(each.when == context for each in info.price_variants or ()):
                 bill /= 2
             assert price.nanocost(charge, int(at.timestamp() * 1e6)) == pytest.approx(float(bill) * 1e9, abs=1), info.id
             compared += 1

@@ -25,7 +25,8 @@ class Attempt(msgspec.Struct, gc=False):
 
     `number` counts attempts from 1. `saved` is the task's last checkpoint, if any. `gpus` are the indices of the
     GPUs that its lane or its worker has reserved for it. `cleans` is the id of the cancelled durable function
-    whose clean-up this task runs, or 0. If it is `fresh`, a model's cache must not answer it.
+    whose clean-up this task runs, or 0. If it is `fresh`, a model's cache must not answer it. A probe repeats
+    the request of a row that has since passed `later_stages` stages, whose results its payload must leave out.
     """
 
     task: int
@@ -40,6 +41,7 @@ class Attempt(msgspec.Struct, gc=False):
     gpus: tuple[int, ...] = ()
     cleans: int = 0
     fresh: bool = False
+    later_stages: int = 0
 
 
 class Work(msgspec.Struct, gc=False):

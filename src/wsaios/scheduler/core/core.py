@@ -103,11 +103,12 @@ class Core:
         batch_keys = BatchKeys(table, self._batches)
         self.limit_settings = LimitSettings(table)
         self.limit_settings.recover(opening.facts)
-        self._reports = Reports(table, rng, self.cycle.breakers, self.cycle.first_rows, self.cycle.caps)
+        self._reports = Reports(table, rng, self.cycle)
         self.spending = self._reports.spending
         self.provider_jobs = ProviderJobs(table, self.cycle, self._reports, opening, recover=recover)
         self._dependencies = Dependencies(table)
         self._control = TaskControl(table, opening.facts)
+        self.cycle.probes.replay = self._control.replay
         self._cascades = Cascades(table, self.cycle, self._control.is_sweeping)
         self.reuse = Reuse(table, self.cycle, self._cascades.bypass, self._cascades.holds_looked_up)
         table.cascade_rows = self._cascades.rows

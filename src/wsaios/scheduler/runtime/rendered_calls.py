@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from wsaios.definitions.rendering import UNREADABLE, render_payload
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Report, Verdict, Work
 from wsaios.kernel.task import Codec, Failure, HandlerSpec
@@ -39,7 +39,8 @@ def _render(attempt: Attempt, definition: BatchDefinition, handler: str, specs: 
     if attempt.codec == Codec.RAW:
         spec = specs.get(handler)
         expensive = specs.get(definition.expensive_handler)
-        attempt.payload = render_payload(definition, attempt.payload, handler, spec, expensive)
+        stored = attempt.payload.rsplit(RESULT_SEPARATOR, attempt.later_stages)[0]
+        attempt.payload = render_payload(definition, stored, handler, spec, expensive)
         attempt.codec = Codec.JSON.value
     elif handler in definition.then_prompts:
         raise InvalidInput("row", "an earlier release has replaced its columns by the previous result")

@@ -16,6 +16,7 @@ from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
+from wsaios.scheduler.core.dispatch.probes import Probes
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_oversized
 from wsaios.scheduler.core.dispatch.stops import Stops
@@ -71,6 +72,7 @@ class Cycle:
         self.stops = Stops(table)
         self.breakers = Breakers(table, self.stops, self._is_paused)
         self.first_rows = FirstRows(table, self.stops)
+        self.probes = Probes(table, self.stops, self.first_rows)
         self.caps = Caps(table, self.stops)
         self.provider_rows = ProviderRows(table, self.stops)
         self.caps.reserved = self.provider_rows.reserved
@@ -127,9 +129,10 @@ class Cycle:
 
     def _check_batches(self) -> None:
         """Stop the batches that cannot continue, and let those that are held try again."""
-        if self.breakers.active or self.first_rows.series:
+        if self._has_provider_faults():
             self.breakers.run()
             self.first_rows.run()
+            self.probes.run()
             self.wake("provider")
         if self.caps.accounts:
             self.caps.run()
@@ -137,6 +140,9 @@ class Cycle:
             self.provider_rows.run(self.excludes)
         if self.stops.failing and not self.held:
             self.stops.run()
+
+    def _has_provider_faults(self) -> bool:
+        return bool(self.breakers.active or self.first_rows.series or self.probes.series)
 
     def _is_paused(self, shard: Shard) -> bool:
         return not self.allows(shard, lane_of(shard, self._executor.handlers))
@@ -252,7 +258,8 @@ class Cycle:
             window = self._best(lane)
             if window is None:
                 return
-            if self._park_blocked_class(lane) or self._blocked(window):
+            is_blocked = self._park_blocked_class(lane) or self._blocked(window)
+            if is_blocked or (self.probes.series and self._probes_first(window, lane)):
                 continue
             task = window.head()
             if task is None:
@@ -501,7 +508,7 @@ class Cycle:
             pass
         elif not self._stage_room:
             window.parked = "queue"
-        elif shard.batch and (self.breakers.active or self.first_rows.series) and self._provider_holds(shard):
+        elif shard.batch and self._has_provider_faults() and self._provider_holds(shard):
             window.parked = "provider"
         elif (shard.batch or self.caps.quotas) and self._cap_holds(window):
             self._waits = True
@@ -548,7 +555,8 @@ class Cycle:
 
         Also lower `_stage_room` to the rows that may start.
         """
-        self._stage_room = 0 if self.first_rows.holds(shard) else self.breakers.rows_allowed(shard.id, self._stage_room)
+        is_held = self.first_rows.holds(shard) or self.probes.holds(shard)
+        self._stage_room = 0 if is_held else self.breakers.rows_allowed(shard.id, self._stage_room)
         return not self._stage_room
 
     def _account_holds(self, window: ShardWindow) -> bool:
@@ -642,6 +650,28 @@ class Cycle:
         self._dispatch(tasks, lane, shard, options if budget is None else budget.options)
         if self._limiters.any:
             self._arbiter.started(window)
+
+    def _probes_first(self, window: ShardWindow, lane: str) -> bool:
+        """Return whether a probe has to come before the window's rows, and start it if its key is free.
+
+        It takes the place of the first row, so it obeys the same pauses, caps and limits.
+        """
+        shard = window.shard
+        head = window.head()
+        if head is None or not self.probes.is_ready(shard):
+            return False
+        if not self._room_of_key(window, head):
+            return True
+        options = self._executor.options(head, shard.handler)
+        attempt = self.probes.start(shard, head)
+        self._executor.slots.take(lane, shard, [(attempt.task, attempt.fence)], options, self._table.now_us)
+        work = Work(shard.handler, lane, [attempt], options.timeout_s)
+        work.metered = self._metered(shard, lane)
+        work.resources = options.resources
+        self._table.effects.works.append(work)
+        if self._limiters.any:
+            self._arbiter.started(window)
+        return True
 
     def _room_of_key(self, window: ShardWindow, head: Task) -> int:
         """Return how many tasks may start under the window's concurrency key. If none may, park the window."""

@@ -7,14 +7,14 @@ import msgspec
 
 from wsaios.kernel.batch_definition import Stop, definition_of
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
-from wsaios.kernel.ports.model import UNSUPPORTED, UNSUPPORTED_ATTACHMENT, UnusableAnswer
+from wsaios.kernel.ports.model import RESPONSE_LABEL, UNSUPPORTED, UNSUPPORTED_ATTACHMENT, UnusableAnswer
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 FIRST_ROWS: Final = 50
-_VARYING: Final = re.compile(r"\w*\d\w*")
+_VARYING: Final = re.compile(r"(?<![\w-])[\w-]*\d[\w-]*")
 """Matches words with digits, such as counts and request ids. They are masked before error messages are compared."""
 
 
@@ -62,8 +62,9 @@ class FirstRows:
             self._stops.stop(batch, Stop("attachment", str(failure)))
         if not self.is_judging(batch, shard.handler):
             return
-        if report.cause == Cause.REQUEST:
-            new = _Series(Stop("refused", str(failure)), _VARYING.sub("#", str(failure)))
+        is_unknown_status = report.cause == Cause.NONE and failure.traceback.startswith(RESPONSE_LABEL)
+        if report.cause == Cause.REQUEST or is_unknown_status:
+            new = _Series(Stop("refused", str(failure)), masked(failure))
         elif failure.kind == UnusableAnswer.__name__ or _was_answered(report):
             new = _Series(Stop("unusable", str(failure)), "")
         else:
@@ -96,13 +97,19 @@ class FirstRows:
             batch = self._table.batches.get(key[0])
             if batch is None or key in self._cleared or batch.ended.get(State.SUCCEEDED) or self._stops.stopped(batch):
                 del self.series[key]
-            elif series.rows >= FIRST_ROWS and not self._running(*key):
+            elif series.rows >= FIRST_ROWS and not self.is_running(*key):
                 del self.series[key]
                 self._stops.stop(batch, series.stop)
 
-    def _running(self, batch: int, handler: str) -> bool:
+    def is_running(self, batch: int, handler: str) -> bool:
+        """Return whether any call of a batch's handler is running."""
         shards = self._table.executor.slots.shards()
         return any(shard.batch == batch and shard.handler == handler for shard in shards)
+
+
+def masked(failure: Failure) -> str:
+    """Return a failure's text without the counts and ids in which the errors of different rows differ."""
+    return _VARYING.sub("#", str(failure))
 
 
 def _was_answered(report: Ended) -> bool:

@@ -49,9 +49,8 @@ from wsaios.kernel.task import MODEL, Effective, Failure, Flag, Task
 from wsaios.kernel.task_log import KEPT_ATTEMPTS, AttemptLog, storing
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import HUNG
-from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
-from wsaios.scheduler.core.dispatch.caps import Caps
-from wsaios.scheduler.core.dispatch.first_rows import FirstRows
+from wsaios.scheduler.core.dispatch.breakers import ProviderFault
+from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.spending import Spending
 from wsaios.scheduler.core.tasks.stages import Stages
@@ -101,25 +100,30 @@ class Reports:
 
     record_in_index: Callable[[Task, Ended], None]
 
-    def __init__(self, table: TaskTable, rng: Rng, breakers: Breakers, first_rows: FirstRows, caps: Caps) -> None:
+    def __init__(self, table: TaskTable, rng: Rng, cycle: Cycle) -> None:
         self._table = table
-        self._breakers = breakers
-        self._first_rows = first_rows
+        self._breakers = cycle.breakers
+        self._first_rows = cycle.first_rows
+        self._probes = cycle.probes
         self._stages = Stages(table)
-        self.spending = Spending(table, caps)
-        self._caps = caps
+        self.spending = Spending(table, cycle.caps)
+        self._caps = cycle.caps
         self._jitter = SharedJitter(rng)
         self.sizes: dict[AttemptRef, int] = {}
 
     def take(self, reports: Sequence[Report]) -> None:
         """Apply reports. A slot is freed exactly once, and an outcome counts only under the task's current fence."""
         checks_caps = self._caps.active
+        probes = self._probes.sent
         for report in reports:
             if type(report) is not Ended:
                 self._other(report)
                 continue
             if report.spend is not None or report.thinking:
                 self._record_answer(report)
+            if probes and (report.task, report.fence) in probes:
+                self._probes.ended(report)
+                continue
             if report.verdict != _SUCCEEDED:
                 self._ended(report)
                 continue
@@ -138,6 +142,8 @@ class Reports:
             return
         if self._breakers.active:
             self._breakers.answered(task, succeeded=True)
+        if self._probes.series:
+            self._probes.succeeded(task)
         if report.origin is not None:
             table.note_version(task, report.origin)
         if task.looked_up:
@@ -231,7 +237,7 @@ class Reports:
         elif report.verdict == Verdict.TIMED_OUT:
             self._timed_out(task, options, failure, size)
         elif report.verdict == Verdict.GIVEN_UP:
-            self._table.close(task, State.FAILED, f"given up: {failure.message}", failure=failure)
+            self._give_up(task, f"given up: {failure.message}", failure)
         else:
             self._failed(task, options, failure if report.failure else _SELF_CANCELLED)
         self._first_rows.ended(task, report, failure)
@@ -328,7 +334,7 @@ class Reports:
             # Ctrl-C is raised in whichever coroutine happens to be running, so it does not count as a failure.
             self._requeue(task, _INTERRUPTED)
         elif exhausted(options, task.body.attempts):
-            self._table.close(task, State.FAILED, reason, failure=failure)
+            self._give_up(task, reason, failure)
         else:
             self._retry(task, backoff_s(options, task.body.attempts, self._jitter), reason)
 
@@ -348,10 +354,17 @@ class Reports:
             task.body.cap = half(size)
             self._requeue(task, f"its micro-batch of {size} timed out; retrying in halves")
         elif exhausted(options, task.body.attempts):
-            self._table.close(task, State.FAILED, str(failure), failure=failure, fence=True)
+            self._give_up(task, str(failure), failure, fence=True)
         else:
             wait_s = backoff_s(options, task.body.attempts, self._jitter)
             self._retry(task, wait_s, str(failure), fence=True)
+
+    def _give_up(self, task: Task, reason: str, failure: Failure, *, fence: bool = False) -> None:
+        """Fail a task for good, unless so many rows have failed like it that a probe has to show who is at fault."""
+        if self._probes.holds_back(task, reason, failure):
+            self._requeue(task, f"it failed like many other rows, so the provider is checked: {failure}")
+        else:
+            self._table.close(task, State.FAILED, reason, failure=failure, fence=fence)
 
     def _retry(self, task: Task, wait_s: float, reason: str, *, fence: bool = False) -> None:
         table = self._table

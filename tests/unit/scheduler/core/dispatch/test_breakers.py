@@ -264,7 +264,8 @@ def test_a_slow_answer_among_the_first_rows_prevents_that_stop():
     assert job.stop is None
     assert job.calls.total() < FIRST_ROWS + SLOTS
     job.step(Reported(None, job.call(slow, lambda _: None)))
-    job.run(lambda _: Cause.REQUEST)
+    answered = job.rows[slow.attempts[0].task]
+    job.run(lambda row: None if row == answered else Cause.REQUEST)
     assert (job.stop, job.ended) == (None, {"succeeded": 1, "failed": 199})
 
 

@@ -220,6 +220,7 @@ export const CHINESE = {
   "No task has succeeded yet.": "还没有成功的任务。",
   "No tasks yet": "暂无任务",
   "No workflow runs yet": "暂无工作流运行",
+  "The provider now fails a request that had succeeded.": "此前成功的请求现在在服务商处也失败了。",
   "None of the first rows gave a usable answer.": "最初的各行均未得到可用的回答。",
   "Not available": "不可用",
   "Nothing has been measured yet.": "暂无测量数据。",

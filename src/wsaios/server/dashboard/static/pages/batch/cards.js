@@ -21,6 +21,7 @@ const stopReasons = () => ({
   refused: t("The provider refused all of the first rows for the same reason."),
   attachment: t("The provider refuses these attachments."),
   unusable: t("None of the first rows gave a usable answer."),
+  failing: t("The provider now fails a request that had succeeded."),
   reuse: t("The answers of earlier batches could not be read."),
   provider_batch: t("The provider's batch API cannot be used."),
   not_online: t("The time limit needs online calls."),

@@ -1,0 +1,284 @@
+"""Find out whether the provider or the rows are at fault, when many rows of a model's batch fail after a success."""
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterable
+from enum import Enum, auto
+from functools import partial
+from typing import Final, NamedTuple
+from zlib import crc32
+
+from wsaios.kernel.batch_definition import Stop, definition_of, handlers_of, pauses
+from wsaios.kernel.cascade import Place, is_kept
+from wsaios.kernel.ids import IdRange, encode
+from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Verdict
+from wsaios.kernel.ports.ledger import Answer, ById, EndedAfter
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL, Batch, Failure, Outcome, Shard, Task
+from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.dispatch.first_rows import FirstRows, masked
+from wsaios.scheduler.core.dispatch.stops import Stops
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+PROBE_AFTER_ROWS: Final = 50
+FAILING: Final = "failing"
+"""The reason of the stop after a probe has failed like the rows."""
+_WITHOUT_CALL: Final = frozenset({"InputError", "InvalidInput"})
+_BAD_ANSWERS: Final = frozenset({"UnusableAnswer", "BrokenOffAnswer", "SchemaMismatch"})
+"""These failures quote the answer, so they count as alike whatever their messages are."""
+_SAYS_NOTHING: Final = frozenset({Cause.RATE_LIMIT, Cause.OVERLOAD, Cause.OUTAGE, Cause.ACCOUNT})
+"""A probe that fails for one of these causes has not reached the model. The circuit breakers deal with those."""
+_FIRST_FENCE: Final = 1 << 30
+"""A probe is an attempt of a row that has succeeded, under a fence that no attempt of its own can have."""
+_FENCES_PER_EPOCH: Final = 1 << 15
+_PAGE_ROWS: Final = 200
+_Key = tuple[int, str]
+"""A batch and one of its handlers."""
+_Span = tuple[int, int]
+"""The ids above the first, up to the second."""
+
+
+class _Phase(Enum):
+    COUNTING = auto()
+    DRAINING = auto()
+    """No more rows start. The calls that are still running may yet show that the provider works."""
+    READING = auto()
+    READY = auto()
+    SENT = auto()
+
+
+class _FailedRow(NamedTuple):
+    task: int
+    failed_us: int
+    likeness: int
+
+
+class _HeldRow(NamedTuple):
+    """A row that is ready again under `fence`, and fails with `reason` and `failure` if the rows are at fault."""
+
+    task: int
+    fence: int
+    reason: str
+    failure: Failure
+
+
+class _Series:
+    """The rows of one model of a batch that have failed since the provider last worked.
+
+    Attributes:
+        likeness: That of the failure which has become too frequent.
+        request: The row whose request the probe repeats, and how many stages it has passed since.
+    """
+
+    def __init__(self) -> None:
+        self.rows = deque[_FailedRow]()
+        self.counts = Counter[int]()
+        self.held: list[_HeldRow] = []
+        self.phase = _Phase.COUNTING
+        self.likeness = 0
+        self.request = (0, 0)
+
+
+class Probes:
+    """Repeats one request that had succeeded, after `PROBE_AFTER_ROWS` rows have failed alike.
+
+    If it fails alike, the batch stops, and the failed rows become ready again. Otherwise the rows are at fault, and the
+    next probe needs twice as many. Rows that fail while that is open are held back as ready rows, so that the batch
+    cannot finish meanwhile. Nothing here is stored: a new core counts from zero, and runs the held rows again.
+
+    Attributes:
+        series: By batch and handler, the failures so far.
+        sent: The probes that are running.
+        replay: Makes a failed task ready again.
+    """
+
+    replay: Callable[[Outcome], object]
+
+    def __init__(self, table: TaskTable, stops: Stops, first_rows: FirstRows) -> None:
+        self._table = table
+        self._stops = stops
+        self._first_rows = first_rows
+        self._needed: dict[_Key, int] = {}
+        self._count = 0
+        self.series: dict[_Key, _Series] = {}
+        self.sent: dict[Ref, _Key] = {}
+
+    def holds_back(self, task: Task, reason: str, failure: Failure) -> bool:
+        """Record that a running task is about to fail for good. Return True if it must be made ready instead."""
+        shard = self._table.shards[task.shard]
+        if not self._watches(task, shard) or failure.kind in _WITHOUT_CALL:
+            return False
+        key = (shard.batch, shard.handler)
+        series = self.series.setdefault(key, _Series())
+        likeness = _likeness(failure)
+        series.rows.append(_FailedRow(task.id, self._table.now_us, likeness))
+        series.counts[likeness] += 1
+        if series.phase == _Phase.COUNTING and series.counts[likeness] >= self._rows_needed(key):
+            series.phase = _Phase.DRAINING
+            series.likeness = likeness
+        if series.phase == _Phase.COUNTING:
+            return False
+        series.held.append(_HeldRow(task.id, task.fence + 1, reason, failure))
+        return True
+
+    def succeeded(self, task: Task) -> None:
+        """Forget the rows that had failed when a running task's successful call began."""
+        shard = self._table.shards[task.shard]
+        series = self.series.get((shard.batch, shard.handler))
+        began_us = task.body.history[-1][1]
+        while series is not None and series.rows and series.rows[0].failed_us <= began_us:
+            series.counts[series.rows.popleft().likeness] -= 1
+
+    def holds(self, shard: Shard) -> bool:
+        """Return whether nothing of a shard may start. While a probe `is_ready`, it starts in place of a row."""
+        series = self.series.get((shard.batch, shard.handler))
+        return series is not None and series.phase not in {_Phase.COUNTING, _Phase.READY}
+
+    def is_ready(self, shard: Shard) -> bool:
+        """Return whether the shard's next call must be a probe."""
+        series = self.series.get((shard.batch, shard.handler))
+        return series is not None and series.phase == _Phase.READY
+
+    def start(self, shard: Shard, head: Task) -> Attempt:
+        """Return the attempt of a probe that `is_ready`. Its usage goes to the accounts of `head`, the next row."""
+        table = self._table
+        key = (shard.batch, shard.handler)
+        series = self.series[key]
+        series.phase = _Phase.SENT
+        number, later_stages = series.request
+        self._count += 1
+        fence = _FIRST_FENCE + (table.epoch * _FENCES_PER_EPOCH + self._count) % _FIRST_FENCE
+        self.sent[number, fence] = key
+        table.lineages.outliving[number, fence] = table.lineages.of(head)
+        table.commit.fetch.append(number)
+        if (definition := definition_of(table.batches[shard.batch].meta)).renders:
+            table.effects.definitions[shard.batch] = definition
+        return Attempt(number, fence, 1, -1, b"", shard.tenant, shard.batch, fresh=True, later_stages=later_stages)
+
+    def ended(self, report: Ended) -> None:
+        """Judge a probe that is in `sent`. Its answer is dropped, because its row already has one."""
+        ref = (report.task, report.fence)
+        key = self.sent.pop(ref)
+        if report.freed:
+            self._table.free(ref, report.ran_us)
+        series = self.series.get(key)
+        if series is None:
+            return
+        failure = None if report.verdict == Verdict.SUCCEEDED else report.failure
+        if report.cause in _SAYS_NOTHING:
+            self._go_on(series)
+        elif failure is not None and _likeness(failure) == series.likeness:
+            series.phase = _Phase.READING
+            failed = ById(tuple(sorted({row.task for row in series.rows})))
+            self._table.ask(failed, partial(self._stop, key, series))
+        else:
+            batch = encode(key[0], "batch")
+            self._table.warn("many rows fail alike, but an earlier request still works; going on", batch=batch)
+            self._blame_rows(key, series)
+
+    def run(self) -> None:
+        """Take each series a step further, and drop those that are no longer needed."""
+        slots = self._table.executor.slots
+        for ref in [ref for ref in self.sent if slots.reservation(ref) is None]:
+            # Its worker died, or gave it back.
+            if (series := self.series.get(self.sent.pop(ref))) is not None:
+                self._go_on(series)
+        for key, series in list(self.series.items()):
+            batch = self._table.batches.get(key[0])
+            if batch is None or self._stops.stopped(batch) or self._is_obsolete(series):
+                del self.series[key]
+            elif series.phase == _Phase.DRAINING and series.counts[series.likeness] < self._rows_needed(key):
+                self._go_on(series)
+            elif series.phase == _Phase.DRAINING and not self._first_rows.is_running(*key):
+                series.phase = _Phase.READING
+                unread = [(first - 1, IdRange(first, length).last) for first, length in batch.ranges]
+                self._choose_request(key, series, self._table.tasks.values(), unread)
+
+    def _watches(self, task: Task, shard: Shard) -> bool:
+        table = self._table
+        batch = table.batches.get(shard.batch)
+        if batch is None or not shard.handler.startswith(MODEL) or self._first_rows.is_judging(batch, shard.handler):
+            return False
+        definition = definition_of(batch.meta)
+        # The failure of a cheap model fails no row, and a provider's batch may be all that a deployment takes.
+        is_cheap = task.body.cascade is not None and task.body.cascade.place == Place.CHEAP
+        if is_cheap or definition.provider_batch or not definition.holds(shard.handler):
+            return False
+        return not table.executor.options(task, shard.handler).at_most_once
+
+    def _rows_needed(self, key: _Key) -> int:
+        return self._needed.get(key, PROBE_AFTER_ROWS)
+
+    def _is_obsolete(self, series: _Series) -> bool:
+        """Return whether no row has failed since the last success, or the held rows were cancelled or paused."""
+        return not (series.rows if series.phase == _Phase.COUNTING else self._held_tasks(series))
+
+    def _held_tasks(self, series: _Series) -> list[tuple[Task, _HeldRow]]:
+        pairs = ((self._table.tasks.get(row.task), row) for row in series.held)
+        return [(task, row) for task, row in pairs if task and (task.state, task.fence) == (State.READY, row.fence)]
+
+    def _choose_request(self, key: _Key, series: _Series, rows: Iterable[Task | Outcome], unread: list[_Span]) -> None:
+        """Choose one of `rows` that the model has answered, or else read more rows. Without any, the batch goes on."""
+        batch = self._table.batches.get(key[0])
+        held = self._held_tasks(series)
+        if batch is None or self.series.get(key) is not series or not held:
+            return
+        stages_left = len(held[0][0].body.then)
+        answered = next((row for row in rows if self._has_passed(row, batch, stages_left)), None)
+        if answered is not None:
+            series.request = (answered.id, stages_left - len(answered.body.then))
+            series.phase = _Phase.READY
+        elif unread:
+            query = EndedAfter(*unread[0], (int(State.SUCCEEDED),), _PAGE_ROWS)
+            self._table.ask(query, partial(self._take_page, key, series, unread))
+        else:
+            self._blame_rows(key, series)
+
+    def _take_page(self, key: _Key, series: _Series, unread: list[_Span], answer: Answer) -> None:
+        page = answer.outcomes
+        rest = [(page[-1].id, unread[0][1])] if len(page) == _PAGE_ROWS else []
+        self._choose_request(key, series, page, [*rest, *unread[1:]])
+
+    def _has_passed(self, row: Task | Outcome, batch: Batch, stages_left: int) -> bool:
+        """Return whether the model before the last `stages_left` stages has answered a row whose request is stored."""
+        shard = self._table.shards.get(row.shard)
+        is_answered = row.state == State.SUCCEEDED or len(row.body.then) < stages_left
+        if shard is None or shard.batch != batch.id or not is_answered:
+            return False
+        is_first_stage = stages_left == len(handlers_of(batch)) - 1
+        # Unless a batch stores its rows' columns, each stage replaces the arguments of the one before.
+        is_stored = not stages_left or definition_of(batch.meta).renders
+        return is_stored and not (is_first_stage and is_kept(row.body.cascade))
+
+    def _stop(self, key: _Key, series: _Series, answer: Answer) -> None:
+        batch = self._table.batches.get(key[0])
+        held = self._held_tasks(series)
+        if batch is None or self.series.get(key) is not series or not held:
+            return
+        del self.series[key]
+        stop = Stop(FAILING, str(series.held[0].failure))
+        self._stops.stop(batch, stop)
+        # A stop that does not pause the batch fails all its rows, and replaying the batch runs them again.
+        for outcome in answer.outcomes if pauses(definition_of(batch.meta), stop) else ():
+            if outcome.state == State.FAILED:
+                self.replay(outcome)
+
+    def _blame_rows(self, key: _Key, series: _Series) -> None:
+        needed = 2 * self._rows_needed(key)
+        self._needed = {known: rows for known, rows in self._needed.items() if known[0] in self._table.batches}
+        self._needed[key] = needed
+        self._go_on(series)
+        series.rows.clear()
+        series.counts.clear()
+
+    def _go_on(self, series: _Series) -> None:
+        """Fail the held rows without another call, and let the others start."""
+        for task, row in self._held_tasks(series):
+            task.body.attempts += 1
+            self._table.close(task, State.FAILED, row.reason, failure=row.failure)
+        series.held = []
+        series.phase = _Phase.COUNTING
+
+
+def _likeness(failure: Failure) -> int:
+    """Return a number that failures share if they differ only in numbers and ids."""
+    return crc32((failure.kind if failure.kind in _BAD_ANSWERS else masked(failure)).encode(errors="replace"))
