@@ -1,5 +1,6 @@
 """One provider and one service for the module's tests, and each way and lane for a batch."""
 
+import json
 from contextlib import ExitStack, nullcontext
 from functools import cache
 
@@ -9,6 +10,7 @@ from tests.acceptance.model_service import model_service
 from tests.integration.front_ends.lanes import LANES, config_of, served_in, worker_here
 from tests.integration.front_ends.ways import WAYS
 from tests.servers.redis import served_redis
+from wsaios.cli.application import build_app
 
 
 @pytest.fixture(scope="session")
@@ -30,6 +32,18 @@ def patient_map(monkeypatch):
     """On a busy machine, a Ray actor takes longer to start than `map` waits for a worker."""
     for module in ("batches.map.job", "sdk.hosts.shared"):
         monkeypatch.setattr(f"wsaios.{module}.HANDLER_WAIT_S", 600)
+
+
+@pytest.fixture
+def command(capfd):
+    def run(*words, status=0):
+        with pytest.raises(SystemExit) as exited:
+            build_app([words[0]])(list(words))
+        out, err = capfd.readouterr()
+        assert exited.value.code == status, out + err
+        return json.loads(out) if "--json" in words else out + err
+
+    return run
 
 
 @pytest.fixture(scope="session")

@@ -1,7 +1,6 @@
 """Folders, patterns and skipped rows in every front end: the ids, the failed rows, and what is paid for."""
 
 import csv
-import json
 from pathlib import Path
 
 import openpyxl
@@ -11,7 +10,6 @@ import wsaios
 from tests.acceptance.model_service import chat
 from tests.doubles.documents import pdf
 from tests.integration.front_ends.ways import CONFIG
-from wsaios.cli.application import build_app
 
 ASK = ("--model", "chat", "--prompt", "{text}")
 
@@ -38,25 +36,13 @@ def folder(provider, tmp_path, monkeypatch):
     write({"in/1.csv": "kind,text\nA,a\n", "in/2.csv": "text,kind\nb,B\ntext,kind\nc,C\n"})
 
 
-@pytest.fixture
-def command(capfd):
-    def run(*words, status=0):
-        with pytest.raises(SystemExit) as exited:
-            build_app([words[0]])(list(words))
-        out, err = capfd.readouterr()
-        assert exited.value.code == status, out + err
-        return json.loads(out) if "--json" in words else out + err
-
-    return run
-
-
 def test_a_changed_folder_pays_only_for_new_text(command, provider):
     run = ("batch", "run", "talks", *ASK, "--out", "talks/out.csv")
     assert "1 document cannot be sent" in command(*run, status=1)
     assert read("talks/out.csv", "id", "result") == [("a.txt", "ONE"), ("b.pdf", "TWO")]
     [(name, message)] = read("talks/out.errors.csv", "id", "message")
     assert name == "scan.pdf"
-    assert message.startswith("the PDF has no text, like a scan; to send the file itself, add --attach path")
+    assert message.startswith("the PDF has no text, like a scan; to send the file itself, add --attach-scans")
     assert command(*run, "--json", status=1)["ran"] == 0
     Path("talks/b.pdf").rename("talks/0.pdf")
     write({"talks/a.txt": "edited", "talks/c.md": "new"})
@@ -75,16 +61,17 @@ def test_many_scans_do_not_stop_the_documents_after_them(command, provider):
     assert command("batch", "run", "talks", *ASK, "--dry-run", "--json")["reused"] == 2
 
 
-def test_attached_documents_need_no_text(command, provider):
+def test_attached_documents_need_no_text_and_the_others_are_sent_as_text(command, provider):
     provider.script = lambda _: chat("a page")
     words = ("--model", "chat", "--prompt", "Describe it.", "--attach", "path", "--out", "out.csv")
-    command("batch", "run", "talks", *words, status=1)
-    assert read("out.csv", "id") == [("b.pdf",), ("scan.pdf",)]
-    assert "is not a JPEG" in read("out.errors.csv", "message")[0][0]
-    assert ["data:application/pdf" in str(each.body) for each in provider.requests] == [True, True]
+    command("batch", "run", "talks", *words)
+    assert read("out.csv", "id") == [("a.txt",), ("b.pdf",), ("scan.pdf",)]
+    contents = [request.body["messages"][-1]["content"] for request in provider.requests]
+    assert "Describe it.\n\none" in contents
+    assert sum("data:application/pdf" in str(content) for content in contents) == 2
     Path("talks/scan.pdf").rename("talks/renamed.pdf")
-    command("batch", "run", "talks", *words, status=1)
-    assert (read("out.csv", "id"), len(provider.requests)) == ([("b.pdf",), ("renamed.pdf",)], 2)
+    command("batch", "run", "talks", *words)
+    assert (read("out.csv", "id"), len(provider.requests)) == ([("a.txt",), ("b.pdf",), ("renamed.pdf",)], 3)
 
 
 def test_exports_and_comparisons_in_the_folder_are_not_read_as_input(command):

@@ -211,3 +211,37 @@ def test_the_digest_follows_names_and_content_but_not_the_folder():
 )
 def test_credentials_are_removed_from_an_address(address, shown):
     assert without_credentials(address) == shown
+
+
+def notes_of(named, **options):
+    table = opened(named, **options)
+    list(table.rows())
+    return "\n".join(table.notes)
+
+
+def test_a_note_counts_the_documents_by_extension_and_names_a_far_larger_one():
+    write({"in/a.srt": "a" * 100, "in/b.srt": "b" * 200, "in/app.js": "c" * 50_000})
+    assert notes_of("in").splitlines() == [
+        "in: 3 documents: 2 .srt, 1 .js",
+        "in: a typical text has 200 characters, but 'app.js' has 50,000",
+    ]
+
+
+@pytest.mark.parametrize("suffix", [".md", ".csv"])
+def test_each_guessed_encoding_is_given_with_its_files(suffix):
+    texts = {"a": ("Grüße", "cp1252"), "b": ("你好世界", "gbk"), "c": ("Köln", "cp1252"), "d": ("Köln", "utf-8")}
+    write({f"in/{name}{suffix}": f"text\n{text}".encode(encoding) for name, (text, encoding) in texts.items()})
+    notes = notes_of("in")
+    assert f"read as cp1252: 'a{suffix}' (as in 'Grüße'), 'c{suffix}' (as in 'Köln');" in notes
+    assert f"read as gb18030: 'b{suffix}' (as in '你好世界');" in notes
+
+
+def test_an_empty_file_among_tables_is_named():
+    write({"in/1.csv": "text\na\n", "in/2.csv": "", "in/3.csv": "text\n", "in/4.jsonl": ""})
+    assert "no rows in 3 files: '2.csv', '3.csv', '4.jsonl'" in notes_of("in")
+
+
+def test_a_single_e_mail_is_a_document_and_one_beside_tables_is_skipped():
+    write({"in/a.eml": "To: a\n\nb", "in/1.csv": "text\na\n"})
+    assert column(opened("in/a.eml"), "path") == ["a.eml"]
+    assert "not a table, such as 'a.eml'" in notes_of("in")

@@ -65,7 +65,7 @@ def _lines(estimate: Preview, model: str, *, price_hint: str | None) -> Iterator
             first, *rest = _text_of(message.get("content")).split("\n")
             yield f"  {message['role']}: {first}"
             yield from (f"    {line}" for line in rest)
-    if params := estimate.first[0]["params"]:
+    if estimate.first and (params := estimate.first[0]["params"]):
         yield f"parameters: {json.dumps(params, ensure_ascii=False)}"
     yield f"dry run: {amount(estimate.rows, 'row')} for {model}; nothing was sent"
     if estimate.reused:

@@ -14,7 +14,7 @@ _SIGNS: Final = {RAISED: "^", LOWERED: "_"}
 _MARKER: Final = re.compile(f"[{RAISED}{LOWERED}{STRUCK}]")
 _RAISED_OR_LOWERED: Final = re.compile(f"([{RAISED}{LOWERED}])(.*?)\\1", re.DOTALL)
 _STRUCK_OUT: Final = re.compile(f"{STRUCK}(.*?){STRUCK}", re.DOTALL)
-_EXPONENT: Final = re.compile(r"[-+\u2212\u2013]?(?:\d|[knx]\b)")
+_EXPONENT: Final = re.compile(r"\**[-+\u2212\u2013]?(?:\d|[knx]\b)")
 
 
 def with_formatting(marked: str) -> str:
@@ -32,7 +32,8 @@ def with_formatting(marked: str) -> str:
 
 def _raised_or_lowered(match: re.Match[str]) -> str:
     marker, text = match.groups()
-    before = match.string[max(0, match.start() - 1) : match.start()]
+    # Markdown's marks for bold and italic text do not separate a number from its exponent.
+    before = match.string[max(0, match.start() - 4) : match.start()].rstrip("*")[-1:]
     after = match.string[match.end() : match.end() + 1]
     sign = _SIGNS[marker] if before.isdecimal() and _EXPONENT.match(text) else ""
     space = " " if after.isdecimal() and text[-1:].isdecimal() else ""

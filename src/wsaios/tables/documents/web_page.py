@@ -8,6 +8,8 @@ from wsaios.tables.documents.formatting import LOWERED, RAISED, with_formatting
 
 MAX_TAGS: Final = 1_000_000
 """Beautiful Soup takes about 600 bytes for each tag. A limit on bytes would refuse pages with embedded pictures."""
+_MARKERS: Final = {"sup": RAISED, "sub": LOWERED}
+_CODE_TAGS: Final = ("pre", "code", "kbd", "samp")
 _CHARSET: Final = re.compile(rb"<(?:meta|\?xml)[^>]{0,200}(?:charset|encoding)\s*=[\s\"']*([\w-]+)", re.IGNORECASE)
 _INSTRUCTION: Final = re.compile(r"<\?[^<>]*>")
 _BLANK_LINES: Final = re.compile(r"\n\s*\n")
@@ -36,6 +38,10 @@ def html_text(markup: str, name: str) -> str:
         sub_symbol=LOWERED,
     )
     page = BeautifulSoup(_INSTRUCTION.sub("", markup), "lxml")  # with lxml 5, `<?xml ...?>` would become text
-    for tag in page.find_all("strike"):  # markdownify knows only the newer names
-        tag.name = "s"
+    for tag in page.find_all(["strike", *_MARKERS]):
+        if tag.name == "strike":  # markdownify knows only the newer names
+            tag.name = "s"
+        elif tag.find_parent(_CODE_TAGS) is not None:  # it writes no symbols there
+            tag.insert(0, _MARKERS[tag.name])
+            tag.append(_MARKERS[tag.name])
     return _BLANK_LINES.sub("\n\n", with_formatting(converter.convert_soup(page)))

@@ -1,0 +1,68 @@
+"""The text of a PDF has what was typed onto it, and the pages that cannot be read are named."""
+
+import pytest
+
+from tests.doubles.documents import SCAN, drawn_pdf, typed
+from tests.unit.tables.documents.reading import read
+from wsaios.kernel.errors import InputError
+from wsaios.tables.documents import pdf
+
+
+def widget(entries):
+    return f"<< /Subtype /Widget {entries} >>"
+
+
+@pytest.mark.parametrize(
+    "annotations, added",
+    [
+        (widget("/FT /Tx /T (f1) /TU (Name:) /V (Ann)"), "\nName: Ann"),
+        (widget("/FT /Tx /T (blank) /V ( )") + widget("/FT /Btn /T (box) /V /Off"), ""),
+        (widget("/FT /Sig /T (signed) /V << /Name (x) >>") + widget("/FT /Tx /F 2 /T (hidden) /V (x)"), ""),
+        (widget("/FT /Btn /T (agreed) /V /Yes"), "\nagreed: Yes"),
+        (widget("/FT /Ch /T (land) /V [(de) (fr)] /Opt [[(de) (Germany)] [(fr) (France)]]"), "\nland: Germany, France"),
+        (widget("/Parent 5 0 R") * 2, "\nsize: large"),
+        ("<< /Subtype /FreeText /Contents (Paid) >> << /Subtype /Link /Contents (x) >>", "\nPaid"),
+    ],
+)
+def test_filled_fields_follow_the_text_of_their_page(annotations, added):
+    group = "<< /FT /Btn /T (size) /V /1 /Opt [(small) (large)] >>"
+    document = read("a.pdf", drawn_pdf(typed("One"), typed("Two"), annotations=annotations, objects=(group,)))
+    assert (document.text, document.unread) == (f"One{added}\n\nTwo", "")
+
+
+def test_a_field_that_no_page_refers_to_is_read():
+    form = "/AcroForm << /Fields [5 0 R] >>"
+    data = drawn_pdf(typed("One"), objects=("<< /FT /Tx /T (name) /V (Ann) >>",), catalog=form)
+    assert read("a.pdf", data).text == "One\n\nname: Ann"
+
+
+@pytest.mark.parametrize(
+    "pages, unread",
+    [
+        ((SCAN, SCAN, typed("Typed"), SCAN + typed("Stamp")), "scanned pages 2-3, 5"),
+        (("q 30 0 0 10 0 0 cm /Form Do Q",), "scanned page 2"),
+        (("0 100 -300 0 300 0 cm BI /W 1 /H 1 /CS /G /BPC 8 ID x EI",), "scanned page 2"),
+        (("0 0 m 1 1 l f " * 2000,), "scanned page 2"),
+        ((typed("/g40/g81/g3/g12/g77"), typed("ab\x01\x02\x03\x04\x05")), "garbled pages 2-3"),
+        (("", "q 300 0 0 100 0 0 cm Q 20 0 0 20 0 0 cm /Picture Do", SCAN + typed("word " * 50)), ""),
+    ],
+    ids=["scans", "in a form", "inline", "outlines", "garbled", "blank, logo and background"],
+)
+def test_pages_without_readable_text_are_named(pages, unread):
+    document = read("a.pdf", drawn_pdf(typed("Cover"), *pages))
+    assert (document.unread, document.is_scan, document.failure) == (unread, bool(unread), "")
+
+
+def test_a_form_that_only_a_viewer_lays_out_is_named():
+    assert read("a.pdf", drawn_pdf(typed("Please wait"), catalog="/NeedsRendering true")).unread == "an XFA form"
+
+
+def test_a_damaged_field_does_not_cost_the_text():
+    document = read("a.pdf", drawn_pdf(typed("One"), annotations=widget("/F (x)")))
+    assert (document.text, document.unread) == ("One", "damaged page 1")
+
+
+def test_a_page_that_would_take_too_much_memory_is_refused(monkeypatch):
+    monkeypatch.setattr(pdf, "MAX_PAGE_BYTES", 100)
+    with pytest.raises(InputError, match="page 2 has more than"):
+        read("a.pdf", drawn_pdf(typed("One"), typed("x" * 100)))

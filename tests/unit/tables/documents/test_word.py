@@ -1,0 +1,162 @@
+"""The text of a Word document says what its pages say."""
+
+import pytest
+
+from tests.doubles.documents import word_file
+from tests.unit.tables.documents.reading import read
+from wsaios.kernel.errors import InputError
+from wsaios.tables.documents.word import package
+
+RAISED = '<w:vertAlign w:val="superscript"/>'
+LOWERED = '<w:vertAlign w:val="subscript"/>'
+STYLES = (
+    '<w:style w:styleId="Secret"><w:rPr><w:vanish/></w:rPr></w:style>'
+    '<w:style w:styleId="Remark"><w:basedOn w:val="Secret"/></w:style>'
+    '<w:style w:styleId="Loop"><w:basedOn w:val="Loop"/></w:style>'
+    '<w:style w:styleId="Clause"><w:pPr><w:numPr><w:numId w:val="1"/></w:numPr></w:pPr></w:style>'
+)
+
+
+def run(text, properties=""):
+    return f'<w:r><w:rPr>{properties}</w:rPr><w:t xml:space="preserve">{text}</w:t></w:r>'
+
+
+def paragraph(inner, properties=""):
+    return f"<w:p><w:pPr>{properties}</w:pPr>{inner}</w:p>"
+
+
+def symbol(font, code):
+    return f'<w:r><w:sym w:font="{font}" w:char="{code}"/></w:r>'
+
+
+def field(inner):
+    return f'<w:r><w:fldChar w:fldCharType="begin"><w:ffData>{inner}</w:ffData></w:fldChar></w:r>'
+
+
+def text_of(body, **parts):
+    return read("a.docx", word_file(body, styles=STYLES, **parts)).text
+
+
+@pytest.mark.parametrize(
+    "inner, text",
+    [
+        (run("10") + run("6", RAISED), "10^6"),
+        (run("10") + run("-", RAISED) + run("12", RAISED), "10^-12"),
+        (run("101") + run("2", LOWERED), "101_2"),
+        (run("3", RAISED) + run("40 cases"), "3 40 cases"),
+        (run("1") + run("st", RAISED) + run(" H") + run("2", LOWERED) + run("O"), "1st H2O"),
+        (run("3", "<w:strike/>") + run("0 ", "<w:dstrike/>") + run("60"), "~~30~~ 60"),
+        (run("30", '<w:strike w:val="0"/>'), "30"),
+        (run("a") + run("b", "<w:vanish/>") + run("c", '<w:rStyle w:val="Remark"/>'), "a"),
+        (run("a", '<w:rStyle w:val="Secret"/><w:vanish w:val="false"/>') + run("b", '<w:rStyle w:val="Loop"/>'), "ab"),
+        (symbol("Symbol", "F06D") + symbol("Symbol", "F0B3") + symbol("Symbol", "F0E5"), "μ≥∑"),
+        (run("5 ") + run("m", '<w:rFonts w:ascii="Symbol"/>') + run("g"), "5 μg"),
+        (symbol("Wingdings", "F0FE") + symbol("Wingdings", "F0A8"), "☑☐"),
+        (field('<w:checkBox><w:default w:val="0"/><w:checked/></w:checkBox>'), "☒"),
+        (field('<w:checkBox><w:default w:val="1"/><w:checked w:val="0"/></w:checkBox>'), "☐"),
+        (field('<w:ddList><w:result w:val="1"/><w:listEntry w:val="No"/><w:listEntry w:val="Yes"/></w:ddList>'), "Yes"),
+    ],
+    ids=lambda value: "" if "<" in value else value,
+)
+def test_formatting_that_changes_the_meaning_is_written_out(inner, text):
+    assert text_of(paragraph(inner)) == text
+
+
+def test_a_strict_document_is_read():
+    assert read("a.docx", word_file(paragraph(run("One")), strict=True)).text == "One"
+
+
+def level(depth, style, pattern, start=1):
+    settings = f'<w:start w:val="{start}"/><w:numFmt w:val="{style}"/><w:lvlText w:val="{pattern}"/>'
+    return f'<w:lvl w:ilvl="{depth}">{settings}</w:lvl>'
+
+
+def numbered(list_id, depth=0, mark=""):
+    place = f'<w:numPr><w:ilvl w:val="{depth}"/><w:numId w:val="{list_id}"/></w:numPr>'
+    return paragraph("" if mark else run("x"), f"{place}<w:rPr>{mark}</w:rPr>")
+
+
+def numbering(*levels):
+    restart = '<w:lvlOverride w:ilvl="0"><w:startOverride w:val="1"/></w:lvlOverride>'
+    lists = (
+        f'<w:num w:numId="{number}"><w:abstractNumId w:val="7"/>{override}</w:num>'
+        for number, override in enumerate(("", "", restart), 1)
+    )
+    return f'<w:abstractNum w:abstractNumId="7">{"".join(levels)}</w:abstractNum>{"".join(lists)}'
+
+
+def test_clauses_have_the_numbers_that_word_shows():
+    levels = numbering(level(0, "decimal", "%1.", 4), level(1, "decimal", "%1.%2"), level(2, "lowerLetter", "(%3)"))
+    body = numbered(1) + numbered(1, 1) + numbered(1, 2) + numbered(1, 1) + numbered(1, 2)
+    body += numbered(1, mark="<w:del/>") + paragraph(run("x"), '<w:pStyle w:val="Clause"/>')
+    body += numbered(2) + numbered(0) + numbered(3) + numbered(3)
+    labels = [line.removesuffix("x").strip() for line in text_of(body, numbering=levels).splitlines()]
+    assert labels == ["4.", "4.1", "(a)", "4.2", "(a)", "", "5.", "6.", "", "1.", "2."]
+
+
+@pytest.mark.parametrize(
+    "style, start, text",
+    [
+        ("upperRoman", 49, "XLIX x"),
+        ("upperLetter", 28, "BB x"),
+        ("chineseCounting", 21, "二十一 x"),
+        ("decimalZero", 7, "07 x"),
+        ("lowerLetter", 10**9, "1000000000 x"),
+        ("bullet", 1, "x"),
+    ],
+)
+def test_a_number_has_the_format_of_its_list(style, start, text):
+    assert text_of(numbered(1), numbering=numbering(level(0, style, "%1", start))) == text
+
+
+def test_cells_stay_in_their_columns_after_a_merged_one():
+    def row(*cells, before=0):
+        spans = (
+            f'<w:tc><w:tcPr><w:gridSpan w:val="{span}"/></w:tcPr>{paragraph(run(text))}</w:tc>' for text, span in cells
+        )
+        return f'<w:tr><w:trPr><w:gridBefore w:val="{before}"/></w:trPr>{"".join(spans)}</w:tr>'
+
+    rows = row(("Title", 4)) + row(("a", 2), ("b", 1), ("c", 1)) + row(("Sum", 3), ("9", 1)) + row(("b", 1), before=2)
+    assert text_of(f"<w:tbl>{rows}</w:tbl>").splitlines() == ["Title", "a | b | c", "Sum |  | 9", " | b"]
+
+
+def math(tag, **parts):
+    inner = "".join(f"<m:{name}>{xml if '<' in xml else term(xml)}</m:{name}>" for name, xml in parts.items())
+    return f"<m:{tag}>{inner}</m:{tag}>"
+
+
+def term(text):
+    return f"<m:r><m:t>{text}</m:t></m:r>"
+
+
+@pytest.mark.parametrize(
+    "formula, text",
+    [
+        (math("f", num="a+b", den="2"), "(a+b)/2"),
+        (term("3") + math("f", num="1", den="2"), "3(1/2)"),
+        (math("sSup", e=math("d", e="x-1"), sup="n+1"), "(x-1)^(n+1)"),
+        (math("sSub", e="x", sub="1") + term("2"), "x_1 2"),
+        (math("rad", e="x") + term("+") + math("rad", deg="3", e="y"), "√(x)+(y)^(1/3)"),
+        (math("nary", sub="0", sup="1", e="x"), "∫_0^1 x"),
+        (math("func", fName="sin", e=math("f", num="nx", den="L")), "sin((nx)/L)"),
+    ],
+    ids=lambda value: "" if "<" in value else value,
+)
+def test_a_formula_keeps_its_structure(formula, text):
+    assert text_of(paragraph(f"<m:oMath>{formula}</m:oMath>")) == text
+
+
+def test_what_has_no_text_is_named_unless_it_is_a_small_picture():
+    def picture(size):
+        graphic = "<w:graphic><w:graphicData><w:pic/></w:graphicData></w:graphic>"
+        return f'<w:r><w:inline><w:extent cx="{size}" cy="{size}"/>{graphic}</w:inline></w:r>'
+
+    inner = run("a") + picture(900_000) + picture(6_000_000) + "<w:r><w:chart/></w:r>" + symbol("Webdings", "F021")
+    document = read("a.docx", word_file(paragraph(inner)))
+    assert (document.text, document.unread) == ("a\ufffd", "1 chart and 1 large picture and 1 symbol")
+
+
+def test_a_document_with_too_many_tags_is_refused(monkeypatch):
+    monkeypatch.setattr(package, "MAX_NODES", 100)
+    with pytest.raises(InputError, match="tags and attributes"):
+        text_of("<w:p/>" * 100)
