@@ -51,7 +51,7 @@ def drawn_pdf(*pages: str, annotations: str = "", objects: tuple[str, ...] = (),
     form = "/Subtype /Form /Matrix [10 0 0 10 0 0] /Resources << /XObject << /Picture 3 0 R >> >>"
     bodies = [f"<< /Type /Catalog /Pages 2 0 R {catalog} >>", "", _stream("x", image), _stream("/Picture Do", form)]
     bodies += objects
-    kids = []
+    kids: list[str] = []
     for commands in pages:
         bodies.append(_stream(commands))
         resources = f"/Resources << {font} /XObject << /Picture 3 0 R /Form 4 0 R >> >>"

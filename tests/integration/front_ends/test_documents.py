@@ -69,7 +69,8 @@ def test_a_partly_scanned_pdf_that_is_too_large_to_attach_keeps_its_answer(provi
 
 
 def test_without_a_placeholder_the_text_follows_the_prompt(provider, scans):
-    wsaios.map("in", model="chat", prompt="Describe it.", attach_scans=True, quiet=True)
+    rows = wsaios.map("in", model="chat", prompt="Describe it.", attach_scans=True, quiet=True)
+    assert "prompt_warning" not in rows[0]
     texts = [request.body["messages"][-1]["content"] for request in provider.requests if not has_file(request)]
     assert (sorted(texts), len(provider.requests)) == (["Describe it.\n\none", "Describe it.\n\ntwo"], 5)
 

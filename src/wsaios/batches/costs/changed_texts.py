@@ -60,7 +60,7 @@ class ChangedTexts:
         columns = {folded(name): value for name, value in (stored or {}).items()}
         if (number := numbers.get(columns.get(PATH_COLUMN, ""))) is None:
             return
-        text = self._table.document(number).text
+        text = self._table.document_of(number).text
         is_refused = failed_unattached and not self._table.is_attached(number)
         earlier_text = "" if is_refused else columns.get(TEXT_COLUMN)
         if earlier_text is None:

@@ -58,7 +58,7 @@ class DocumentAttachments(Attachments):
             return super().attach(row, arguments, findings, with_names=with_names)
         if self._prompt_has_text:
             return arguments
-        text = self._table.document(row.number).text
+        text = self._table.document_of(row.number).text
         if "prompt" in arguments:
             return arguments | {"prompt": f"{arguments['prompt']}\n\n{text}"}
         return with_parts(arguments, [{"type": "text", "text": text}], self._table.name, row)

@@ -164,9 +164,7 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
                     raise
                 failure = error.reason
             else:
-                _note_blank(row, arguments, selection.prompts, findings)
-                if row.is_partial and findings is not None:
-                    findings.prompt_warnings[row.number] = PARTIAL_TEXT
+                _note_warning(row, arguments, selection, findings)
                 yield InputEntry(row.number, row.line, identity, arguments, columns, is_partial=row.is_partial)
                 continue
         if findings is not None:
@@ -221,6 +219,14 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
     if not count:
         raise InputError(selection.source, "", "the file has no data rows")
     return count
+
+
+def _note_warning(row: Row, arguments: dict[str, Any], selection: RowSelection, findings: Findings | None) -> None:
+    """Note a row's `prompt_warning`. With attachments, a document is sent even if the prompt has no placeholder."""
+    if row.is_partial and findings is not None:
+        findings.prompt_warnings[row.number] = PARTIAL_TEXT
+    elif selection.attachments is None or selection.kind != "documents":
+        _note_blank(row, arguments, selection.prompts, findings)
 
 
 def _note_blank(row: Row, arguments: dict[str, Any], prompts: Prompts | None, findings: Findings | None) -> None:

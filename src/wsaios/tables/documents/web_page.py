@@ -8,6 +8,8 @@ from wsaios.tables.documents.formatting import LOWERED, RAISED, with_formatting
 
 MAX_TAGS: Final = 1_000_000
 """Beautiful Soup takes about 600 bytes for each tag. A limit on bytes would refuse pages with embedded pictures."""
+MAX_ATTRIBUTES: Final = 2_000_000
+_ATTRIBUTE: Final = re.compile(r"\s[\w:-]{1,40}=")
 _MARKERS: Final = {"sup": RAISED, "sub": LOWERED}
 _CODE_TAGS: Final = ("pre", "code", "kbd", "samp")
 _CHARSET: Final = re.compile(rb"<(?:meta|\?xml)[^>]{0,200}(?:charset|encoding)\s*=[\s\"']*([\w-]+)", re.IGNORECASE)
@@ -22,9 +24,12 @@ def charset_of(page: bytes) -> str | None:
 
 
 def html_text(markup: str, name: str) -> str:
-    """Return the text of a page. Raises `InputError` if it has too many tags."""
+    """Return the text of a page. Raises `InputError` if it has too many tags or attributes."""
+    remedy = "split it, or save its table as CSV"
     if markup.count("<") > MAX_TAGS:
-        raise InputError(name, "", f"the page has more than {MAX_TAGS:,} tags; split it, or save its table as CSV")
+        raise InputError(name, "", f"the page has more than {MAX_TAGS:,} tags; {remedy}")
+    if markup.count("=") > MAX_ATTRIBUTES and sum(1 for _ in _ATTRIBUTE.finditer(markup)) > MAX_ATTRIBUTES:
+        raise InputError(name, "", f"the page has more than {MAX_ATTRIBUTES:,} attributes; {remedy}")
     import lxml  # noqa: F401, PLC0415 - without it, Beautiful Soup raises no import error
     from bs4 import BeautifulSoup  # noqa: PLC0415 - an extra
     from markdownify import MarkdownConverter  # noqa: PLC0415

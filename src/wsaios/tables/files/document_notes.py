@@ -63,7 +63,7 @@ class DocumentNotes:
         counts = Counter(map(suffix_of, names))
         if counts.total() > 1:
             parts = [f"{count:,} {suffix or 'without an extension'}" for suffix, count in counts.most_common()]
-            attached = f"; sending {self._attached:,} as attachments" if self._attached else ""
+            attached = f"; {self._attached:,} attached" if self._attached else ""
             yield f"{counts.total():,} documents: {file_list(parts)}{attached}"
 
     def _far_larger(self) -> Iterator[str]:

@@ -150,7 +150,7 @@ class DocumentTable(InputTable):
             return self._is_attachable_scan(index, self._texts.get(index))
         return self._use.attaches == "all" and self._texts.is_media(index)
 
-    def document(self, number: int) -> Document:
+    def document_of(self, number: int) -> Document:
         """Return the text that a row sends, and what it lacks. A file that is attached lacks nothing."""
         return self._document(number - 1, is_attached=self.is_attached(number))
 
@@ -159,7 +159,7 @@ class DocumentTable(InputTable):
         digest = hashlib.sha256()
         has_text = self._needs_text
         for number in numbers:
-            text = self.document(number).text
+            text = self.document_of(number).text
             digest.update(text.encode() + b"\0")
             has_text = has_text or bool(text)
         return digest.hexdigest() if has_text else None

@@ -7,6 +7,8 @@ import pytest
 from tests.unit.tables.documents.reading import read
 from wsaios.kernel.errors import InputError
 
+ALTERNATIVES = b"Content-Type: multipart/alternative; boundary=b\n\n"
+
 
 def with_photo():
     mail = EmailMessage()
@@ -40,11 +42,7 @@ def test_a_function_gets_the_file_as_it_is():
         ("Content-Type: text/plain; charset=windows-874\n\nไทย".encode("cp874"), "ไทย"),
         ("Content-Type: text/plain; charset=unknown-8bit\n\nGrüße".encode("cp1252"), "Grüße"),
         (b"Content-Type: text/html\nDate: soon\n\n<h1>One</h1>", "Date: soon\n\n# One"),
-        (
-            b"Content-Type: multipart/alternative; boundary=b\n\n--b\n\n \n"
-            b"--b\nContent-Type: text/html\n\n<p>One\n--b--",
-            "One",
-        ),
+        (ALTERNATIVES + b"--b\n\n \n--b\nContent-Type: text/html\n\n<p>One\n--b--", "One"),
     ],
     ids=["undeclared", "utf-16", "superset", "alias", "unknown", "only html", "blank plain text"],
 )

@@ -20,6 +20,7 @@ def test_raised_and_struck_out_digits_are_not_joined_to_a_number(markup, text):
     assert read("a.html", markup).text == text
 
 
-def test_a_page_with_more_than_a_million_tags_is_refused():
-    with pytest.raises(InputError, match="more than 1,000,000 tags"):
-        read("a.html", "<p>a" * 1_000_001)
+@pytest.mark.parametrize("piece, reason", [("<p>a", "1,000,000 tags"), (" a=1 b=2", "2,000,000 attributes")])
+def test_a_page_that_would_take_too_much_memory_is_refused(piece, reason):
+    with pytest.raises(InputError, match=f"more than {reason}"):
+        read("a.html", "<p" + piece * 1_000_001)
