@@ -124,6 +124,7 @@ class Wiring:
             max_model_bytes=settings.limits.model_bytes,
             now_us=self.clock.now_us,
             warn=self.log.warning,
+            logs_failures=not for_run,
         )
         self.state_watchers = StateWatchers(self._watcher_failed)
         self.remote: RemoteLanes | None = None
@@ -142,6 +143,7 @@ class Wiring:
             state_watchers=self.state_watchers,
         )
         self.engine.deliver_chunk = self.loop.chunks.deliver
+        self.loop.recorders.add(self.engine.failures)
         self.changes = Changes(self.loop.wake, self.clock.now_us)
         self.components = DefaultComponents(self.changes, self.state_watchers)
         self.reader = reader = CallThread("wsaios-reader")
@@ -232,6 +234,7 @@ class Wiring:
         self.service.reuse.stop()
         self.service.fits.stop()
         self.state_watchers.stop()
+        self.engine.failures.end_period()
         if self._tuned:
             self._tuned = False
             TUNING.leave()

@@ -47,8 +47,8 @@ _OWN_OPTIONS: Final = ("preemptible", "running", "rates", "learn", "schema")
 _HANDLER_OPTIONS: Final = (*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS, *_OWN_OPTIONS)
 
 
-class PluginHandlers(Struct, frozen=True):
-    """What plugins have registered, by name.
+class Registrations(Struct, frozen=True):
+    """What plugins or a program have registered, by name.
 
     Attributes:
         functions: Each function, with the keyword arguments of `Scheduler.add_handler`.
@@ -94,7 +94,7 @@ class Registry:
         self.handlers = Handlers()
         self.specs: dict[str, HandlerSpec] = {}
         self.schemas: dict[str, dict[str, Any] | None] = {}
-        self.from_plugins = PluginHandlers().functions
+        self.from_plugins = Registrations().functions
         self.models = Models(config, log, lambda: self._answers)
         self._on_change: Callable[[HandlerSpec], None] = lambda _: None
         self._answers: Records | None = None
@@ -169,11 +169,14 @@ class Registry:
     def add_from_plugin(self, name: str, overrides: Mapping[str, Any]) -> Handler:
         """Register a plugin's function with the plugin's options, apart from those that `overrides` has a value for."""
         function, own = self.from_plugins[name]
-        options = own | {option: value for option, value in overrides.items() if value}
-        keywords = {
-            keyword: options.pop(keyword) for keyword in ("lane", "batch_size", "max_wait_s") if keyword in options
-        }
-        return self.add_handler(name, function, options, **keywords)
+        given = {option: value for option, value in overrides.items() if value}
+        return self.add_with_options(name, function, own | given)
+
+    def add_with_options(self, name: str, function: Callable[..., Any], options: Mapping[str, Any]) -> Handler:
+        """Register a function, given all keyword arguments of `Scheduler.add_handler` in one mapping."""
+        others = dict(options)
+        keywords = {key: others.pop(key) for key in ("lane", "batch_size", "max_wait_s") if key in others}
+        return self.add_handler(name, function, others, **keywords)
 
     def _fingerprints(self, handler: Handler) -> tuple[str, ...]:
         if isinstance(handler.function, ServedModel):

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from wsaios.definitions.batch_options import changes_of
 from wsaios.definitions.calls import check_max_cost, check_name
+from wsaios.engines.invoke.unawaited import watched
 from wsaios.kernel.alert import AlertList
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.durable import SignalReceipt, TaskStep
@@ -45,6 +46,8 @@ class Operations(ABC):
     If its connection breaks, a client sends the request again, provided that this cannot apply it twice. If the client
     cannot find out whether a write took effect, it raises `Unacknowledged`.
     """
+
+    _watched_as = "client"
 
     @abstractmethod
     async def _send(self, request: Request[A], /) -> A:
@@ -119,6 +122,7 @@ class Operations(ABC):
         """Return the steps of a durable function in the order in which they started. Other tasks have none."""
         return await self._send(requests.TaskSteps(number_of(task_id)))
 
+    @watched
     async def signal_task(
         self, task_id: str, event: str, data: Any = None, *, idempotency_key: str | None = None
     ) -> SignalReceipt:
@@ -243,6 +247,7 @@ class Operations(ABC):
                 return replace(view, definition=await self._send(requests.BatchDefinitionOf(number)))
         return view
 
+    @watched
     async def update_batch(self, batch_id: str, /, **options: Any) -> None:
         """Change a batch's `max_cost`, `token_budget`, `hold`, `outage_timeout_s` or `on_stop`; None changes nothing.
 
@@ -255,6 +260,7 @@ class Operations(ABC):
         """
         await self._send(requests.BatchDefine(number_of(batch_id, "batch"), changes_of(options)))
 
+    @watched
     async def delete_batch(self, batch_id: str) -> BatchView:
         """Delete a finished batch with its rows, results and attachments, and return its last status.
 
@@ -271,6 +277,7 @@ class Operations(ABC):
         view: BatchView = await self._wait(requests.BatchEnd(number_of(batch_id, "batch")), timeout_s)
         return view
 
+    @watched
     async def cancel(self, target: str, *, reason: str = "") -> str | int:
         """Cancel a task, a batch, a run, ``"lane:NAME"`` or ``"all"``.
 
@@ -283,6 +290,7 @@ class Operations(ABC):
         """
         return await self._send(requests.ActOn("cancel", scope_of(target), reason))
 
+    @watched
     async def pause(self, target: str, *, reason: str = "") -> str | int:
         """Pause a task, a batch, a run, ``"lane:NAME"`` or ``"all"``.
 
@@ -293,10 +301,12 @@ class Operations(ABC):
         """
         return await self._send(requests.ActOn("pause", scope_of(target), reason))
 
+    @watched
     async def resume(self, target: str) -> str | int:
         """Undo a `pause` of the same target; the return value is as for `pause`."""
         return await self._send(requests.ActOn("resume", scope_of(target), ""))
 
+    @watched
     async def replay(self, target: str, *, from_step: str | None = None) -> str | int:
         """Run failed or lost tasks again: one task, or those of a batch, ``"lane:NAME"`` or ``"all"``.
 
@@ -329,6 +339,7 @@ class Operations(ABC):
         """
         return await self._send(requests.OrderBy(policy, fair_share))
 
+    @watched
     async def limit(self, *limits: Limit) -> list[LimitView]:
         """Store these limits, and return all limits with their current usage.
 
@@ -413,6 +424,7 @@ class Operations(ABC):
         """Return the current status of a run."""
         return await self._send(requests.RunStatus(number_of(run_id, "run")))
 
+    @watched
     async def update_run(self, run_id: str | Handle, /, *, max_cost: float) -> None:
         """Change a run's `max_cost`. If the run has paused at that cap and now has room, it continues.
 
@@ -445,6 +457,7 @@ class Operations(ABC):
         cursor = number_of(before, "run") if before else 0
         return await self._send(requests.ListRuns(list(states), cursor, limit, tenant or "", workflow or ""))
 
+    @watched
     async def signal(
         self, event: str = "", data: Any = None, *, run: str | Handle | None = None, step: str = ""
     ) -> int:
@@ -458,6 +471,7 @@ class Operations(ABC):
         number = 0 if run is None else number_of(run, "run")
         return await self._send(requests.SignalOn(event, checked(data, "data"), number, step))
 
+    @watched
     async def retry(self, run_id: str | Handle, *, from_step: str | None = None, latest: bool = False) -> str:
         """Run the failed steps of a finished run again, as `Run.retry` does."""
         scope = Scope("run", number_of(run_id, "run"), from_step or "")
@@ -470,6 +484,7 @@ class Operations(ABC):
         """
         return await self._send(requests.GoalCycles(goal, before or 0, limit))
 
+    @watched
     async def emit(self, name: str, data: object = None) -> str:
         """Send an event to all current triggers and waiting steps, and return its id.
 

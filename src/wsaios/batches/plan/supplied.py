@@ -12,7 +12,7 @@ from wsaios.batches.rows.reader import RowAttachments
 from wsaios.config.file import Config
 from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InputError
-from wsaios.registry.registry import PluginHandlers, Registry
+from wsaios.registry.registry import Registrations, Registry
 from wsaios.tables.content import Content, OnBytes
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.rows import Row
@@ -134,7 +134,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
     functions: Mapping[str, Callable[..., Any]] = {}
     config: Config | None = None
     revisions: Mapping[str, str] = {}
-    plugins: Callable[[Config], PluginHandlers] = lambda _: PluginHandlers()
+    plugins: Callable[[Config], Registrations] = lambda _: Registrations()
     writes_file: bool = False
     registry: Registry | None = None
     attachments: RowAttachments | None = None

@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, Protocol, TypeVar, cast
 
 import msgspec
 
+from wsaios.engines.invoke.blocking_context import BlockingContext
 from wsaios.engines.invoke.call_log import LoggingCall, recording_logger
 from wsaios.engines.invoke.failures import shortened
 from wsaios.engines.invoke.owner import NO_OWNER, Owner
+from wsaios.engines.invoke.unawaited import watched
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
@@ -80,6 +82,7 @@ class Context:
         "_used",
         "_writer",
     )
+    _watched_as = "context"
 
     def __init__(
         self,
@@ -182,6 +185,7 @@ class Context:
     @overload
     async def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
 
+    @watched
     async def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Run a function as the step `name`, and return its result once that is stored in the ledger.
 
@@ -200,6 +204,7 @@ class Context:
         """
         return await self._steps().step(name, function, args, kwargs)
 
+    @watched
     async def call(
         self,
         name: str,
@@ -223,6 +228,7 @@ class Context:
         """
         return await self._steps().call(name, handler, arguments, result_type, options)
 
+    @watched
     async def call_many(
         self,
         name: str,
@@ -242,6 +248,7 @@ class Context:
         """
         return await self._steps().call_many(name, handler, rows, result_type, options)
 
+    @watched
     async def sleep(self, name: str, seconds: float) -> None:
         """Sleep for `seconds`, as the step `name`.
 
@@ -249,6 +256,7 @@ class Context:
         """
         await self._steps().sleep(name, seconds)
 
+    @watched
     async def wait_for(
         self, event: str, *, timeout_s: float | None = None, show: object = None, result_type: Any = Any
     ) -> Any:
@@ -285,6 +293,15 @@ class Context:
             if hasattr(self._call, "journal"):
                 self._call.journal = self._journal
         return self._journal
+
+    @property
+    def blocking(self) -> BlockingContext:
+        """The methods `step`, `call`, `call_many`, `sleep` and `wait_for` for a plain handler, which cannot await.
+
+        They take the same arguments, and block until they have the result. The function of a step runs in the handler's
+        own thread. On an event loop they raise `NotPossible`.
+        """
+        return BlockingContext(self, lambda: self._call.cancelled)
 
     @property
     def state(self) -> StateAccess:

@@ -102,7 +102,7 @@ def _response(error: Any) -> str:
 
 
 def _traceback(error: BaseException) -> str:
-    frames = _user_frames(error.__traceback__)
+    frames = user_frames(error.__traceback__)
     if frames is None:
         return ""
     try:
@@ -115,7 +115,8 @@ def _traceback(error: BaseException) -> str:
     return "…" + text[1 - MAX_TRACEBACK_CHARS :]
 
 
-def _user_frames(frames: TracebackType | None) -> TracebackType | None:
+def user_frames(frames: TracebackType | None) -> TracebackType | None:
+    """Return a traceback without the frames of the engine at its start."""
     while frames is not None and frames.tb_frame.f_code.co_filename.startswith(_OWN):
         frames = frames.tb_next
     return frames

@@ -166,6 +166,7 @@ class CoroutineLane:
             if run.overdue:
                 # The timeout may have ended only the wait for the steps beside one that failed.
                 ended[0].failed_steps = raised(run.attempts, error)[0].failed_steps
+            self._tracker.failures.raised(run, error, ended[0])
             close_broken_connections()
         self._finish(run, ended)
 

@@ -11,6 +11,7 @@ from typing import Final, Literal
 from wsaios.config.secrets import add_environment
 from wsaios.engines.gpus import GPU, MAX_GPUS
 from wsaios.engines.invoke.execution import Execution, Lane
+from wsaios.engines.invoke.failure_log import FailureLog
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.outcomes import failed
 from wsaios.engines.invoke.owner import NO_OWNER, OWNER, Owner
@@ -53,9 +54,11 @@ class LocalEngine:
         max_stuck: How many timed-out threads each lane replaces at most; None means as many as it has slots.
         grace_s: How long a timed-out coroutine may run before it counts as stuck, how long a timed-out or cancelled
             function may run before its worker process is killed, and how long `stop` waits.
+        logs_failures: False for the engine of a ``batch run`` or a `map`, which report failures in their own way.
 
     Attributes:
         connect: Returns, at every `start`, the `Owner` that answers the requests of calls.
+        failures: Logs the tasks that fail for good.
     """
 
     name = "local"
@@ -71,6 +74,7 @@ class LocalEngine:
         grace_s: float = 1.0,
         now_us: Callable[[], int] = utc_us,
         warn: Warn = silent,
+        logs_failures: bool = True,
     ) -> None:
         self._handlers = handlers
         self._specs = lanes
@@ -84,6 +88,7 @@ class LocalEngine:
         self.connect: Callable[[Tracker], Owner] = lambda _: NO_OWNER
         self.deliver_chunk: Callable[[Chunk], None] | None = None
         """Passes a chunk to a caller in this process. Without it, as on a worker, chunks are reported to the sink."""
+        self.failures = FailureLog(enabled=logs_failures)
         self._tracker: Tracker | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
         self._threads: dict[str, ThreadLane] = {}
@@ -95,7 +100,7 @@ class LocalEngine:
         await self.stop()
         add_environment()
         capture_records()
-        self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn)
+        self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn, self.failures)
         tracker.owner = self.connect(tracker)
         tracker.send_chunk = self.deliver_chunk or tracker.send_chunk
         base = contextvars.copy_context()
@@ -232,6 +237,7 @@ class LocalEngine:
             run.cancelled = True
         for lane in lanes:
             await lane.stop(self._grace_s)
+        self.failures.end_period()
 
     def _all_lanes(self) -> list[CoroutineLane | ThreadLane | ProcessLane]:
         return [*self._lanes.values(), *self._threads.values()]

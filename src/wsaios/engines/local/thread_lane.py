@@ -12,6 +12,7 @@ from wsaios.engines.invoke.batch_call import BatchCall
 from wsaios.engines.invoke.django_connections import close_old_connections, release_connections
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import raised, returned, stopped
+from wsaios.engines.invoke.unawaited import call_plain
 from wsaios.engines.local.forks import ForkGuard
 from wsaios.engines.local.prefetch import PrefetchEstimator
 from wsaios.engines.local.returned_coroutine import run_on_loop
@@ -219,12 +220,14 @@ class ThreadLane:
         try:
             close_old_connections()
             with self._fork_guard:
-                value = context.run(run.handler.function, **self._arguments.of(run))
+                value = context.run(call_plain, run.handler.function, (), self._arguments.of(run))
             if type(value) is CoroutineType:
                 value = run_on_loop(value, run, self._tracker.loop, context)
             return [returned(run.attempts[0], value, self._writer)]
         except BaseException as error:  # noqa: BLE001  # a handler's SystemExit must end its attempt, not the thread
-            return raised(run.attempts, error)
+            ended = raised(run.attempts, error)
+            context.run(self._tracker.failures.raised, run, error, ended[0])
+            return ended
 
     def _batch(self, run: Execution) -> list[Ended]:
         call = BatchCall(run, self._writer)
@@ -237,7 +240,7 @@ class ThreadLane:
             try:
                 close_old_connections()
                 with self._fork_guard:
-                    results = context.run(run.handler.function, rows, **self._arguments.context(run, part))
+                    results = context.run(call_plain, run.handler.function, (rows,), self._arguments.context(run, part))
                 if type(results) is CoroutineType:
                     results = run_on_loop(results, run, self._tracker.loop, context)
                 call.returned(part, results)

@@ -8,6 +8,7 @@ from typing import Any, Final, TypeVar
 from wsaios.engines.invoke.call_log import redacted_lines
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.execution import Execution, Key, Lane
+from wsaios.engines.invoke.failure_log import FailureLog
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.outcomes import stopped
@@ -52,10 +53,11 @@ LOG_INTERVAL_S: Final = 1.0
 class Tracker:
     """Registers every call of an engine and batches its reports to the sink. Use it only on the event loop."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, sink: OutcomeSink, warn: Warn = silent) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, sink: OutcomeSink, warn: Warn, failures: FailureLog) -> None:
         self.loop = loop
         self.warn = warn
         self.owner: Owner = NO_OWNER
+        self.failures = failures
         self.draining = 0
         self.send_chunk: Callable[[Chunk], None] = lambda chunk: self.report([chunk])
         self.before_flush: list[Callable[[], None]] = []

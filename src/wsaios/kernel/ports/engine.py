@@ -27,6 +27,7 @@ class Attempt(msgspec.Struct, gc=False):
     GPUs that its lane or its worker has reserved for it. `cleans` is the id of the cancelled durable function
     whose clean-up this task runs, or 0. If it is `fresh`, a model's cache must not answer it. A probe repeats
     the request of a row that has since passed `later_stages` stages, whose results its payload must leave out.
+    `last` says that the task has no attempt after this one. It is not set for the rows of a batch.
     """
 
     task: int
@@ -42,6 +43,7 @@ class Attempt(msgspec.Struct, gc=False):
     cleans: int = 0
     fresh: bool = False
     later_stages: int = 0
+    last: bool = False
 
 
 class Work(msgspec.Struct, gc=False):
@@ -148,6 +150,7 @@ class Ended(msgspec.Struct, gc=False):
         thinking: What a model wrote before its answer.
         failed_steps: The steps of a durable function whose exceptions ended the attempt.
         origin: Where a model's answer came from.
+        logged: The engine has logged that the task failed, so the scheduler need not.
     """
 
     task: int
@@ -165,6 +168,7 @@ class Ended(msgspec.Struct, gc=False):
     thinking: str = ""
     failed_steps: tuple[str, ...] = ()
     origin: Origin | None = None
+    logged: bool = False
 
 
 class Freed(msgspec.Struct):

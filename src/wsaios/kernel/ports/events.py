@@ -20,7 +20,7 @@ from wsaios.kernel.ports.workers import Sharing
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.run import NewRun, Run, StoredDefinition
-from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Outcome, Shard
+from wsaios.kernel.task import Batch, Failure, HandlerSpec, LaneSpec, NewTask, Outcome, Shard
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb
 from wsaios.kernel.usage import Cap
 
@@ -481,6 +481,8 @@ class Effects(msgspec.Struct):
         definitions: The definitions that render the payloads in `works`, by batch.
         look_ups: The look-ups in the index of answers to start.
         fits: The classifiers to fit.
+        logged: The tasks whose failure an engine has logged.
+        aborted: The tasks, other than rows, that will run again after a timeout or the loss of their worker.
     """
 
     commit: Commit
@@ -504,3 +506,5 @@ class Effects(msgspec.Struct):
     definitions: dict[int, BatchDefinition] = {}
     look_ups: list[LookUp] = []
     fits: list[Fit] = []
+    logged: set[int] = set()
+    aborted: list[tuple[int, Shard, Failure]] = []

@@ -7,6 +7,7 @@ import threading
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, TypeVar
 
+from wsaios.engines.invoke.unawaited import watch
 from wsaios.kernel.errors import NotPossible
 
 T = TypeVar("T")
@@ -104,7 +105,9 @@ def on_scheduler_loop(
         # Nearly all calls come from the scheduler's loop; spare them the cost of a wrapper coroutine.
         if self.home.is_current():
             return method(self, *arguments, **options)
-        return call_on_loop(self, *arguments, **options)
+        coroutine = call_on_loop(self, *arguments, **options)
+        watch(coroutine, "scheduler", method.__name__)
+        return coroutine
 
     async def call_on_loop(self: S, /, *arguments: P.args, **options: P.kwargs) -> T:
         loop = self.home.other_loop()

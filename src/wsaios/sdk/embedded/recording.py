@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from wsaios.config.file import Config
-from wsaios.registry.registry import PluginHandlers
+from wsaios.registry.registry import Registrations
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 
 
@@ -12,7 +12,7 @@ class RecordingScheduler(Scheduler):
     """The scheduler that plugins are given. It is never started."""
 
     def __init__(self, config: Config) -> None:
-        self.recorded = PluginHandlers()
+        self.recorded = Registrations()
         super().__init__("sqlite:///:memory:", config=config.file)
 
     def add_handler(self, name: str, function: Callable[..., Any], **options: Any) -> None:

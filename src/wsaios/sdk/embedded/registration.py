@@ -1,6 +1,6 @@
 """Register handlers and models with a scheduler."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from wsaios.definitions.calls import (
@@ -9,8 +9,9 @@ from wsaios.definitions.calls import (
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.inference.serving.registry import declaration
 from wsaios.kernel.errors import InvalidInput
-from wsaios.registry.registry import Registry
+from wsaios.registry.registry import Registrations, Registry
 from wsaios.sdk.embedded.interactive import is_interactive
+from wsaios.sdk.function_calls import Registered, remember
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -19,6 +20,8 @@ class Registration:
     """Provides `handler`, `add_handler` and `add_model` for `Scheduler`."""
 
     _registry: Registry
+    _added: Registrations
+    """What these methods have registered, so that a test can register it again."""
 
     def handler(
         self,
@@ -78,7 +81,9 @@ class Registration:
         **options: Any,
     ) -> None:
         """Register a function as a handler without using a decorator; the arguments are those of `handler`."""
-        self._registry.add_handler(name, function, options, lane=lane, batch_size=batch_size, max_wait_s=max_wait_s)
+        options |= {"lane": lane, "batch_size": batch_size, "max_wait_s": max_wait_s}
+        remember(self._registry.add_with_options(name, function, options))
+        self._added.functions[name] = (function, options)
 
     def add_model(self, name: str, backend: object = None, **options: Any) -> None:
         """Register a model as the handler ``model/NAME``. It is loaded for its first task, and unloaded by `stop`.
@@ -110,5 +115,10 @@ class Registration:
         """
         if not isinstance(options.get("schema"), str | None):  # a string names a file
             options["schema"] = answer_schema(options["schema"])
-        declared = declaration(check_name("name", name), backend, options)
-        self._registry.add_model(name, *declared, replaces=is_interactive())
+        config, source = declaration(check_name("name", name), backend, options)
+        self._registry.add_model(name, config, source, replaces=is_interactive())
+        self._added.models[name] = config
+        self._added.sources[name] = source
+
+    def _registrations_of(self, function: Callable[..., Any]) -> Iterable[Registered]:
+        return [Registered.of(handler) for handler in self._registry.handlers if handler.function == function]

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
@@ -36,7 +36,7 @@ from wsaios.registry.builtin_handlers import BuiltinHandlers
 from wsaios.registry.handler_info import describe
 from wsaios.registry.plugins.loading import Plugins
 from wsaios.registry.provider_batches import connect_provider_batches
-from wsaios.registry.registry import Registry
+from wsaios.registry.registry import Registrations, Registry
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, Request, TimedWait, TriggerAct
@@ -49,6 +49,7 @@ from wsaios.scheduler.service.service import Importers
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.embedded.actions import Actions
 from wsaios.sdk.embedded.arguments import chosen_settings
+from wsaios.sdk.embedded.blocking_scheduler import BlockingScheduler
 from wsaios.sdk.embedded.folder_watcher import FolderWatcher, WatchedFile
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
 from wsaios.sdk.embedded.loop_binding import LoopBinding, iterate_on_loop, on_scheduler_loop
@@ -61,6 +62,7 @@ from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_s
 from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.embedded.view import Role, SchedulerView
+from wsaios.sdk.function_calls import FunctionCalls
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
@@ -89,7 +91,9 @@ _HANDLER_WAIT_S: Final = 1.0
 """If a handler runs this long after a task that it created called stop or drain, assume that it awaits that call."""
 
 
-class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
+class Scheduler(
+    LifecycleMixin, Registration, TriggerDeclarations, Operations, FunctionCalls[Coroutine[Any, Any, Task]]
+):
     """A durable scheduler that stores work in a ledger and runs it in this process.
 
     Use it as ``async with Scheduler("sqlite:///work.db") as scheduler:``, or call `start` and `stop`. One scheduler
@@ -113,6 +117,8 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         InvalidInput: names the invalid setting.
     """
 
+    _watched_as = "scheduler"
+
     def __init__(
         self,
         ledger: str | None = None,
@@ -126,10 +132,15 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
         config: str | Path | None = None,
         standby: bool | None = None,
     ) -> None:
-        super().__init__()
-        self.url = ledger_url(ledger)
         chosen = chosen_settings(settings, lanes, limits, grace_s, policy, fair_share)
-        configured = read_config(config, Path.cwd())
+        self._assemble(ledger_url(ledger), chosen, read_config(config, Path.cwd()), standby=standby)
+
+    def _assemble(self, url: str, chosen: Settings, configured: Config, *, standby: bool | None) -> None:
+        """Create all parts, for this ledger. `wsaios.testing` calls it again, for a temporary one."""
+        super().__init__()
+        self.url = url
+        self._given = (chosen, configured)
+        self._added = Registrations()
         chosen = msgspec.structs.replace(chosen, lanes=local_lanes(configured.lanes, chosen.lanes))
         log = StderrLog()
         local = {} if chosen.only_client else lanes_of(chosen)
@@ -501,6 +512,21 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations):
             await self._keep_with_caller("task", options)
             await self._service.subtask_replay.after_submit(number, options)
         return Task(self, number)
+
+    def _submit_call(
+        self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]
+    ) -> Coroutine[Any, Any, Task]:
+        return self.submit(name, arguments, **options)
+
+    @property
+    def blocking(self) -> BlockingScheduler:
+        """The operations of this scheduler for plain handlers, and for other threads that cannot await.
+
+        It has `submit`, `enqueue`, `with_options`, `submit_many`, `run_workflow`, `result`, `map`, `publish`,
+        `triggers` and the shared operations, except `lock`. They block until they have the result, and so do the
+        methods of the handles that they return. On an event loop they raise `NotPossible`.
+        """
+        return BlockingScheduler(self)
 
     async def _keep_with_caller(self, kind: Subtask, options: Mapping[str, Any]) -> None:
         """If a handler has submitted work with an idempotency key, keep both as long as the handler's task."""

@@ -7,12 +7,13 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iter
 from concurrent.futures import CancelledError
 from contextlib import suppress
 from functools import wraps
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.registry.event_loop import loop_factory
 from wsaios.scheduler.api.component_clients import RelationsClient
 from wsaios.sdk.handles import Batch, Run, Task
+from wsaios.sdk.remote.gevent_loop import GreenletLoop, is_patched
 from wsaios.sdk.triggers import Triggers
 from wsaios.system import signals
 
@@ -20,6 +21,13 @@ P = ParamSpec("P")
 R = TypeVar("R")
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
+
+
+class Runner(Protocol):
+    """Runs awaitables for blocking code."""
+
+    def run(self, awaitable: Awaitable[R]) -> R:
+        """Block until the awaitable completes, and return its result."""
 
 
 class _ProcessLoop:
@@ -93,6 +101,16 @@ class LoopThread:
             loop.call_soon_threadsafe(loop.stop)
             thread.join()
 
+    def restart(self, prepare: Callable[[], None]) -> None:
+        """If the loop was stopped, call `prepare`, and have the next call start a new loop."""
+        current = self._current
+        with current.lock:
+            if self._stopped:
+                prepare()
+                current.loop = None
+                current.thread = None
+                self._stopped = False
+
     @property
     def _current(self) -> _ProcessLoop:
         process = os.getpid()
@@ -104,7 +122,8 @@ class LoopThread:
             if self._stopped:
                 raise _closed()
             if current.loop is None:
-                current.loop = self._new_loop()
+                # gevent may have patched the process after this object was created.
+                current.loop = GreenletLoop() if is_patched() else self._new_loop()
                 current.thread = threading.Thread(
                     target=_serve, args=(current.loop,), name="wsaios-client", daemon=True
                 )
@@ -157,12 +176,12 @@ class _Call(Generic[R]):
 class Blocking(Generic[T_co]):
     """Base class for blocking wrappers around an async object."""
 
-    def __init__(self, inner: T_co, loop_thread: LoopThread | None = None) -> None:
+    def __init__(self, inner: T_co, runner: Runner) -> None:
         self._inner = inner
-        self._loop_thread = loop_thread or LoopThread()
+        self._runner = runner
 
     def _wait(self, awaitable: Awaitable[R]) -> R:
-        return self._loop_thread.run(awaitable)
+        return self._runner.run(awaitable)
 
 
 def blocking(method: Callable[Concatenate[T, P], Awaitable[R]]) -> Callable[Concatenate[Blocking[T], P], R]:
@@ -230,10 +249,10 @@ class BlockingBatch(Blocking[Batch]):
         return len(self._inner)
 
     def __iter__(self) -> Iterator[BlockingTask]:
-        return (BlockingTask(task, self._loop_thread) for task in self._inner)
+        return (BlockingTask(task, self._runner) for task in self._inner)
 
     def __getitem__(self, index: int) -> BlockingTask:
-        return BlockingTask(self._inner[index], self._loop_thread)
+        return BlockingTask(self._inner[index], self._runner)
 
     status = blocking(Batch.status)
     wait = blocking(Batch.wait)
@@ -275,13 +294,13 @@ def _closed() -> InvalidInput:
 
 
 def _serve(loop: asyncio.AbstractEventLoop) -> None:
-    asyncio.set_event_loop(loop)
     try:
         loop.run_forever()
         waiting = asyncio.all_tasks(loop)
         for task in waiting:
             task.cancel()
-        loop.run_until_complete(asyncio.gather(*waiting, return_exceptions=True))
+        if waiting:
+            loop.run_until_complete(asyncio.gather(*waiting, return_exceptions=True))
         loop.run_until_complete(loop.shutdown_asyncgens())
     finally:
         loop.close()

@@ -160,6 +160,8 @@ class _CallTransport:
 class CallClient(AsyncClient):
     """An `AsyncClient` for whichever call uses it, on any event loop."""
 
+    _watched_as = "scheduler"
+
     def __init__(self) -> None:
         self._own: Any = _CallTransport()
         # The owner applies its own limits.

@@ -8,6 +8,7 @@ from collections.abc import (
     AsyncIterable,
     AsyncIterator,
     Callable,
+    Coroutine,
     Iterable,
     Iterator,
     Mapping,
@@ -23,6 +24,7 @@ import msgspec
 from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.definitions.calls import TaskBuilder, check_name
+from wsaios.engines.invoke.unawaited import watched
 from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.component_calls import StateAccess
@@ -32,20 +34,23 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.service.timeouts import wait_with_timeout
+from wsaios.sdk.function_calls import FunctionCalls
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.blocking import (
-    Blocking,
     BlockingBatch,
     BlockingRelations,
     BlockingRun,
     BlockingTask,
     BlockingTriggers,
+    LoopThread,
     blocking,
 )
+from wsaios.sdk.remote.blocking_operations import BlockingOperations
 from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.remote.owner_lookup import live_owner
+from wsaios.sdk.remote.redirection import ledger_in_use
 from wsaios.sdk.triggers import Triggers
 from wsaios.sdk.workflow_loader import Definition, name_in, plan_from
 from wsaios.transport.connect import OpenUpload, Transport, open_upload, transport_for
@@ -60,11 +65,12 @@ _MARGIN_BYTES: Final = 1 << 16
 _PAUSE_S: Final = 10.0
 
 
-class AsyncClient(Operations):
+class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
     """Submits, awaits, inspects and controls the work in a ledger from another process.
 
     Use it as ``async with AsyncClient("sqlite:///work.db") as client:``, or close it with `aclose`. Any number of
-    asyncio tasks on one event loop can share a client; a forked process gets its own connection.
+    asyncio tasks on one event loop can share a client; a forked process gets its own connection. A closed client opens
+    again when it enters another ``async with`` block, also on another event loop.
 
     On SQLite, requests go to the running scheduler's socket. If no scheduler is running, the client reads the ledger
     directly, and to write, it becomes the ledger's owner for one commit. On PostgreSQL, requests go through the
@@ -86,8 +92,9 @@ class AsyncClient(Operations):
         self, ledger: str | Sequence[str] | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None
     ) -> None:
         self.url = ledger_url(_joined(ledger))
-        self._connect: Callable[[], Transport] = lambda: transport_for(self.url, retry_s, api_key)
-        self._transports = {os.getpid(): self._connect()}
+        self._connect: Callable[[str], Transport] = lambda url: transport_for(url, retry_s, api_key)
+        self._transports = {(os.getpid(), self.url): self._connect(self.url)}
+        self._closed = False
         self._loops: dict[int, asyncio.AbstractEventLoop] = {}
         self._tokens = count(1)
         self._calls = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
@@ -97,6 +104,8 @@ class AsyncClient(Operations):
         self.relations = RelationsClient(self.asked)
 
     async def __aenter__(self) -> Self:
+        if self._closed:
+            self._start_anew()
         return self
 
     async def __aexit__(
@@ -116,8 +125,16 @@ class AsyncClient(Operations):
     def _transport_of(self, process: int) -> Transport:
         # Two processes that share a connection or a session name would receive each other's answers. The parent's
         # transport is left untouched, because closing it here would break it in the parent.
-        transport = self._transports.get(process)
-        return transport if transport is not None else self._transports.setdefault(process, self._connect())
+        url = ledger_in_use(self.url)
+        transport = self._transports.get((process, url))
+        return transport if transport is not None else self._transports.setdefault((process, url), self._connect(url))
+
+    def _start_anew(self) -> None:
+        """Forget this process's transports and event loop. The next request opens a new connection."""
+        process = os.getpid()
+        self._transports = {key: transport for key, transport in self._transports.items() if key[0] != process}
+        self._loops.pop(process, None)
+        self._closed = False
 
     def _expect_owner(self) -> None:
         """Keep waiting when no scheduler is running, because one will take over."""
@@ -130,11 +147,16 @@ class AsyncClient(Operations):
         loop = self._loops.get(process)
         if loop is not None and loop.is_closed():
             # The old transport belongs to the closed loop and cannot be closed from here.
-            self._transports[process] = self._connect()
-            del self._loops[process]
-        await self._transport.close()
+            self._start_anew()
+        current = self._transport
+        self._closed = True
+        await current.close()
+        for (owner, _), transport in list(self._transports.items()):
+            if owner == process and transport is not current:
+                await transport.close()
         self._loops.pop(process, None)
 
+    @watched
     async def submit(self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Any) -> Task:
         """Submit one task, which is durable when this returns. Options are those of `Scheduler.submit`.
 
@@ -150,6 +172,12 @@ class AsyncClient(Operations):
         request = requests.SubmitOne(check_name("handler", handler), data, plain(options), self._token())
         return Task(self, await self._transport.ask(request))
 
+    def _submit_call(
+        self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]
+    ) -> Coroutine[Any, Any, Task]:
+        return self.submit(name, arguments, **options)
+
+    @watched
     async def submit_many(
         self, handler: str, rows: Rows, /, *, keep: bool = False, name: str | None = None, **options: Any
     ) -> Batch:
@@ -252,6 +280,7 @@ class AsyncClient(Operations):
         data: bytes = await self._wait(requests.ResultOf(task_number(task_id)), timeout_s)
         return msgspec.json.decode(data)
 
+    @watched
     async def run_workflow(
         self,
         definition: Definition,
@@ -287,7 +316,8 @@ class AsyncClient(Operations):
 
     def _with_silent_owner(self, why: Why) -> Why:
         """Correct an explanation that says there is no owner, if there is one that did not answer."""
-        holder = live_owner(self.url) if why.cause == "no_scheduler" and not is_service(self.url) else None
+        url = ledger_in_use(self.url)
+        holder = live_owner(url) if why.cause == "no_scheduler" and not is_service(url) else None
         if holder is None:
             return why
         owned = f"{holder.described()} owns this ledger but is not responding"
@@ -334,23 +364,26 @@ def _subject(request: requests.TimedWait) -> str:
     return encode(request.batch, "batch") if isinstance(request, requests.BatchEnd) else encode(request.run, "run")
 
 
-class Client(Blocking[AsyncClient]):
+class Client(BlockingOperations[AsyncClient], FunctionCalls[BlockingTask]):
     """A blocking `AsyncClient` for programs without an event loop, with the same arguments and operations.
 
     Use it as ``with Client("sqlite:///work.db") as client:``, or close it with `close`. Threads and forked processes
-    can share one client.
+    can share one client, and so can the greenlets of gevent. A closed client opens again when it enters another
+    ``with`` block.
     """
 
     def __init__(
         self, ledger: str | Sequence[str] | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None
     ) -> None:
-        super().__init__(AsyncClient(ledger, retry_s=retry_s, api_key=api_key))
+        self._loop_thread = LoopThread()
+        super().__init__(AsyncClient(ledger, retry_s=retry_s, api_key=api_key), self._loop_thread)
         self.state = StateAccess(lambda call: self._wait(self._inner.asked(requests.CallComponent(call))))
         self.relations = BlockingRelations(self._inner.relations, self._loop_thread)
         self.triggers = BlockingTriggers(self._inner.triggers, self._loop_thread)
         self.goals = BlockingGoals(self._inner.goals, self._loop_thread)
 
     def __enter__(self) -> Self:
+        self._loop_thread.restart(self._inner._start_anew)  # noqa: SLF001  # `__aenter__` would start the thread
         return self
 
     def __exit__(
@@ -365,6 +398,9 @@ class Client(Blocking[AsyncClient]):
     def submit(self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Any) -> BlockingTask:
         """Submit one task, which is durable when this returns; see `AsyncClient.submit`."""
         return BlockingTask(self._wait(self._inner.submit(handler, arguments, **options)), self._loop_thread)
+
+    def _submit_call(self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]) -> BlockingTask:
+        return self.submit(name, arguments, **options)
 
     def submit_many(
         self,
@@ -457,46 +493,5 @@ class Client(Blocking[AsyncClient]):
             self._wait(holder.release())
 
     result = blocking(AsyncClient.result)
-    status = blocking(AsyncClient.status)
-    arguments = blocking(AsyncClient.arguments)
-    history = blocking(AsyncClient.history)
-    why = blocking(AsyncClient.why)
-    task_logs = blocking(AsyncClient.task_logs)
-    task_steps = blocking(AsyncClient.task_steps)
-    signal_task = blocking(AsyncClient.signal_task)
-    order_by = blocking(AsyncClient.order_by)
     publish = blocking(AsyncClient.publish)
-    published = blocking(AsyncClient.published)
-    route = blocking(AsyncClient.route)
-    rollout = blocking(AsyncClient.rollout)
-    rollout_status = blocking(AsyncClient.rollout_status)
     _send = blocking(AsyncClient._send)  # noqa: SLF001  # for commands that have no public method
-    run_result = blocking(AsyncClient.run_result)
-    run_end = blocking(AsyncClient.run_end)
-    run_status = blocking(AsyncClient.run_status)
-    update_run = blocking(AsyncClient.update_run)
-    run_steps = blocking(AsyncClient.run_steps)
-    run_definition = blocking(AsyncClient.run_definition)
-    runs = blocking(AsyncClient.runs)
-    signal = blocking(AsyncClient.signal)
-    retry = blocking(AsyncClient.retry)
-    limit = blocking(AsyncClient.limit)
-    batch_status = blocking(AsyncClient.batch_status)
-    update_batch = blocking(AsyncClient.update_batch)
-    delete_batch = blocking(AsyncClient.delete_batch)
-    wait = blocking(AsyncClient.wait)
-    cancel = blocking(AsyncClient.cancel)
-    pause = blocking(AsyncClient.pause)
-    resume = blocking(AsyncClient.resume)
-    replay = blocking(AsyncClient.replay)
-    batches = blocking(AsyncClient.batches)
-    tasks = blocking(AsyncClient.tasks)
-    state_history = blocking(AsyncClient.state_history)
-    usage = blocking(AsyncClient.usage)
-    alerts = blocking(AsyncClient.alerts)
-    workers = blocking(AsyncClient.workers)
-    drain_worker = blocking(AsyncClient.drain_worker)
-    overview = blocking(AsyncClient.overview)
-    goal_cycles = blocking(AsyncClient.goal_cycles)
-    emit = blocking(AsyncClient.emit)
-    flush = blocking(AsyncClient.flush)

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Coroutine, Generator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import cache
-from typing import Any, Final, overload
+from typing import Any, Final, Protocol, overload
 
 import msgspec
 
@@ -15,6 +15,7 @@ from wsaios.kernel.ids import encode
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
 from wsaios.ledger.statements import migrations, oldest_usable
 from wsaios.scheduler.service.submit import Limits
+from wsaios.sdk.remote.orm_connections import driver_connection, is_async_wrapper
 from wsaios.transport.encoding import plain
 
 _TYPES: Final = ("text", "bytea", "bytea", "bytea", "text", "bigint", "bigint[]")
@@ -23,12 +24,18 @@ _UNFINISHED_COPY: Final = "55000"  # raised by the schema's `refuse_half` for an
 _LEDGER: Final = "the connection's database"
 _WRONG_CONNECTION: Final = (
     "must be the asyncpg or psycopg connection that holds your transaction (with a pool: the result of asyncpg's "
-    "acquire() or psycopg's connection(); with SQLAlchemy: the driver_connection of its raw connection)"
+    "acquire() or psycopg's connection()), or a connection of Django or a session of SQLAlchemy that uses one"
 )
 _NO_TRANSACTION: Final = (
-    "no transaction is open on it, so a rollback could not undo the task; begin one (SQLAlchemy on asyncpg does that "
-    "with its first statement: flush or execute first), or submit with a wsaios.Client"
+    "no transaction is open on it, so a rollback could not undo the task; begin one (with Django: "
+    "transaction.atomic()), or submit with a wsaios.Client"
 )
+
+
+class DjangoConnection(Protocol):
+    """What tells Django's connection from the others, for a type checker."""
+
+    in_atomic_block: bool
 
 
 class Submitted(str):
@@ -44,7 +51,7 @@ class Submitted(str):
 
 @overload
 def submit_in(
-    connection: AbstractContextManager[Any],  # only blocking connections match this
+    connection: AbstractContextManager[Any] | DjangoConnection,  # only blocking connections match this
     handler: str,
     arguments: Mapping[str, object] | None = None,
     /,
@@ -82,7 +89,8 @@ def submit_in(
 
     Args:
         connection: an asyncpg or psycopg (blocking or async) connection with any row factory. It may come from a pool,
-            but cannot be the pool itself.
+            but cannot be the pool itself. Django's `connection`, and SQLAlchemy's sessions and connections (blocking or
+            async), are accepted too if they use one of these drivers.
         handler: the name of the handler to call.
         arguments: its keyword arguments.
         schema: the schema of the ledger, which must be in the same database.
@@ -97,7 +105,7 @@ def submit_in(
             on it since. In that case the transaction can continue.
     """
     submitting = _submit(connection, handler, arguments, schema, options)
-    if _is_async(connection):
+    if _is_async(connection) or is_async_wrapper(connection):
         return submitting
     try:
         submitting.send(None)  # on a blocking connection the coroutine never suspends
@@ -124,7 +132,7 @@ async def _submit(
         list(task.depends_on),
     ]
     try:
-        version, number, known, missing = await _one_row(connection, schema, given)
+        version, number, known, missing = await _one_row(await driver_connection(connection), schema, given)
     except Exception as error:
         state = getattr(error, "sqlstate", None)
         if state == _UNFINISHED_COPY:

@@ -63,7 +63,7 @@ class Connection:
         self._waiting: set[str] = set()
         self._short_waits = self._children = 0
         self._idle_since_s = 0.0
-        self._parking = asyncio.Lock()
+        self._parking: tuple[asyncio.AbstractEventLoop, asyncio.Lock] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._background: set[asyncio.Task[None]] = set()
 
@@ -109,7 +109,7 @@ class Connection:
             return
         with self.working():
             try:
-                async with self._parking:
+                async with self._parking_lock():
                     if self in _parked and not self._call.cancelled:
                         await self.answer(ResumeCall(*self._ref))
                     _parked.discard(self)
@@ -178,6 +178,13 @@ class Connection:
             track_wait(self._call, waiting=released)
             (_without_slot.add if released else _without_slot.discard)((*self._ref, name))
 
+    def _parking_lock(self) -> asyncio.Lock:
+        """Return the lock for the running event loop. A plain handler has another loop for each step."""
+        loop = asyncio.get_running_loop()
+        if self._parking is None or self._parking[0] is not loop:
+            self._parking = (loop, asyncio.Lock())
+        return self._parking[1]
+
     def _only_waits(self) -> bool:
         return bool(self._waiting) and not self.over and self._working.keys() <= self._interruptible.keys()
 
@@ -222,7 +229,7 @@ class Connection:
 
     async def _park(self) -> bool:
         """Ask to stay in memory while a child runs, and return whether the call may."""
-        async with self._parking:
+        async with self._parking_lock():
             has_room = self in _parked or len(_parked) < _MAX_PARKED
             in_time = time.monotonic() - self._idle_since_s < self.park_s
             if not (self._children and has_room and in_time and self._only_waits()):

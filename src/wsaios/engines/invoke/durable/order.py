@@ -29,8 +29,11 @@ class Order:
         """Return when it is the turn of a stored step."""
         self._stored[name] = ended_us, (turn := asyncio.Event())
         if self._idle.is_set():
-            self._idle.clear()
+            # A plain handler has another event loop for each step, and an event belongs to one.
+            self._idle = idle = asyncio.Event()
             self._releasing = asyncio.create_task(self._release())
+            # The task is cancelled if its loop ends first.
+            self._releasing.add_done_callback(lambda _: idle.set())
         try:
             await turn.wait()
         finally:

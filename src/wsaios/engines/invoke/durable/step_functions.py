@@ -8,6 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from typing import Any, Final
 
+from wsaios.engines.invoke.blocking import CALLER
+
 THREADS: Final = 64
 
 
@@ -33,7 +35,8 @@ class StepCall:
                 return await self.function(*self._args, **self._kwargs)
             self.interruptible = False
             loop = asyncio.get_running_loop()
-            value = await loop.run_in_executor(_threads(), contextvars.copy_context().run, self._in_thread)
+            executor = CALLER.get() or _threads()
+            value = await loop.run_in_executor(executor, contextvars.copy_context().run, self._in_thread)
             if not inspect.isawaitable(value):
                 return value
             self.interruptible = True
@@ -46,6 +49,8 @@ class StepCall:
     def _in_thread(self) -> Any:
         if self.cancelled:
             raise asyncio.CancelledError
+        # The function may start an event loop of its own, whose steps the blocked thread could not run.
+        CALLER.set(None)
         try:
             return self.function(*self._args, **self._kwargs)
         except StopIteration as error:

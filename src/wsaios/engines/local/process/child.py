@@ -30,6 +30,7 @@ from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped
 from wsaios.engines.invoke.owner import IN_WORKER, OWNER
+from wsaios.engines.invoke.unawaited import call_plain
 from wsaios.engines.local.forks import ForkGuard
 from wsaios.engines.local.log_capture import capture_records
 from wsaios.engines.local.process.channel import GAP_S, CallContext, Channel
@@ -264,7 +265,7 @@ class Child:
         try:
             close_old_connections()
             with self._fork_guard:
-                value = run.handler.function(**self._arguments(run))
+                value = call_plain(run.handler.function, (), self._arguments(run))
                 if type(value) is CoroutineType:
                     value = asyncio.run(until_cancelled(value, run))
             return [returned(run.attempts[0], value, self._writer)]
@@ -280,7 +281,7 @@ class Child:
             try:
                 close_old_connections()
                 with self._fork_guard:
-                    values = run.handler.function(rows, **self._context(run, part))
+                    values = call_plain(run.handler.function, (rows,), self._context(run, part))
                     if type(values) is CoroutineType:
                         values = asyncio.run(values)
                 call.returned(part, values)

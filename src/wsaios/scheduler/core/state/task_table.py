@@ -16,6 +16,7 @@ from wsaios.kernel.ports.ledger import Payload, RecoveryState, StageAdvance
 from wsaios.kernel.ports.quotas import TenantQuotas
 from wsaios.kernel.provider_batch import AT_PROVIDER
 from wsaios.kernel.record import TRANSIENT_RESULT_US, TRANSIENT_RESULTS, RecordChange
+from wsaios.kernel.retry import exhausted
 from wsaios.kernel.reuse import FRESH
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import ALLOWED, State
@@ -175,6 +176,9 @@ class TaskTable(WorkingSet):
                 and (definition := definition_of(self.batches[batch].meta)).renders
             ):
                 self.effects.definitions[batch] = definition
+        else:
+            for task, attempt in zip(tasks, attempts, strict=True):
+                attempt.last = exhausted(self.executor.options(task, shard.handler), attempt.number)
         return attempts
 
     def _clean_up_attempt(self, task: Task, cleans: CleanUp, tenant: str) -> Attempt:

@@ -125,6 +125,8 @@ class Reports:
                 self._probes.ended(report)
                 continue
             if report.verdict != _SUCCEEDED:
+                if report.logged:
+                    self._table.effects.logged.add(report.task)
                 self._ended(report)
                 continue
             if checks_caps:
@@ -358,6 +360,12 @@ class Reports:
         else:
             wait_s = backoff_s(options, task.body.attempts, self._jitter)
             self._retry(task, wait_s, str(failure), fence=True)
+            self._note_aborted(task, failure)
+
+    def _note_aborted(self, task: Task, failure: Failure) -> None:
+        shard = self._table.shards[task.shard]
+        if not (shard.batch or task.body.flags & Flag.TRANSIENT):
+            self._table.effects.aborted.append((task.id, shard, failure))
 
     def _give_up(self, task: Task, reason: str, failure: Failure, *, fence: bool = False) -> None:
         """Fail a task for good, unless so many rows have failed like it that a probe has to show who is at fault."""
@@ -398,6 +406,7 @@ class Reports:
                 size = min(len(report.held), reservation.size) if reservation is not None else len(report.held)
                 task.body.cap = half(size)
                 self._requeue(task, f"{report.reason}; retrying in halves" if size > 1 else report.reason)
+                self._note_aborted(task, Failure("WorkerLost", report.reason))
             else:
                 task.body.losses += 1
                 if task.body.losses >= POISON_LOSSES:
@@ -407,6 +416,7 @@ class Reports:
                     table.close(task, State.FAILED, reason, failure=failure, fence=True)
                 else:
                     self._requeue(task, report.reason)
+                    self._note_aborted(task, Failure("WorkerLost", report.reason))
 
     def _yielded(self, report: Yielded) -> None:
         """Suspend a call that yielded: its task stays running without a slot, and nothing is written.

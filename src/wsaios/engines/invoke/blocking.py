@@ -1,0 +1,92 @@
+"""Run a coroutine of the API from a plain function, in that function's own thread."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Executor, Future
+from contextvars import ContextVar, copy_context
+from functools import partial
+from typing import Any, Final, ParamSpec, TypeVar
+
+from wsaios.kernel.errors import NotPossible
+
+P = ParamSpec("P")
+T = TypeVar("T")
+CALLER: Final[ContextVar[Executor | None]] = ContextVar("wsaios_caller", default=None)
+"""Inside `run_blocking`, runs plain functions in the thread that is blocked."""
+_CANCEL_CHECK_S: Final = 0.05
+
+
+class _CallingThread(Executor):
+    """Runs functions in the thread of `run_blocking`, while its event loop is paused.
+
+    Database connections and transactions belong to that thread, and Django refuses queries while a loop runs in it.
+    """
+
+    def __init__(self) -> None:
+        self._jobs: list[tuple[Future[Any], Callable[[], Any]]] = []
+        self.attention = asyncio.Event()
+
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        """Queue a function, and have the event loop paused. Call it on that loop."""
+        future: Future[T] = Future()
+        self._jobs.append((future, partial(fn, *args, **kwargs)))
+        self.attention.set()
+        return future
+
+    def run_jobs(self) -> None:
+        """Run the queued functions."""
+        self.attention.clear()
+        while self._jobs:
+            future, job = self._jobs.pop(0)
+            if future.set_running_or_notify_cancel():
+                try:
+                    future.set_result(job())
+                except BaseException as error:  # noqa: BLE001  # the coroutine that awaits the future raises it
+                    future.set_exception(error)
+
+
+def run_blocking(awaitable: Awaitable[T], is_cancelled: Callable[[], bool] | None = None) -> T:
+    """Await on a new event loop in this thread, and return the result.
+
+    If `is_cancelled` becomes true meanwhile, the awaitable is cancelled.
+
+    Raises:
+        NotPossible: an event loop is running in this thread, and would stand still.
+    """
+    if is_on_event_loop():
+        if asyncio.iscoroutine(awaitable):
+            awaitable.close()
+        raise NotPossible("block", "this thread", "running an event loop", "leave out `.blocking`, and await the call")
+    caller = _CallingThread()
+    variables = copy_context()
+    variables.run(CALLER.set, caller)
+    # With a factory, the runner leaves the thread's own default loop alone.
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+        task = runner.get_loop().create_task(_awaited(awaitable), context=variables)
+        task.add_done_callback(lambda _: caller.attention.set())
+        if is_cancelled is not None and not is_cancelled():
+            _cancel_when(is_cancelled, task)
+        while not task.done():
+            runner.run(caller.attention.wait())
+            caller.run_jobs()
+    return task.result()
+
+
+def is_on_event_loop() -> bool:
+    """Return whether an event loop is running in this thread."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
+def _cancel_when(is_cancelled: Callable[[], bool], task: asyncio.Task[Any]) -> None:
+    if is_cancelled():
+        task.cancel()
+    else:
+        task.get_loop().call_later(_CANCEL_CHECK_S, _cancel_when, is_cancelled, task)
+
+
+async def _awaited(awaitable: Awaitable[T]) -> T:
+    return await awaitable

@@ -1,0 +1,72 @@
+"""The durable methods of `Context`, for plain handlers."""
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Any, ParamSpec, TypeVar, overload
+
+from wsaios.engines.invoke.blocking import run_blocking
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class BlockingContext:
+    """Has the durable methods of a `Context`, which block instead of being awaited."""
+
+    def __init__(self, context: Any, is_cancelled: Callable[[], bool]) -> None:
+        """Wrap a `Context`. Its module imports this one, so the annotation cannot name it."""
+        self._context = context
+        self._is_cancelled = is_cancelled
+
+    @overload
+    def step(self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+
+    @overload
+    def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+
+    def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Run a function as a step; see `Context.step`. A plain function runs in the handler's own thread."""
+        # A step that has begun is finished and stored, even if the call is cancelled meanwhile.
+        return run_blocking(self._context.step(name, function, *args, **kwargs))
+
+    def call(
+        self,
+        name: str,
+        handler: str,
+        arguments: Mapping[str, object] | None = None,
+        /,
+        *,
+        result_type: Any = Any,
+        **options: Any,
+    ) -> Any:
+        """Run a child task as a step, and return its result; see `Context.call`."""
+        return self._wait(self._context.call(name, handler, arguments, result_type=result_type, **options))
+
+    def call_many(
+        self,
+        name: str,
+        handler: str,
+        rows: Iterable[Mapping[str, object]],
+        /,
+        *,
+        result_type: Any = Any,
+        **options: Any,
+    ) -> list[Any]:
+        """Run a child batch as a step, and return its results; see `Context.call_many`."""
+        # An iterator may query a database, which must not happen on an event loop. A new iterator takes its place,
+        # because the journal compares the items of a list with those of earlier attempts.
+        if not isinstance(rows, list | tuple):
+            rows = iter(list(rows))
+        return self._wait(self._context.call_many(name, handler, rows, result_type=result_type, **options))
+
+    def sleep(self, name: str, seconds: float) -> None:
+        """Sleep as a step; see `Context.sleep`."""
+        self._wait(self._context.sleep(name, seconds))
+
+    def wait_for(
+        self, event: str, *, timeout_s: float | None = None, show: object = None, result_type: Any = Any
+    ) -> Any:
+        """Wait for an event, and return its data; see `Context.wait_for`."""
+        return self._wait(self._context.wait_for(event, timeout_s=timeout_s, show=show, result_type=result_type))
+
+    def _wait(self, awaitable: Awaitable[T]) -> T:
+        return run_blocking(awaitable, self._is_cancelled)

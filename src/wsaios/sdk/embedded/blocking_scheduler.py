@@ -1,0 +1,65 @@
+"""The operations of a `Scheduler`, for plain handlers and other code that cannot await."""
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Any, TypeVar
+
+from wsaios.engines.invoke.blocking import run_blocking
+from wsaios.engines.local.slot_release import CALL
+from wsaios.sdk.function_calls import FunctionCalls, Registered
+from wsaios.sdk.identifiers import Handle
+from wsaios.sdk.remote.blocking import BlockingBatch, BlockingRun, BlockingTask, BlockingTriggers
+from wsaios.sdk.remote.blocking_operations import BlockingOperations
+from wsaios.sdk.workflow_loader import Definition
+
+R = TypeVar("R")
+
+
+class _InCallingThread:
+    """Runs each awaitable in the calling thread, so that it belongs to the handler's call."""
+
+    def run(self, awaitable: Awaitable[R]) -> R:
+        """Block until the awaitable completes. It is cancelled if the calling handler is."""
+        call = CALL.get()
+        return run_blocking(awaitable, None if call is None else lambda: call[1].cancelled)
+
+
+class BlockingScheduler(BlockingOperations[Any], FunctionCalls[BlockingTask]):
+    """Has the operations of a `Scheduler`, which block instead of being awaited."""
+
+    def __init__(self, scheduler: Any) -> None:
+        """Wrap a `Scheduler`. Its module imports this one, so the annotation cannot name it."""
+        super().__init__(scheduler, _InCallingThread())
+        self.triggers = BlockingTriggers(scheduler.triggers, self._runner)
+
+    def submit(self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Any) -> BlockingTask:
+        """Submit one task, which is durable when this returns; see `Scheduler.submit`."""
+        return BlockingTask(self._wait(self._inner.submit(handler, arguments, **options)), self._runner)
+
+    def submit_many(self, handler: str, rows: Iterable[Mapping[str, object]], /, **options: Any) -> BlockingBatch:
+        """Submit a batch; see `Scheduler.submit_many`. All rows are read first, in the calling thread."""
+        listed = list(rows) if isinstance(rows, Iterable) else rows
+        return BlockingBatch(self._wait(self._inner.submit_many(handler, listed, **options)), self._runner)
+
+    def run_workflow(self, definition: Definition, /, **options: Any) -> BlockingRun:
+        """Start a workflow run; see `Scheduler.run_workflow`."""
+        return BlockingRun(self._wait(self._inner.run_workflow(definition, **options)), self._runner)
+
+    def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
+        """Wait for a task and return its result; see `Scheduler.result`."""
+        return self._wait(self._inner.result(task_id, timeout_s=timeout_s))
+
+    def map(self, data: Any, /, **options: Any) -> Any:
+        """Run each row through a model or a function, and return the rows with their results; see `Scheduler.map`."""
+        return self._wait(self._inner.map(data, **options))
+
+    def publish(self, definition: Definition, /, *, note: str = "", who: str = "") -> int:
+        """Publish a definition, and return its version number; see `Scheduler.publish`."""
+        version: int = self._wait(self._inner.publish(definition, note=note, who=who))
+        return version
+
+    def _submit_call(self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]) -> BlockingTask:
+        return self.submit(name, arguments, **options)
+
+    def _registrations_of(self, function: Callable[..., Any]) -> Iterable[Registered]:
+        registrations: Iterable[Registered] = self._inner._registrations_of(function)  # noqa: SLF001  # its own wrapper
+        return registrations

@@ -1,0 +1,140 @@
+"""Submit a task by its function, so that a type checker sees the function's name and arguments."""
+
+import inspect
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Concatenate, Final, Generic, NamedTuple, ParamSpec, TypeVar, overload
+from weakref import WeakKeyDictionary
+
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.unawaited import watch
+from wsaios.kernel.errors import InvalidInput
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+class Registered(NamedTuple):
+    """What a submission must know about a handler. It does not keep the function alive."""
+
+    name: str
+    context: str | None
+    batched: bool
+
+    @classmethod
+    def of(cls, handler: Handler) -> "Registered":
+        """Describe a handler."""
+        return cls(handler.name, handler.context, handler.batched)
+
+
+_REGISTERED: Final[WeakKeyDictionary[Callable[..., Any], dict[str, Registered]]] = WeakKeyDictionary()
+"""The names that this process has registered each function under. A client has no registry to look them up in."""
+
+
+def remember(handler: Handler) -> None:
+    """Let clients find this handler by its function."""
+    with suppress(TypeError):  # not every callable can be hashed and weakly referenced
+        _REGISTERED.setdefault(handler.function, {})[handler.name] = Registered.of(handler)
+
+
+class FunctionCalls(Generic[R]):
+    """Provides `enqueue` and `with_options` for a class whose `submit` returns `R`."""
+
+    _watched_as = "client"
+
+    @overload
+    def enqueue(self, function: Callable[Concatenate[Context, P], Any], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+
+    @overload
+    def enqueue(self, function: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+
+    def enqueue(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> R:
+        """Submit one task that calls a registered function with these arguments. Await it if you would await `submit`.
+
+        A type checker checks the arguments against the function's signature. Leave out the `Context`; a type checker
+        accepts that only if it is the first parameter. For options, use `with_options`.
+
+        Raises:
+            InvalidInput: the function is not a handler, has several names or is batched, or the arguments do not fit
+                it. The errors of `submit` apply too.
+        """
+        handler = self._handler_of(function)
+        submitted = self._submit_call(handler.name, _by_name(function, handler, args, kwargs), {})
+        if isinstance(submitted, Coroutine):
+            watch(submitted, self._watched_as, "enqueue")
+        return submitted
+
+    def with_options(self, **options: Any) -> "FunctionCalls[R]":
+        """Return an object whose `enqueue` submits with these options, which are those of `submit`.
+
+        For example: ``scheduler.with_options(priority=10).enqueue(send_mail, to="ada@example.org")``.
+        """
+        return _WithOptions(self, options)
+
+    def _submit_call(self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]) -> R:
+        raise NotImplementedError
+
+    def _registrations_of(self, function: Callable[..., Any]) -> Iterable[Registered]:
+        try:
+            return _REGISTERED.get(function, {}).values()
+        except TypeError:  # as in `remember`
+            return ()
+
+    def _handler_of(self, function: Callable[..., Any]) -> Registered:
+        if not callable(function):
+            reason = f"must be a handler's function, not {function!r:.80}; to give its name, use submit"
+            raise InvalidInput("function", reason)
+        # A decorator above `Scheduler.handler` hides the function that was registered.
+        registered = inspect.unwrap(function, stop=lambda wrapper: bool(self._registrations_of(wrapper)))
+        handlers = list(self._registrations_of(registered))
+        shown = getattr(function, "__qualname__", type(function).__name__)
+        if not handlers:
+            reason = f"{shown} is not registered as a handler; decorate it with @scheduler.handler(), or use submit"
+            raise InvalidInput("function", reason)
+        if len(handlers) > 1:
+            names = ", ".join(sorted(handler.name for handler in handlers))
+            raise InvalidInput("function", f"{shown} is registered under several names ({names}); give one to submit")
+        if handlers[0].batched:
+            raise InvalidInput("function", f"{shown} is batched, so it takes a list of rows; give one row to submit")
+        return handlers[0]
+
+
+class _WithOptions(FunctionCalls[R]):
+    """Adds options to the tasks that another object submits."""
+
+    def __init__(self, inner: FunctionCalls[R], options: Mapping[str, Any]) -> None:
+        self._inner = inner
+        self._options = options
+        self._watched_as = inner._watched_as  # noqa: SLF001  # of the same class
+
+    def _submit_call(self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]) -> R:
+        return self._inner._submit_call(name, arguments, {**self._options, **options})  # noqa: SLF001  # as above
+
+    def _registrations_of(self, function: Callable[..., Any]) -> Iterable[Registered]:
+        return self._inner._registrations_of(function)  # noqa: SLF001  # as above
+
+
+def _by_name(
+    function: Callable[..., Any], handler: Registered, args: Sequence[object], kwargs: Mapping[str, object]
+) -> dict[str, object]:
+    """Return the arguments of a call by parameter name, without the defaults."""
+    try:
+        signature = inspect.signature(function)
+    except (ValueError, TypeError):  # some functions that are written in C have none
+        signature = inspect.signature(lambda **_: None)
+    parameters = [parameter for parameter in signature.parameters.values() if parameter.name != handler.context]
+    try:
+        bound = signature.replace(parameters=parameters).bind(*args, **kwargs)
+    except TypeError as error:
+        raise InvalidInput("arguments", f"they do not fit {handler.name}: {error}") from None
+    named: dict[str, object] = {}
+    for name, value in bound.arguments.items():
+        kind = signature.parameters[name].kind
+        if kind is inspect.Parameter.VAR_KEYWORD:
+            named |= value
+        elif kind in {inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.POSITIONAL_ONLY}:
+            raise InvalidInput("arguments", f"a task's arguments are passed by name, which {name!r} does not allow")
+        else:
+            named[name] = value
+    return named

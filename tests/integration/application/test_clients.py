@@ -1,0 +1,51 @@
+"""Clients in a web process: under gevent, and opened once for each test."""
+
+import asyncio
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import wsaios
+from tests.integration.handler_features.sites import started
+from wsaios.kernel.errors import InvalidInput
+
+
+@pytest.fixture
+def served_url(url):
+    own = wsaios.Scheduler(url)
+    own.add_handler("double", lambda number: 2 * number)
+    with started(own):
+        yield url
+
+
+@pytest.mark.slow
+def test_greenlets_share_a_client_and_can_use_djangos_orm(served_url):
+    command = [sys.executable, Path(__file__).with_name("gevent_program.py"), served_url]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=100, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (0, "[0, 2, 4, 6, 8]\n", "")
+
+
+def test_a_closed_client_opens_again(served_url):
+    client = wsaios.Client(served_url)
+    for number in (1, 2):
+        with client:
+            assert client.submit("double", {"number": number}).result(timeout_s=60) == 2 * number
+            client.state.set("last", number)
+        with pytest.raises(InvalidInput, match="it is closed"):
+            client.submit("double", {"number": 0})
+
+
+def test_a_closed_async_client_opens_again_on_another_event_loop(served_url):
+    client = wsaios.AsyncClient(served_url)
+
+    async def use(number):
+        async with client:
+            task = await client.submit("double", {"number": number})
+            doubled = await task.result(timeout_s=60)
+        with pytest.raises(InvalidInput, match="it is closed"):
+            await client.submit("double", {"number": 0})
+        return doubled
+
+    assert [asyncio.run(use(number)) for number in (1, 2)] == [2, 4]
