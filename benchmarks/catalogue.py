@@ -391,6 +391,8 @@ def _streams(tokens: int, few: int, many: int) -> Measure:
         Figure("many_s", f"{many} streams of {tokens} tokens, 20 ms each", "s", Baseline(relay, key="relay_many_s")),
         Figure("relay_cpu_us", f"CPU time of a token, {relay}", "µs", detail=True),
         Figure("relay_many_s", f"{many} streams, {relay}", "s", detail=True),
+        Figure("many_cpu_s", f"CPU time of {many} streams", "s", detail=True),
+        Figure("relay_many_cpu_s", f"CPU time of {many} streams, {relay}", "s", detail=True),
     )
     return Measure("service.streams", "streams", figures, {"tokens": tokens, "few": few, "many": many})
 

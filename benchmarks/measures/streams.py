@@ -57,7 +57,9 @@ def measure(job: Job) -> Values:
             values: Values = {}
             for prefix, target in targets.items():
                 values[f"{prefix}cpu_us"] = [cpu_s[prefix] * 1e6 / (_ROUNDS * few * tokens)]
+                before_s = tree_cpu_s(*target.pids)
                 values[f"{prefix}many_s"] = [run(_stream_all(target.port, key, many, tokens), "uvloop")]
+                values[f"{prefix}many_cpu_s"] = [tree_cpu_s(*target.pids) - before_s]
     return values
 
 

@@ -141,6 +141,7 @@ class OnlineCalls:
 def _woken_regularly(queue: ChunkQueue) -> Iterator[None]:
     """Wake the queue's reader every `KEEP_ALIVE_S` during the block."""
     loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def wake() -> None:
         nonlocal timer
