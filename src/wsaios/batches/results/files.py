@@ -49,20 +49,8 @@ class Paths(msgspec.Struct, frozen=True):
         Raises:
             InvalidInput: the file cannot be created there, or its extension names an unsupported format.
         """
-        results = Path(os.path.realpath(out))
-        if not out or out.endswith(("/", os.sep)) or results.is_dir():
-            raise InvalidInput(option("out"), f"{out!r} is a folder; name a file in it, such as results.jsonl")
-        if not results.parent.is_dir():
-            raise InvalidInput(option("out"), f"there is no folder {results.parent}; create it, or name another")
-        if results.exists() and not results.is_file():
-            raise InvalidInput(option("out"), f"{out} is not a regular file, so it cannot be replaced atomically")
+        results = writable_path(out)
         check_extension(results)
-        if not os.access(results.parent, os.W_OK):
-            raise InvalidInput(option("out"), f"the folder {results.parent} cannot be written")
-        if not is_text(str(results)):
-            raise InvalidInput(option("out"), f"{str(results)!a} is not UTF-8; name another")
-        if reason := files.why_uncreatable(results):
-            raise InvalidInput(option("out"), f"{results} cannot be created: {reason}")
         return cls(results, errors_beside(results))
 
     def check_format(self, rows: int, layout: ResultLayout) -> None:
@@ -304,6 +292,28 @@ async def refuse_held(name: str, *paths: Path) -> None:
     """Raise `InvalidInput` about the option `name` if one of its files cannot be replaced now."""
     if held := await why_held(*paths):
         raise InvalidInput(option(name), f"{held}; close it, or name another file")
+
+
+def writable_path(out: str) -> Path:
+    """Return the absolute path for the option `out`, following symlinks.
+
+    Raises:
+        InvalidInput: the file cannot be created there.
+    """
+    path = Path(os.path.realpath(out))
+    if not out or out.endswith(("/", os.sep)) or path.is_dir():
+        raise InvalidInput(option("out"), f"{out!r} is a folder; name a file in it, such as results.jsonl")
+    if not path.parent.is_dir():
+        raise InvalidInput(option("out"), f"there is no folder {path.parent}; create it, or name another")
+    if path.exists() and not path.is_file():
+        raise InvalidInput(option("out"), f"{out} is not a regular file, so it cannot be replaced atomically")
+    if not os.access(path.parent, os.W_OK):
+        raise InvalidInput(option("out"), f"the folder {path.parent} cannot be written")
+    if not is_text(str(path)):
+        raise InvalidInput(option("out"), f"{str(path)!a} is not UTF-8; name another")
+    if reason := files.why_uncreatable(path):
+        raise InvalidInput(option("out"), f"{path} cannot be created: {reason}")
+    return path
 
 
 def errors_beside(results: Path) -> Path:

@@ -5,21 +5,21 @@ import hashlib
 import os
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.batches.hosts.driver import CommandHost
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.kernel.record import Record
 
 _YES: Final = b"1"
 """What release 0.3.0 stored under each content's digest and each writer's id."""
 
 
 class Written(msgspec.Struct, frozen=True):
-    """The batch that wrote a file, with the path of its input and its number of rows.
+    """The batch or workflow run that wrote a file, with the path of its input and its number of rows.
 
     An errors file has only the `batch`. Nothing is known of a file that release 0.3.0 recorded.
     """
@@ -36,10 +36,20 @@ class LastRun(msgspec.Struct, frozen=True):
     may_replace: bool
 
 
+class FileRecords(Protocol):
+    """Where the records are stored."""
+
+    async def written_files(self, keys: list[str]) -> list[Record]:
+        """Return the records that have these keys."""
+
+    async def record_written(self, values: dict[str, bytes]) -> None:
+        """Store records, by key."""
+
+
 class WrittenFiles:
     """Reads and writes the records of one results path, for a run on the input file `source`."""
 
-    def __init__(self, host: CommandHost, results: Path, source: Path) -> None:
+    def __init__(self, host: FileRecords, results: Path, source: Path) -> None:
         self._host = host
         self._source = source
         self._results = results

@@ -152,10 +152,12 @@ _STEP: Final = _object(
 }
 _KINDS: Final = ["string", "integer", "number", "boolean", "array", "object", "null"]
 _COUNT: Final[dict[str, Any]] = {"type": "integer", "minimum": 0}
+_TYPE: Final = {"anyOf": [{"enum": _KINDS}, {"type": "array", "items": {"enum": _KINDS}, "minItems": 1}]}
+_PROPERTY: Final = _object(["type"], {"type": _TYPE, "description": {"type": "string"}}, "The type of a field.")
 _DECLARATION: Final = _object(
     [],
     {
-        "type": {"anyOf": [{"enum": _KINDS}, {"type": "array", "items": {"enum": _KINDS}, "minItems": 1}]},
+        "type": _TYPE,
         "description": {"type": "string"},
         "default": {"description": "The value used if a run omits this input. Without it, the input is required."},
         "enum": {"type": "array", "minItems": 1},
@@ -166,6 +168,7 @@ _DECLARATION: Final = _object(
         "minItems": _COUNT,
         "maxItems": _COUNT,
         "items": {"$ref": "#/$defs/declaration"},
+        "properties": {"type": "object", "maxProperties": 1000, "additionalProperties": _PROPERTY},
     },
     "Constraints on a value, as JSON Schema keywords.",
 )

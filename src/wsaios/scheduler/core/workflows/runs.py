@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.workflow.limits import OUTPUT_BYTES
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.errors import (
@@ -46,7 +47,6 @@ from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.core.workflows.risky_steps import update_risky_tasks
 from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
 
-OUTPUT_BYTES: Final = 16 << 20
 _FREE_OUTPUT_BYTES: Final = 64 << 10
 """An output up to this size is stored even if the tenant's quota is used up, since the work for it is done."""
 _LOADS_PER_STEP: Final = 32

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from wsaios.definitions.workflow.batches import Draft
 from wsaios.definitions.workflow.budget import Budget
 from wsaios.definitions.workflow.definition import Step, handler_of
+from wsaios.definitions.workflow.limits import ARGUMENT_BYTES, MAX_BATCH_ITEMS, MAX_ITEMS, READ_BYTES
 from wsaios.definitions.workflow.order import heights
 from wsaios.definitions.workflow.prepared import PreparedStep
 from wsaios.kernel.accounts import Lineage
@@ -44,11 +45,6 @@ This limits the tasks per core step, so that a large `foreach` delays other tena
 """
 _CHUNK: Final = 1000
 _SHORTEST_US: Final = 1000
-READ_BYTES: Final = 32 << 20
-ARGUMENT_BYTES: Final = 16 << 20
-MAX_ITEMS: Final = 1_000_000
-MAX_BATCH_ITEMS: Final = 100_000
-"""The batch of a step is accepted in a single commit, which delays the others."""
 _TASK: Final = int(StepState.TASK)
 _SUCCEEDED: Final = int(State.SUCCEEDED)
 _encode: Final = msgspec.json.Encoder().encode

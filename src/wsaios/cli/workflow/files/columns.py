@@ -1,0 +1,130 @@
+"""What a workflow expects of the rows of one input: which columns, and of which types."""
+
+from collections.abc import Iterator, Mapping
+from functools import reduce
+from operator import or_
+from types import NoneType
+from typing import Any, Final
+
+from wsaios.batches.rows.prompts import template_error
+from wsaios.batches.rows.typed_cells import TypedCells
+from wsaios.definitions.template import Template, value_of
+from wsaios.definitions.workflow.definition import Definition, Step
+from wsaios.definitions.workflow.template import expressions_in, prepared, split_template
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.expression import Expressions
+from wsaios.kernel.message import option
+from wsaios.kernel.signature import Argument
+from wsaios.kernel.views import BLANK_PROMPT
+from wsaios.tables.formats.rows import Row
+from wsaios.tables.source import InputTable
+
+_PYTHON_TYPES: Final[dict[str, type]] = {
+    "integer": int,
+    "number": float,
+    "boolean": bool,
+    "string": str,
+    "array": list,
+    "object": dict,
+}
+
+
+class ExpectedColumns:
+    """Finds the columns of an input in its declaration, and in the steps that run for each of its rows.
+
+    Attributes:
+        wanted: The columns that the reader looks for, the main one first.
+        has_numbers: Whether a column is declared as a number.
+    """
+
+    def __init__(self, definition: Definition, name: str, language: Expressions) -> None:
+        """Raise `InvalidInput` if the workflow has no such input, or declares it as something other than rows."""
+        self._types = _declared_types(definition, name)
+        steps = [step for step in definition.steps if step.foreach.strip() == f"input.{name}"]
+        prompts = [(step, _placeholders(step)) for step in steps]
+        self._prompts = [prompt for step, prompt in prompts if prompt.columns and not step.when]
+        placeholders = (column for _, prompt in prompts for column in prompt.wanted)
+        fields = (column for step in steps for column in _item_fields(step, language))
+        ids = (column for step in steps if isinstance(column := step.batch_options.get("id_column"), str))
+        self.wanted = tuple(dict.fromkeys((*placeholders, *fields, *self._types, *ids)))
+        self.has_numbers = any({"integer", "number"} & set(kinds) for kinds in self._types.values())
+        # Every argument allows None, so that `values` can say how to allow an empty cell in a definition.
+        self._arguments = [
+            Argument(column, reduce(or_, (_PYTHON_TYPES.get(kind, NoneType) for kind in kinds)) | None, required=True)
+            for column, kinds in self._types.items()
+            if kinds != ["null"]
+        ]
+
+    def values(self, table: InputTable, rows: list[Row]) -> Iterator[dict[str, Any]]:
+        """Yield the values of each row, with the declared types.
+
+        Raises:
+            InputError: a row lacks a column of a prompt, or has a cell that does not fit its type.
+        """
+        cells = TypedCells(self._arguments, spreadsheet=table.kind == "xlsx")
+        for row in rows:
+            self._check_prompts(row, table)
+            yield self._typed(row, cells, table) if self._types else row.values
+
+    def _check_prompts(self, row: Row, table: InputTable) -> None:
+        for prompt in self._prompts:
+            try:
+                for placeholder in prompt.columns:
+                    value_of(placeholder, row.values)
+            except InvalidInput as error:
+                raise template_error(error, row, table.name) from None
+            if (warning := prompt.warning(row.values)) and warning not in table.findings.notes:
+                problem = "no text for a prompt" if warning == BLANK_PROMPT else "null for a placeholder"
+                table.findings.add(warning, f"a row has {problem}, first in {row.place}")
+
+    def _typed(self, row: Row, cells: TypedCells, table: InputTable) -> dict[str, Any]:
+        try:
+            values = cells.convert(row.values, decimal_comma=table.decimal_comma)
+        except InvalidInput as error:
+            raise InputError(table.name, row.place, f"column {error.field!r}: {error.reason}") from None
+        for column, kinds in self._types.items():
+            if column in values and values[column] is None and "null" not in kinds:
+                advice = f'fill it in, or declare its type as [{", ".join(kinds)}, "null"]'
+                raise InputError(table.name, row.place, f"column {column!r}: the cell has no value; {advice}")
+        return values
+
+
+def _declared_types(definition: Definition, name: str) -> dict[str, list[str]]:
+    """Return the JSON types of each column that an input's declaration names."""
+    declaration = definition.input.get(name)
+    if declaration is None:
+        known = ", ".join(definition.input) or "no input"
+        raise InvalidInput(option("input_file"), f"{name!r} is not declared; {definition.name!r} takes {known}")
+    items = declaration.get("items", {})
+    if "array" not in _kinds(declaration, "array") or "object" not in _kinds(items, "object"):
+        reason = f"a file gives a list of rows, each a mapping of its columns; declare {name!r} as {{type: array}}"
+        raise InvalidInput(option("input_file"), reason)
+    return {column: _kinds(declared, "string") for column, declared in items.get("properties", {}).items()}
+
+
+def _kinds(declaration: Mapping[str, Any], default: str) -> list[str]:
+    kinds = declaration.get("type", default)
+    return [kinds] if isinstance(kinds, str) else kinds
+
+
+def _placeholders(step: Step) -> Template:
+    """Return a template with those placeholders of a step's prompt that its rows must fill."""
+    prompt = step.batch_options.get("prompt")
+    parts = split_template(prompt) if isinstance(prompt, str) else []
+    text = "".join("${{" if part == "${" else part for part in parts if isinstance(part, str))
+    columns = [
+        column
+        for column in Template.parse(text, "prompt", allow_constant=True).columns
+        if step.args.keys().isdisjoint(Template("", (), (column,)).wanted)
+    ]
+    return Template.parse("".join(f"{{{column}}}" for column in columns), "prompt", allow_constant=True)
+
+
+def _item_fields(step: Step, language: Expressions) -> Iterator[str]:
+    """Yield the fields of `item` that a step's expressions read."""
+    http = [] if step.http is None else [step.http.url, step.http.json, step.http.params]
+    templates = [step.args, step.batch_options, list(step.command), step.env, step.stdin, http]
+    for expression in expressions_in(prepared(templates, language.compile)):
+        for reference in expression.references:
+            if reference.path[0] == "item":
+                yield from reference.path[1:2]

@@ -1,0 +1,121 @@
+"""Read the files of ``--input-file`` as lists of rows, with the readers of ``wsaios batch run``."""
+
+import os
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.bootstrap.wiring import CEL_PIECE_STEPS, CEL_STEPS
+from wsaios.cli.flags import flag_spelling
+from wsaios.cli.terminal.output import printable
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.cli.workflow.files.columns import ExpectedColumns
+from wsaios.cli.workflow.files.limits import check_size, check_uses
+from wsaios.cli.workflow.files.options import FileOptions
+from wsaios.definitions.workflow.definition import Definition
+from wsaios.definitions.workflow.inputs import bind_input
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import option, spell
+from wsaios.kernel.views import amount
+from wsaios.scheduler.expressions.cel import Cel
+from wsaios.tables.files.documents import TEXT_COLUMN, DocumentUse
+from wsaios.tables.files.file_set import FileSet
+from wsaios.tables.files.opening import open_source
+from wsaios.tables.formats.rows import Row
+from wsaios.tables.options import TableOptions
+from wsaios.tables.source import InputTable, Source
+
+_AS_FOR_A_MODEL: Final = DocumentUse(parses_mail=True, skips_page_files=True)
+_MAX_NAMED: Final = 10
+
+
+class InputFiles:
+    """The files that the options name. `outputs` are the real paths that are left out of a folder.
+
+    Attributes:
+        names: The files of each input, as they were typed.
+        first_path: Where the first input was read from; None until `read` has found any.
+    """
+
+    def __init__(self, options: FileOptions, outputs: Collection[Path]) -> None:
+        """Raise `InvalidInput` if an option is malformed, or can have no effect."""
+        self.names = _names_by_input(options.input_files or ())
+        self.first_path: Path | None = None
+        self._outputs = outputs
+        self._size_bytes = 0
+        reading = {
+            name: value
+            for name in TableOptions.__struct_fields__
+            if (value := getattr(options, name, None)) is not None
+        }
+        if reading and not self.names:
+            raise InvalidInput(option(next(iter(reading))), "applies only to " + option("input_file"))
+        self._reading = TableOptions(**reading).checked()
+        for path in (path for paths in self.names.values() for path in paths):
+            if Path(os.path.realpath(path)) in outputs:
+                raise InvalidInput(option("out"), f"it would overwrite the input {path}; name another file")
+
+    def read(self, definition: Definition, given: Mapping[str, Any], *, is_sent: bool) -> dict[str, Any]:
+        """Return the `given` input values with the rows of the files, and print the readers' notes.
+
+        `is_sent` says that the scheduler is another process.
+
+        Raises:
+            InvalidInput, InputError: the rows cannot be read, do not fit the workflow, or are past a limit.
+        """
+        if repeated := self.names.keys() & given.keys():
+            raise InvalidInput(option("input_file"), f"{min(repeated)!r} is also given with " + option("input"))
+        language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
+        expected = {name: ExpectedColumns(definition, name, language) for name in self.names}
+        if self._reading.decimal is not None and not any(columns.has_numbers for columns in expected.values()):
+            example = "items: {properties: {price: {type: number}}}"
+            raise InvalidInput(option("decimal"), f"applies only to columns that are declared as numbers: {example}")
+        values = {**given, **{name: self._rows(name, columns, is_sent=is_sent) for name, columns in expected.items()}}
+        check_uses(definition, bind_input(definition, values), language)
+        return values
+
+    def _rows(self, name: str, columns: ExpectedColumns, *, is_sent: bool) -> list[dict[str, Any]]:
+        source = self._open(name)
+        table = source.table(self._reading, columns.wanted, columns.wanted[0] if columns.wanted else TEXT_COLUMN)
+        readable: list[Row] = []
+        unreadable: list[Row] = []
+        try:
+            for row in table.rows() if source.size_bytes else ():
+                (unreadable if row.failure else readable).append(row)
+                # Check while reading, so that a huge file is refused before it fills the memory.
+                self._size_bytes += len(msgspec.json.encode(row.values)) + 1
+                check_size(self._size_bytes, is_sent=is_sent)
+            rows = list(columns.values(table, readable))
+        finally:
+            _print_notes(table, unreadable)
+        if not rows:
+            raise InputError(source.name, "", "no document can be read" if unreadable else "the file has no data rows")
+        return rows
+
+    def _open(self, name: str) -> Source:
+        source = open_source(tuple(self.names[name]), self._reading, self._outputs)
+        if isinstance(source, FileSet):
+            source.prepare_for(_AS_FOR_A_MODEL)
+        self.first_path = self.first_path or source.path
+        return source
+
+
+def _names_by_input(texts: Collection[str]) -> dict[str, list[str]]:
+    names: dict[str, list[str]] = {}
+    for text in texts:
+        name, _, path = text.partition("=")
+        if not (name and path):
+            raise InvalidInput(option("input_file"), f"{text!r} is not of the form NAME=PATH")
+        names.setdefault(name, []).append(path)
+    return names
+
+
+def _print_notes(table: InputTable, unreadable: list[Row]) -> None:
+    notes = [spell(note, flag_spelling) for note in table.notes]
+    notes += [f"{table.name}: {row.file} is left out of the input: {row.failure}" for row in unreadable[:_MAX_NAMED]]
+    if len(unreadable) > _MAX_NAMED:
+        notes.append(f"{table.name}: so are {amount(len(unreadable) - _MAX_NAMED, 'other document')}")
+    for note in notes:
+        print_stderr(printable(note))

@@ -1,0 +1,187 @@
+"""Write the output of a run to the file of ``--out``, with the writers and the protection of ``wsaios batch run``."""
+
+import asyncio
+import io
+import threading
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Any, Final, NamedTuple, NoReturn
+
+import msgspec
+
+from wsaios.batches.results.files import free_name, refuse_held, temp_path, why_held, writable_path
+from wsaios.batches.run.backups import back_up, backup_note
+from wsaios.batches.run.written_files import Written, WrittenFiles
+from wsaios.cli.terminal.output import printable
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.cli.workflow.files.layout import in_order, table_of
+from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
+from wsaios.kernel.message import option
+from wsaios.kernel.record import Record
+from wsaios.kernel.views import RunView, amount
+from wsaios.ledger.location import files_of, is_in_memory, is_service, locate
+from wsaios.registry.working_dir import ledger_flag
+from wsaios.scheduler.api.requests import WRITTEN_FILES, GetRecords, WrittenFilesOf
+from wsaios.sdk.remote.client import AsyncClient
+from wsaios.system import files, shell
+from wsaios.tables.output.formats import check_extension, writer_for
+from wsaios.tables.output.jsonl_file import write_jsonl
+from wsaios.tables.output.table import Table
+
+_OUT: Final = option("out")
+
+
+class _WrittenOutput(NamedTuple):
+    """Where an output was written, a line that says so, and those of its values that are not in the file."""
+
+    path: Path
+    summary: str
+    others: dict[str, Any]
+
+
+class OutputFile:
+    """The file for the output of one run. Call `check` before the run starts, and `deliver` when it is over.
+
+    Attributes:
+        path: Its real path.
+    """
+
+    def __init__(self, out: str, ledger: str, *, overwrite: bool) -> None:
+        """Raise `InvalidInput` or `MissingExtra` if the file cannot be written."""
+        self.path = writable_path(out)
+        self._flags = f"--out {shell.quote(out)}" + " --overwrite" * overwrite
+        self._ledger = ledger
+        self._overwrite = overwrite
+        self._source: Path | None = None
+        self._names: Sequence[str] = ()
+        self._is_json = self.path.suffix.lower() == ".json"
+        if not self._is_json:
+            check_extension(self.path)
+            writer_for(self.path)
+        ledger_path = None if is_service(ledger) else locate(ledger).path
+        if ledger_path is not None and self.path in files_of(ledger_path):
+            raise InvalidInput(_OUT, f"{self.path} is a file of the ledger; name another")
+
+    async def check(self, source: Path | None, names: Sequence[str] = ()) -> None:
+        """Raise `InvalidInput` if the file must not be replaced.
+
+        `source` is the run's input file, or else its definition. It is None for a run that was started earlier, which
+        may replace the unedited output of any run. `names` are the keys of the output, as the definition lists them.
+        """
+        self._source = source
+        self._names = names
+        await refuse_held("out", self.path)
+        if self._overwrite or not self.path.exists():
+            return
+        async with self._records(self.path) as records:
+            written = await _writer(records, self.path)
+        if written is None:
+            self._refuse("exists, and was edited, or no run with this ledger wrote it")
+        is_of_other_input = source is not None and written.input not in {"", str(source)}
+        if kind_of(written.batch) != "run" or is_of_other_input:
+            owner = written.batch or "a batch"
+            self._refuse(
+                f"belongs to {owner}, whose input is {written.input}" if written.input else f"belongs to {owner}"
+            )
+
+    def deliver(self, run: RunView, lines: list[str], shown: dict[str, Any], *, as_json: bool) -> None:
+        """Write the output of a run that has succeeded, and update its report.
+
+        `lines` are the report's text. `shown` is its JSON form, whose ``result`` is also printed below the text.
+        """
+        if run.state != "succeeded":
+            print_stderr(f"{self.path} was not written; give {self._flags} to the command that continues the run")
+            return
+        written = asyncio.run(self._write(run, shown["result"]))
+        lines.append(printable(written.summary))
+        shown["out"] = str(written.path)
+        if not as_json:
+            del shown["result"]
+        if written.others and not as_json:
+            shown["result"] = written.others
+
+    async def _write(self, run: RunView, output: object) -> _WrittenOutput:
+        """Write the file atomically. If it has been edited meanwhile, keep a copy.
+
+        Raises:
+            InvalidInput: the file cannot be written.
+        """
+        path = self.path
+        if held := await why_held(path):
+            path = free_name(path)
+            print_stderr(f"{held}, so the output goes to {path}")
+        temporary = temp_path(path)
+        try:
+            rows, others = await asyncio.to_thread(self._fill, temporary, run, output)
+            async with self._records(path) as records:
+                if path.exists() and not await _writer(records, path) and (copy := back_up(path, temporary)):
+                    print_stderr(backup_note(path, copy))
+                await records.remember([(path, temporary)], Written(run.id, str(self._source or ""), rows or 0))
+            files.replace(temporary, path)
+            files.sync(path.parent)
+        except (OSError, InvalidInput) as error:
+            reason = error.reason if isinstance(error, InvalidInput) else error.strerror or error
+            again = f"wsaios workflow run {run.id} --out FILE{ledger_flag(self._ledger)}"
+            raise InvalidInput(_OUT, f"{path} cannot be written: {reason}; nothing is lost, run: {again}") from error
+        finally:
+            with suppress(OSError):
+                temporary.unlink(missing_ok=True)
+        return _WrittenOutput(path, f"output: {path}" + ("" if rows is None else f" ({amount(rows, 'row')})"), others)
+
+    def _fill(self, temporary: Path, run: RunView, output: object) -> tuple[int | None, dict[str, Any]]:
+        """Write the temporary file. Return its number of rows, if it is a table, and the values that it lacks."""
+        inputs = [value for value in run.input.values() if isinstance(value, list) and value]
+        output = in_order(output, self._names, inputs)
+        if self._is_json:
+            temporary.write_bytes(msgspec.json.format(msgspec.json.encode(output)) + b"\n")
+            files.sync(temporary)
+            return None, {}
+        columns, rows, others = table_of(output, set(map(len, inputs)))
+        table = Table(columns, io.BytesIO(msgspec.json.Encoder().encode_lines(rows)), threading.Event())
+        write_table = writer_for(self.path, len(rows), len(columns)) or write_jsonl
+        for warning in write_table(table, temporary):
+            print_stderr(f"{self.path.name}: {warning}")
+        files.sync(temporary)
+        return len(rows), others
+
+    @asynccontextmanager
+    async def _records(self, path: Path) -> AsyncIterator[WrittenFiles]:
+        client = None if is_in_memory(self._ledger) else AsyncClient(self._ledger)
+        try:
+            yield WrittenFiles(_ClientRecords(client), path, self._source or path)
+        finally:
+            if client is not None:
+                await client.aclose()
+
+    def _refuse(self, reason: str) -> NoReturn:
+        another = "name another " + _OUT + f", such as {free_name(self.path).name}"
+        raise InvalidInput(_OUT, f"{self.path} {reason}; " + another + ", or add " + option("overwrite", value=True))
+
+
+class _ClientRecords:
+    """The ledger's records of output files. Without a client, as for a ledger in memory, there are none."""
+
+    def __init__(self, client: AsyncClient | None) -> None:
+        self._client = client
+
+    async def written_files(self, keys: list[str]) -> list[Record]:
+        if self._client is None:
+            return []
+        if is_service(self._client.url):
+            return await self._client.asked(WrittenFilesOf(keys))
+        try:
+            return await self._client.asked(GetRecords(WRITTEN_FILES, keys))
+        except LedgerUnavailable as error:
+            if error.unmade:
+                return []
+            raise
+
+    async def record_written(self, values: dict[str, bytes]) -> None:
+        if self._client is not None:
+            await self._client.asked(WrittenFilesOf([], values))
+
+
+async def _writer(records: WrittenFiles, path: Path) -> Written | None:
+    return await records.writer(path) or await records.writer_elsewhere(path)

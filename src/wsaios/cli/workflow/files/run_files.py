@@ -1,0 +1,58 @@
+"""The files of one ``wsaios workflow run``: which may be given, and what is checked before the run starts."""
+
+import asyncio
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from wsaios.cli.workflow.files.inputs import InputFiles
+from wsaios.cli.workflow.files.options import FileOptions
+from wsaios.cli.workflow.files.output import OutputFile
+from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
+from wsaios.sdk.remote.owner_lookup import live_owner
+from wsaios.sdk.workflow_loader import name_in
+
+
+class RunFiles:
+    """Call `for_new_run` or `for_earlier_run` before anything starts. `output` is None without ``--out``."""
+
+    def __init__(self, options: FileOptions, ledger: str, *, detach: bool) -> None:
+        """Raise `InvalidInput` if an option is invalid or can have no effect."""
+        if options.out is None and options.overwrite:
+            raise InvalidInput(option("overwrite"), "applies only to " + option("out"))
+        if options.out is not None and detach:
+            later = "when the run has finished, write its output with: wsaios workflow run RUN --out FILE"
+            raise InvalidInput(option("out"), "cannot be used with " + option("detach") + "; " + later)
+        self._ledger = ledger
+        self._detach = detach
+        self.output = None if options.out is None else OutputFile(options.out, ledger, overwrite=options.overwrite)
+        self._inputs = InputFiles(options, () if self.output is None else (self.output.path,))
+
+    def for_new_run(self, workflow: str, plan: WorkflowPlan | None, given: Mapping[str, Any]) -> dict[str, Any]:
+        """Check the output file, and return the `given` input values with the rows of the input files.
+
+        `workflow` is the definition's file or name. Its `plan` is needed only if there are input files.
+        """
+        values = dict(given)
+        if self._inputs.names:
+            assert plan is not None  # noqa: S101  # the caller has loaded it
+            is_sent = self._detach or live_owner(self._ledger) is not None
+            values = self._inputs.read(plan.definition, given, is_sent=is_sent)
+        if self.output is not None:
+            definition = Path(os.path.realpath(workflow))
+            if definition == self.output.path:
+                raise InvalidInput(option("out"), f"it would overwrite the definition {workflow}; name another file")
+            template = None if plan is None or name_in(workflow) else plan.definition.output
+            names = list(template) if isinstance(template, dict) else []
+            asyncio.run(self.output.check(self._inputs.first_path or definition, names))
+        return values
+
+    def for_earlier_run(self) -> None:
+        """Check the output file of a run that is named by its id."""
+        if self._inputs.names:
+            raise InvalidInput(option("input_file"), "a run keeps its input; name the workflow to start a new run")
+        if self.output is not None:
+            asyncio.run(self.output.check(None))
