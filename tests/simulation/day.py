@@ -14,7 +14,7 @@ from tests.simulation.limits import no_limits, some_limits
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import LANES, POLICIES, VARIANTS
 from wsaios.kernel.policy import FairShare, Ordering
-from wsaios.kernel.ports.events import HandlerRegistered, Hold, LaneRegistered, Reorder, RestrictToBatches, Scope
+from wsaios.kernel.ports.events import HandlerRegistered, Hold, LaneRegistered, Reorder, RestrictToWork, Scope
 from wsaios.kernel.states import State
 from wsaios.kernel.task import LaneSpec
 
@@ -133,7 +133,7 @@ class Day:
 
     def _let_all_go(self) -> None:
         driver = self.driver
-        for event in (*driver.missing(), Hold(held=False), RestrictToBatches(None)):
+        for event in (*driver.missing(), Hold(held=False), RestrictToWork(None)):
             driver.post(event)
         for component, key in list(driver.tables.facts):
             if component == "pause":
@@ -222,9 +222,9 @@ class Day:
     def _only(self) -> None:
         batches = self.batching.sealed()
         if batches and self._rng.random() < 0.4:
-            self.driver.post(RestrictToBatches(frozenset({self._rng.choice(batches)})))
+            self.driver.post(RestrictToWork(frozenset({self._rng.choice(batches)})))
         else:
-            self.driver.post(RestrictToBatches(None))
+            self.driver.post(RestrictToWork(None))
 
     def _order(self) -> None:
         fair = self._rng.choice((None, FairShare(), FairShare({"acme": 3.0})))

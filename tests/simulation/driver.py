@@ -32,7 +32,7 @@ from wsaios.kernel.ports.events import (
     Hold,
     LaneRegistered,
     Reported,
-    RestrictToBatches,
+    RestrictToWork,
 )
 from wsaios.kernel.ports.ledger import Commit, Committed, Ledger, Query, RecoveryState
 from wsaios.kernel.states import State
@@ -40,7 +40,7 @@ from wsaios.kernel.task import Failure, LaneSpec, effective
 from wsaios.scheduler.core.core import Core
 
 _FETCH: Final = -1
-Standing = Hold | RestrictToBatches | HandlerRegistered | LaneRegistered
+Standing = Hold | RestrictToWork | HandlerRegistered | LaneRegistered
 
 
 class PendingCommit:
@@ -252,7 +252,7 @@ class Driver:
                 self.known.lanes[event.spec.name] = self.lanes[event.spec.name] = event.spec
             elif isinstance(event, Hold):
                 self.held = event.held
-            elif isinstance(event, RestrictToBatches):
+            elif isinstance(event, RestrictToWork):
                 self.only = event.batches
         return events
 
@@ -289,7 +289,7 @@ class Driver:
         )
         self._hear(events)
         again = Reported(None, [report for report in heard if not isinstance(report, Yielded)])
-        standing: list[Event] = [Hold(self.held), RestrictToBatches(self.only), again]
+        standing: list[Event] = [Hold(self.held), RestrictToWork(self.only), again]
         self.inbox[:0] = standing
         # A core that is built anew hears all that holds on in its first step, as from the live loop.
         self._together = len(standing)

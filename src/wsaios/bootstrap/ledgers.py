@@ -1,13 +1,14 @@
 """Selection of the ledger adapter for a URL."""
 
 import os
-from typing import Any
+from typing import Any, cast
 
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Ledger, Reads, RecoveryState
-from wsaios.ledger.location import locate
+from wsaios.ledger.location import is_service, locate
+from wsaios.ledger.ownership import Holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 
 
@@ -67,3 +68,28 @@ def ledger_of(url: str, settings: Settings, failpoint: Failpoint = nothing, *, f
 def ledger_url(given: str | None) -> str:
     """Return `given`, or else ``WSAIOS_LEDGER``, or else ``sqlite:///wsaios.db`` in the working directory."""
     return given or os.environ.get("WSAIOS_LEDGER") or "sqlite:///wsaios.db"
+
+
+def remote_holder(url: str) -> Holder | None:
+    """Return the running process that holds a PostgreSQL ledger, or None.
+
+    Raises:
+        LedgerUnavailable: the server cannot be queried.
+    """
+    holder: Holder | None = cast("Any", ledger_of(url, Settings())).holder()
+    return holder
+
+
+def live_owner(ledger: str | None) -> Holder | None:
+    """Return the running scheduler that owns a ledger, whether or not it accepts clients, or None.
+
+    A service is its own scheduler, so it always has one.
+    """
+    url = ledger_url(ledger)
+    if is_service(url):
+        return Holder("owner", "wsaios serve", "", 0, "", "", 0)
+    location = locate(url)
+    if not location.remote and location.path is None:
+        return None
+    holder = remote_holder(url) if location.remote else holder_of(location.lock)
+    return holder if holder is not None and holder.kind == "owner" else None

@@ -24,8 +24,8 @@ def open_client(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
 
 def warn_if_unowned(ledger: str | None, view: "RunView") -> None:
     """Warn if a run is unfinished and no scheduler is running to continue it."""
+    from wsaios.bootstrap.ledgers import live_owner
     from wsaios.registry.working_dir import ledger_flag
-    from wsaios.sdk.remote.owner_lookup import live_owner
 
     if not view.ended and live_owner(ledger) is None:
         hint = f"continue it with: wsaios workflow run {view.id}{ledger_flag(ledger)}"

@@ -15,7 +15,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.model_versions import MODEL_VERSIONS
 from wsaios.kernel.provider_batch import MEASURED, PACE, SHOWN
-from wsaios.kernel.reuse import AWAITED_JOBS, PAYS_AGAIN, REUSED
+from wsaios.kernel.reuse import ANSWERED_BY, AWAITED_JOBS, PAYS_AGAIN, REUSED
 from wsaios.kernel.stage import Meta, Stage
 from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
 
@@ -61,7 +61,9 @@ def with_definition(meta: Meta, options: Mapping[str, Any], template: NewTask, s
         InvalidInput: an option could have no effect.
     """
     own = {DEFINITION, STOP, REUSED, AWAITED_JOBS, PAYS_AGAIN, SHOWN, PACE, MEASURED, CASCADE, LINEAGE, STARTED_WORK}
-    kept = {name: value for name, value in meta.items() if name not in own and name != MODEL_VERSIONS}
+    kept = {
+        name: value for name, value in meta.items() if name not in own and name not in {MODEL_VERSIONS, ANSWERED_BY}
+    }
     put_definition(kept, new_definition(options, template.handler, template.then, specs))
     put_lineage(kept, template.lineage)
     return kept
@@ -85,7 +87,7 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
     check_multi_label(fields)
     check_decision_options(fields, handlers, specs)
     if fields.get("reuse"):
-        _check_reuse(handlers, specs)
+        check_reuse(handlers, specs)
         if handlers[1:] and handler.startswith(MODEL):
             # Otherwise each stage would replace the row, and the results could not show its columns.
             fields["store_columns"] = True
@@ -129,7 +131,8 @@ def check_multi_label(options: Mapping[str, Any]) -> None:
         )
 
 
-def _check_reuse(handlers: Sequence[str], specs: Specs) -> None:
+def check_reuse(handlers: Sequence[str], specs: Specs) -> None:
+    """Raise `InvalidInput` unless one of these stages is a model whose answers can be reused."""
     model = next((name for name in handlers if name.startswith(MODEL)), None)
     if model is None:
         raise no_effect("reuse", f"applies only to a model, and {handlers[0]} is not one")

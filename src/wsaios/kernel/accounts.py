@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.commands import CommandOptions
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.usage import NOTHING, Cap, Spend
 
@@ -87,6 +88,7 @@ class Terms(msgspec.Struct, omit_defaults=True):
         stop: The same in a sentence.
         started_work: One of its steps has started other work.
         needs_prices: No model without a price may be called under its `max_cost`. That holds for every run anyway.
+        command: What the command that started it has asked for.
     """
 
     max_cost: float | None = None
@@ -96,6 +98,12 @@ class Terms(msgspec.Struct, omit_defaults=True):
     started_work: bool = False
     token_budget: int | None = None
     needs_prices: bool = False
+    command: CommandOptions | None = None
+
+    @property
+    def takes_cap(self) -> bool:
+        """Whether the work has a `max_cost`, or can be given one."""
+        return self.max_cost is not None or self.command is not None
 
     @property
     def cap(self) -> Cap | None:

@@ -28,6 +28,8 @@ RESULT_SEPARATOR: Final = b"\x1e"
 """Precedes each result that a stage appends to a stored row. JSON text never contains it."""
 CAP_ABOVE: Final = "cap_above"
 """The reason of a stop at the cap of the work that started the batch."""
+INTERRUPTED: Final = "interrupted"
+"""The reason of the stop that a command records when it is interrupted."""
 LABELS: Final = "x-wsaios-labels"
 """The keyword under which the schema of `label_schema` has the labels with their descriptions."""
 OnStop = Literal["fail", "pause"]
@@ -123,8 +125,8 @@ class Stop(msgspec.Struct, frozen=True):
 
     Attributes:
         reason: ``outage``, ``account``, ``refused``, ``unusable``, ``attachment``, ``cap``, ``uncounted``, ``reuse``,
-            ``failing``, ``provider_batch``, ``not_online``, ``not_found``, ``cheap_model`` or ``cap_above``, which is
-            the cap of work that started the batch.
+            ``failing``, ``provider_batch``, ``not_online``, ``not_found``, ``cheap_model``, ``interrupted`` or
+            ``cap_above``, which is the cap of work that started the batch.
         message: The provider's last error, or the cap that was reached.
     """
 
@@ -185,7 +187,7 @@ def stop_of(meta: Meta) -> Stop | None:
 
 def pauses(definition: BatchDefinition, stop: Stop) -> bool:
     """Return whether this stop pauses the batch, rather than failing its remaining rows."""
-    return definition.on_stop == "pause" or stop.reason in {"cap", "uncounted"}
+    return definition.on_stop == "pause" or stop.reason in {"cap", "uncounted", INTERRUPTED}
 
 
 def handlers_of(batch: Batch) -> list[str]:

@@ -1,7 +1,9 @@
 """The values with which a batch takes over the answers that other batches have paid for."""
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+from hashlib import blake2b
+from typing import Any, Final
 
 import msgspec
 
@@ -25,6 +27,10 @@ FRESH: Final = "fresh"
 """Is set in the metadata of a batch whose rows must not be answered from a model's cache."""
 CACHED: Final = "cached"
 """Is set in the metadata of a batch once an answer has gone through the cache, so that equal rows may share it."""
+SOURCES: Final = "reuses_from"
+"""The key of `Sources` in the metadata of a batch."""
+ANSWERED_BY: Final = "answered_by"
+"""The key, in a batch's metadata, of each `model_and_server` that has answered its rows, by handler."""
 _SERVING: Final = "serving:"
 
 
@@ -74,6 +80,36 @@ def model_in(fingerprints: Sequence[str]) -> tuple[str, str]:
     return model, defaults
 
 
+@lru_cache(maxsize=256)
+def model_and_server(fingerprints: tuple[str, ...]) -> str:
+    """Return a digest of a model's settings and of the endpoints that get its calls; empty if they are not known."""
+    if not fingerprints:
+        return ""
+    own, serving = split_serving(fingerprints)
+    model, defaults = model_in(own)
+    # An endpoint for failover does not make it another model.
+    answering = sorted(endpoint.alone or model + endpoint.id for endpoint in serving.endpoints if endpoint.weighted)
+    return blake2b(" ".join([*(answering or [model]), defaults]).encode(), digest_size=8).hexdigest()
+
+
+def mixed_models(meta: Mapping[str, Any]) -> list[str]:
+    """Return the handlers of a batch whose model or server was changed while its rows were answered."""
+    return [handler for handler, models in meta.get(ANSWERED_BY, {}).items() if len(models) > 1]
+
+
+def mixed_models_warning(batch: str, handlers: Sequence[str]) -> str:
+    """Return a summary's warning for a batch that has `mixed_models`."""
+    cause = f"the configuration of {' and '.join(handlers)} changed while {batch} ran"
+    return f"warning: {cause}, so it has mixed the answers of two models or servers"
+
+
+class Sources(msgspec.Struct, frozen=True):
+    """The batches whose answers a step may take: those below `runs`, unless their names are in `other_steps`."""
+
+    runs: tuple[str, ...]
+    other_steps: tuple[str, ...] = ()
+
+
 class LookUp(msgspec.Struct, frozen=True):
     """The core's request to find out what ready rows of a batch will ask their model, and who has asked that before.
 
@@ -81,6 +117,7 @@ class LookUp(msgspec.Struct, frozen=True):
         round: The result is void if the core has begun another round meanwhile.
         expensive: With a cheap model, the spec of the other one.
         jobs: The tenant's open jobs at providers, by token, each with the endpoint that has it.
+        sources: The batches whose answers it may take; None for all of the tenant.
     """
 
     shard: Shard
@@ -90,6 +127,7 @@ class LookUp(msgspec.Struct, frozen=True):
     spec: HandlerSpec
     expensive: HandlerSpec | None
     jobs: dict[str, Origin | None]
+    sources: Sources | None = None
 
 
 class FoundRow(msgspec.Struct, gc=False):

@@ -6,6 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.accounts import Lineage
+from wsaios.kernel.commands import CommandOptions
 from wsaios.kernel.task import DEFAULT_TENANT, Failure
 
 WHOLE: Final = -1
@@ -163,6 +164,7 @@ class NewRun(msgspec.Struct):
     max_cost: float | None = None
     lineage: Lineage | None = None
     rows: list[StepRow] = []
+    command: CommandOptions | None = None
 
 
 class PublishedVersion(msgspec.Struct, frozen=True):

@@ -218,6 +218,8 @@ class RunView(msgspec.Struct, frozen=True):
         stopped: If it has paused at a cap, whose cap that is.
         parent: The id of the task or goal that started it.
         stopped_by: With `stopped`, the id of that work: this run, work above it, or the batch of a step.
+        interrupted: Whether it is paused because its command was interrupted.
+        waits: If a command has left it behind, why the scheduler does not continue it.
     """
 
     id: str
@@ -237,6 +239,8 @@ class RunView(msgspec.Struct, frozen=True):
     stopped: str | None = None
     parent: str | None = None
     stopped_by: str | None = None
+    interrupted: bool = False
+    waits: str | None = None
 
     @property
     def ended(self) -> bool:
@@ -253,7 +257,8 @@ class StepView(msgspec.Struct, frozen=True):
         began_at: When its first task started or, if it only waited for an event, when its dependencies finished.
         items: The number of items of a `foreach` step; None for other steps.
         done: How many of those items have finished.
-        failed: How many of the finished items did not succeed.
+        failed: How many of the finished items have failed.
+        cancelled: How many of them were cancelled, for example because another item failed.
         event: The event that it waits for, or will wait for.
         kept: The number of events that are stored for it and not yet delivered. If the step is already waiting, these
             are events that its filter has rejected.
@@ -275,6 +280,7 @@ class StepView(msgspec.Struct, frozen=True):
     event: str = ""
     kept: int = 0
     children: tuple[str, ...] = ()
+    cancelled: int = 0
 
 
 class Overview(msgspec.Struct, frozen=True):

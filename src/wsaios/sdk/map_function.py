@@ -144,6 +144,10 @@ async def _run(job: MapJob, host: CommandHost) -> None:
     try:
         await job.run(host)
         await host.finish()
+    except asyncio.CancelledError:
+        if job.batch is not None:
+            await host.interrupt(job.batch, job.note)
+        raise
     finally:
         await host.stop()
 

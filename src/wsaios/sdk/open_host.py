@@ -5,12 +5,14 @@ from contextlib import contextmanager, nullcontext
 
 from wsaios.batches.hosts.driver import CommandHost
 from wsaios.batches.hosts.owner_or_joined import OwnerOrJoinedHost
+from wsaios.batches.hosts.sharing import is_other_workflow_command
 from wsaios.batches.plan.supplied import Supplied
+from wsaios.bootstrap.ledgers import live_owner
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.ledger.location import is_service
 from wsaios.ledger.ownership import Holder
 from wsaios.sdk.plugin_handlers import plugin_handlers
-from wsaios.sdk.remote.owner_lookup import live_owner, using_owner
+from wsaios.sdk.remote.owner_lookup import refuse_other_provider, using_owner
 
 
 @contextmanager
@@ -23,12 +25,19 @@ def open_host(url: str, grace_s: float = GRACE_S, *, dry_run: bool = False) -> I
     Raises:
         LedgerOwned: the block has found that the ledger's scheduler cannot run its batch.
     """
-    holder = None if dry_run and not is_service(url) else live_owner(url)
-    if holder is None or holder.is_run:
+    holder = None if dry_run and not is_service(url) else running_scheduler(url)
+    if holder is None:
         yield OwnerOrJoinedHost(url, grace_s, Supplied(writes_file=True, plugins=plugin_handlers))
         return
+    refuse_other_provider(url, holder)
     with nullcontext() if is_service(url) else using_owner(url, holder):
         yield _client_host(url, holder, has_grace=grace_s != GRACE_S)
+
+
+def running_scheduler(url: str) -> Holder | None:
+    """Return the service at `url` or the ledger's owner, unless that is a command to join or to wait for."""
+    holder = live_owner(url)
+    return None if holder is None or holder.is_run or is_other_workflow_command(holder) else holder
 
 
 def _client_host(url: str, holder: Holder, *, has_grace: bool) -> CommandHost:

@@ -70,6 +70,7 @@ class Workflow:
     Args:
         input: declares the inputs of a run, by name.
         output: the result of a run; it may contain ``${ … }`` expressions.
+        reuse: True to let every model step take the answers that the ledger already has for the same requests.
     """
 
     def __init__(
@@ -79,9 +80,11 @@ class Workflow:
         description: str = "",
         input: Mapping[str, Any] | None = None,  # noqa: A002  # the key in definition files
         output: Any = None,
+        reuse: bool = False,
     ) -> None:
         header = {"name": name, "description": description, "input": input and dict(input), "output": output}
         self._header = {key: value for key, value in header.items() if value not in (None, "")}
+        self._header |= {"reuse": reuse} if reuse else {}
         self._steps: list[dict[str, Any]] = []
         self._step_locations: list[tuple[str, int]] = []
         self._location = _caller()

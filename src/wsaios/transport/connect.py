@@ -99,7 +99,7 @@ async def open_upload(transport: Transport, request: BatchOpen) -> OpenUpload:
 def server_for(url: str, wiring: Wiring, of_run: Callable[..., Dispatcher] | None = None) -> Server:
     """Return the server for a scheduler; a `NullServer` if it serves no clients or its ledger is in memory.
 
-    The scheduler of a run gives `of_run`, which creates the dispatchers that decide what its clients may do.
+    The scheduler of a command gives `of_run`, which creates the dispatchers that decide what its clients may do.
     """
     location = locate(url)
     dispatcher = of_run or Dispatcher
@@ -109,7 +109,7 @@ def server_for(url: str, wiring: Wiring, of_run: Callable[..., Dispatcher] | Non
         # Imported late because the driver is optional. The ledger has already loaded it, so this cannot fail.
         from wsaios.transport.postgres.server import IntakeServer  # noqa: PLC0415  # see above
 
-        return IntakeServer(url, wiring, dispatcher, admits=of_run is None)
+        return IntakeServer(url, wiring, dispatcher, admits=wiring.settings.serves)
     if location.path is None:
         return NullServer()
     return SocketServer(location.path, wiring.service, wiring.log, dispatcher=dispatcher)

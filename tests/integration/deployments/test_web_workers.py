@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 from tests.acceptance.docs.documents import DOCS, blocks
-from wsaios.sdk.remote.owner_lookup import live_owner
+from wsaios.bootstrap.ledgers import live_owner
 
 LIMIT_S = 90
 WHO = """

@@ -10,10 +10,10 @@ from tests.acceptance.postgres.owners import ask
 from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings
+from wsaios.bootstrap.ledgers import live_owner
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, NotPossible
 from wsaios.sdk.admin.health import contradictions
 from wsaios.sdk.handles import Task
-from wsaios.sdk.remote.owner_lookup import live_owner
 
 
 def second(url: str, **options: object) -> Scheduler:

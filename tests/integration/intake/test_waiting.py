@@ -10,10 +10,10 @@ import pytest
 from tests.integration.transport.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
+from wsaios.bootstrap.ledgers import live_owner
 from wsaios.kernel.errors import NoOwner
 from wsaios.ledger.postgres.standby import PostgresWatch
 from wsaios.scheduler.runtime.waiters import Waiters
-from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.transport.postgres import completions
 from wsaios.transport.postgres.completions import CompletionListener
 from wsaios.transport.retry import RetryState

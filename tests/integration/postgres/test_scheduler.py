@@ -15,13 +15,13 @@ from tests.integration.copying.victim import NullListener
 from tests.integration.embedded.conftest import Gate
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, Scheduler
+from wsaios.bootstrap.ledgers import live_owner
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, MissingExtra, Unacknowledged, UnknownTask
 from wsaios.kernel.extras import install_command
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.sdk.admin.copy import copy
 from wsaios.sdk.admin.health import contradictions, examine
-from wsaios.sdk.remote.owner_lookup import live_owner
 
 
 def _scheduler(url: str) -> Scheduler:

@@ -11,7 +11,7 @@ from wsaios.inference.serving.identity import changes, chooses_other_models, has
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import joined, option
-from wsaios.kernel.reuse import CACHED
+from wsaios.kernel.reuse import CACHED, mixed_models
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.kernel.usage import Usage, format_usage
 from wsaios.kernel.views import BatchView, amount
@@ -160,6 +160,8 @@ def may_continue(plan: BatchPlan, stored: Batch, *, own_file: bool) -> tuple[boo
         plan.warn(f"{what}, and it stays that way for all its rows; " + how_to_ask_again(plan.request))
     if CACHED in stored.meta and not _uses_cache(plan):
         return False, f"{name} used the cache and this run does not, so it is not continued"
+    if not own_file and (mixed := mixed_models(stored.meta)):
+        return False, f"{name} has answers from two models or servers of {' and '.join(mixed)}, so it is not continued"
     changed = {handler: now for handler, now in plan.revisions.items() if before.get(handler, now) != now}
     if not changed:
         return True, None

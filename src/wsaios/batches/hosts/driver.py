@@ -27,7 +27,7 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.record import Record, RecordChange
-from wsaios.kernel.reuse import FRESH, PAYS_AGAIN, REUSED, pays_again_note
+from wsaios.kernel.reuse import ANSWERED_BY, FRESH, PAYS_AGAIN, REUSED, pays_again_note
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.usage import NOTHING, Usage, format_cost
@@ -84,6 +84,8 @@ class Host(ABC):
 
     url: str = ""
     """The address of its ledger, if that is known."""
+    is_joined = False
+    """Whether it belongs to another command, which may end at any time."""
 
     @abstractmethod
     async def ask(self, request: Request[A], /) -> A:
@@ -130,7 +132,11 @@ class CommandHost(Host):
         """Complete what this process has begun for other runs. Call it before `stop`, unless the run is interrupted."""
 
     async def pause(self, batch: int, note: Callable[[str], None]) -> None:
-        """Keep the rows of an interrupted run from starting, if they would after `stop`."""
+        """Keep the rows of a stopped run from starting, if they would after `stop`."""
+
+    async def interrupt(self, batch: int, note: Callable[[str], None]) -> None:
+        """Pause the batch after Ctrl-C, so that no scheduler continues it unless the run is repeated."""
+        await self.pause(batch, note)
 
     @abstractmethod
     async def stop(self) -> None:
@@ -422,7 +428,8 @@ class BatchDriver:
     def take_counts(self, batch: Batch, progress: BatchProgress) -> None:
         """Bring `batch` and `spent` up to date."""
         ended = {state: progress.view.ended.get(state.word, 0) for state in ENDED}
-        self.batch = replace(batch, ended=ended, meta=batch.meta | {REUSED: progress.view.reused})
+        latest = {REUSED: progress.view.reused, ANSWERED_BY: progress.view.meta.get(ANSWERED_BY, {})}
+        self.batch = replace(batch, ended=ended, meta=batch.meta | latest)
         self.spent = progress.spent
 
     def _report(self, batch: Batch, progress: BatchProgress) -> None:

@@ -1,12 +1,11 @@
-"""The scheduler of the run that owns a SQLite ledger, as a later run of the same user reaches it."""
+"""The scheduler of the command that owns a SQLite ledger, as a later command of the same user reaches it."""
 
 from typing import Any, Final
 
 import msgspec
 
 from wsaios.batches.hosts.driver import BatchListener, Host, Rows
-from wsaios.batches.hosts.run_needs import needs_of
-from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.hosts.run_needs import Needs
 from wsaios.definitions.calls import TaskBuilder
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning
 from wsaios.kernel.task import INTERACTIVE_FROM, Batch
@@ -26,6 +25,7 @@ _TRIAL_PRIORITY: Final = INTERACTIVE_FROM - 1
 class JoinedHost(Host):
     """One connection to the owner. The batch runs only while it is open; once it is not, `ConnectionLost` is raised."""
 
+    is_joined = True
     _connection: Connection
 
     def __init__(self, url: str) -> None:
@@ -33,10 +33,9 @@ class JoinedHost(Host):
         self._client = SocketClient(url)
         self._is_trial = False
 
-    async def join(self, plan: BatchPlan) -> str | None:
-        """Return why the owner cannot run the plan: an empty text if it can, and None if it does not listen now."""
-        needs = needs_of(plan)
-        self._is_trial = plan.request.sample is not None or plan.request.limit is not None
+    async def join(self, needs: Needs) -> str | None:
+        """Return why the owner cannot do the work: an empty text if it can, and None if it does not listen now."""
+        self._is_trial = needs.is_trial
         try:
             connection = await self._client.connect()
         except LedgerUnavailable as error:
@@ -44,7 +43,7 @@ class JoinedHost(Host):
         if connection is None:
             return None
         self._connection = connection
-        if plan.on_workers:
+        if needs.on_workers:
             return "this run needs workers"
         return await self.ask(JoinRun(msgspec.json.encode(needs)))
 

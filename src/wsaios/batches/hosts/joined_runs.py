@@ -1,62 +1,68 @@
-"""The clients of a run that owns its ledger: commands that control work, and other runs that join it."""
+"""The clients of a command that owns its ledger: other commands that join it, and those that control work."""
 
 import asyncio
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Collection, Mapping
+from typing import Any, Final, Protocol
 
 import msgspec
 
 from wsaios.batches.hosts.blockers import describe_limits, refuse_paused
-from wsaios.batches.hosts.run_needs import HandlerNeed, Needs, digests_of, is_stricter, plugins_of
-from wsaios.batches.plan.planner import BatchPlan
-from wsaios.bootstrap.interpreter import TUNING
+from wsaios.batches.hosts.run_needs import HandlerNeed, Needs
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.config.file import Config
-from wsaios.config.models import ModelConfig
-from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.errors import LedgerOwned, ModelUnavailable, WsaiosError
-from wsaios.kernel.ports.events import RestrictToBatches
-from wsaios.kernel.task import MODEL, HandlerSpec
-from wsaios.registry.registry import Registry
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import RestrictToWork, Scope
+from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.dispatcher import Dispatcher
-from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.service.service import Service
 
-_CONTROLS: Final = (requests.ActOn, requests.BatchDefine, requests.BatchDelete, requests.LimitBy)
-"""The writes that any client may make. Other work would wait for ever, because only followed batches run."""
+_CONTROLS: Final = (requests.ActOn, requests.BatchDefine, requests.BatchDelete, requests.LimitBy, requests.RunCap)
+"""The writes that any client may make, if only followed work runs. Other work would wait for ever."""
+
+
+class OwnerHandlers(Protocol):
+    """The handlers that the owner has, or can get, for the commands that join it."""
+
+    @property
+    def specs(self) -> Mapping[str, HandlerSpec]:
+        """Those that are registered."""
+
+    def refusal(self, needs: Needs) -> str:
+        """Return why none of them can serve a command, or else an empty text."""
+
+    async def provide(self, need: HandlerNeed, salt: str, in_use: Collection[str]) -> str:
+        """Get one ready, without replacing one that is `in_use`. Return why that is not possible, or an empty text."""
 
 
 class JoinedRuns:
-    """The runs that use the scheduler of a plan, and the models that they have brought.
+    """The commands that use one command's scheduler, and the work that each follows.
+
+    With `queued`, that scheduler also starts all work that is no command's.
 
     Attributes:
-        registry: Those models, apart from the plan's own, whose key and summary they must not affect.
-        has_run_others: Whether rows of another run have been let start.
+        has_run_others: Whether work of another command has been let start.
     """
 
-    def __init__(self, plan: BatchPlan, wiring: Wiring, url: str, answers: Dispatcher) -> None:
-        self._plan = plan
+    def __init__(self, wiring: Wiring, url: str, handlers: OwnerHandlers, *, queued: bool = False) -> None:
         self._wiring = wiring
         self._url = url
-        self.registry = Registry(Config(plan.folder), plan.registry.lanes, wiring.log, routes={})
-        self.registry.handlers = plan.registry.handlers
-        self.registry.connect(self._publish, Records(answers.ask, ANSWERS))
+        self._owner_handlers = handlers
+        self._queued = queued
         self.has_run_others = False
         self._handlers: dict[object, list[str]] = {}
-        self._followed: dict[object, int] = {}
+        self._followed: dict[object, set[Scope]] = {}
         self._joining = asyncio.Lock()
 
     async def join(self, run: object, needs: Needs) -> str:
-        """Get ready to run the handlers of another run. Return why that is not possible, or else an empty text."""
-        if self._plan.on_workers:
-            return "it runs on workers"
-        if needs.plugins != plugins_of(self._plan):
-            return "it has other plugins"
+        """Get ready to run the handlers of another command. Return why that is not possible, or else an empty text."""
+        if reason := self._owner_handlers.refusal(needs):
+            return reason
         async with self._joining:
             for need in needs.handlers:
+                in_use = {name for names in self._handlers.values() for name in names}
                 try:
-                    reason = await self._provide(need, needs.salt)
+                    reason = await self._owner_handlers.provide(need, needs.salt, in_use)
                 except ModelUnavailable as error:
                     reason = f"it lacks a key or another setting of the environment ({error})"
                 except WsaiosError as error:
@@ -67,90 +73,92 @@ class JoinedRuns:
         return ""
 
     def has_joined(self, run: object) -> bool:
-        """Return whether a run has joined, and has not left."""
+        """Return whether a command has joined, and has not left."""
         return run in self._handlers
 
-    async def follow_joined(self, run: object, request: requests.FollowBatch) -> list[str]:
+    async def follow_batch(self, run: object, request: requests.FollowBatch) -> list[str]:
         """Start the rows of a joined run, and return notes on its limits. Raises `NotPossible` if they are paused."""
         wiring = self._wiring
         batch = await self._wiring.service.batch(request.batch)
-        specs = [self._plan.registry.specs[name] for name in self._handlers[run]]
+        specs = [self._owner_handlers.specs[name] for name in self._handlers[run]]
         if not request.continues:
             await refuse_paused(wiring, self._url, specs, batch)
         notes = await describe_limits(wiring, self._url, specs, batch)
-        self.has_run_others = True
-        self.follow(run, batch.id)
+        self.follow(run, Scope("batch", batch.id))
         return notes
 
-    def follow(self, run: object, batch: int) -> None:
-        """Let the rows of a batch start, until the run leaves."""
-        self._followed[run] = batch
-        self._restrict()
+    async def is_followed(self, request: requests.IsRunFollowed) -> bool:
+        """Return whether any command follows a workflow run."""
+        return any(Scope("run", request.run) in scopes for scopes in self._followed.values())
+
+    async def follow_run(self, run: object, request: requests.FollowRun) -> list[str]:
+        """Start the steps of a workflow run, and return the handlers whose models have changed since it last ran."""
+        # The core must know the models that were registered for this command.
+        await self._wiring.service.control.flush()
+        core = self._wiring.loop.core
+        changed = [] if core is None else core.table.commands.changed_models(encode(request.run, "run"))
+        self.follow(run, Scope("run", request.run))
+        return changed
+
+    def follow(self, run: object, scope: Scope) -> None:
+        """Let a batch or a workflow run start, until the command leaves. The owner's own `run` is this object."""
+        self.has_run_others |= run is not self
+        self._followed.setdefault(run, set()).add(scope)
+        self.restrict()
         self._wiring.lifecycle.go()
 
+    def work_of_steps(self) -> list[Scope]:
+        """Return the work of the commands that the owner's steps have started. Those follow without having joined."""
+        clients = (scopes for run, scopes in self._followed.items() if run is not self and not self.has_joined(run))
+        return [scope for scopes in clients for scope in scopes]
+
     def leave(self, run: object) -> None:
-        """Start no more rows of a run's batch."""
+        """Start no more of a command's work."""
         self._handlers.pop(run, None)
         if self._followed.pop(run, None) is not None and self._wiring.loop.running():
-            self._restrict()
+            self.restrict()
 
-    def _restrict(self) -> None:
-        self._wiring.loop.post(RestrictToBatches(frozenset(self._followed.values())))
-
-    def _publish(self, spec: HandlerSpec) -> None:
-        self._plan.registry.specs[spec.name] = spec
-        self._wiring.register_handler(spec)
-
-    async def _provide(self, need: HandlerNeed, salt: str) -> str:
-        name = need.name
-        plan = self._plan
-        is_own = name in plan.registry.specs and name not in self.registry.specs
-        if not is_own and not any(name in names for names in self._handlers.values()):
-            if need.model is None:
-                return f"it does not have {name}"
-            self._install(need, need.model)
-        registry = plan.registry if is_own else self.registry
-        digests = digests_of(registry, name, plan.revisions.get(name), salt)
-        if differing := [aspect for aspect, digest in need.digests.items() if digests.get(aspect) != digest]:
-            return f"its {name} differs in its {' and '.join(differing)}"
-        if is_stricter(need.limit, registry.specs[name].limit):
-            return f"it has higher limits for {name}; a run that sets no limits of its own would share those"
-        if (model := registry.models.served.get(name.removeprefix(MODEL))) is not None:
-            await model.pool.load()
-        TUNING.expect_requests(plan.models.concurrent_requests + self.registry.models.concurrent_requests)
-        return ""
-
-    def _install(self, need: HandlerNeed, settings: ModelConfig) -> None:
-        """Register a model, in place of one that no run uses any more."""
-        registry = self.registry
-        name = need.name.removeprefix(MODEL)
-        registry.models.start()
-        registry.models.retire(name)
-        registry.handlers.put_back(need.name, None)
-        model = registry.models.add(name, settings)
-        registry.install_model(model, need.options, lane=need.lane, batch_size=need.batch_size)
+    def restrict(self) -> None:
+        """Tell the scheduler which work is followed."""
+        followed = [scope for scopes in self._followed.values() for scope in scopes]
+        batches = frozenset(scope.number for scope in followed if scope.kind == "batch")
+        runs = frozenset(scope.number for scope in followed if scope.kind == "run")
+        self._wiring.loop.post(RestrictToWork(batches, runs, self._queued))
 
 
 class RunDispatcher(Dispatcher):
-    """Answers one client of a run's scheduler. A run that joins through it leaves when the connection closes."""
+    """Answers one client of a command's scheduler. A command that joins through it leaves when the connection closes.
 
-    def __init__(self, runs: JoinedRuns, refusal: Callable[[], LedgerOwned], service: Service, **options: int) -> None:
+    With a `refusal`, a client that has not joined cannot add work.
+    """
+
+    def __init__(
+        self, runs: JoinedRuns, refusal: Callable[[], LedgerOwned] | None, service: Service, **options: int
+    ) -> None:
         super().__init__(service, **options)
         self._joined = runs
         self._refusal = refusal
-        self._routes[requests.JoinRun] = lambda join: runs.join(self, msgspec.json.decode(join.needs, type=Needs))
-        self._routes[requests.FollowBatch] = lambda follow: runs.follow_joined(self, follow)
+        self.route(requests.JoinRun, lambda join: runs.join(self, msgspec.json.decode(join.needs, type=Needs)))
+        self.route(requests.FollowBatch, lambda follow: runs.follow_batch(self, follow))
+        self.route(requests.FollowRun, lambda follow: runs.follow_run(self, follow))
+        self.route(requests.IsRunFollowed, runs.is_followed)
 
     async def ask(self, request: requests.Request[requests.A]) -> requests.A:
-        """Execute a request and return its answer. Raises `LedgerOwned` for other work than that of a joined run."""
-        if request.writes and not isinstance(request, _CONTROLS) and not self._joined.has_joined(self):
+        """Execute a request and return its answer. Raises the `refusal` for work that would never start."""
+        has_joined = self._joined.has_joined(self)
+        if self._refusal is not None and request.writes and not isinstance(request, _CONTROLS) and not has_joined:
             raise self._refusal()
-        return await super().ask(request)
+        answer = await super().ask(request)
+        if isinstance(request, requests.BatchResume) and isinstance(answer, Batch) and not has_joined:
+            # A client's `map`, or a ``batch run`` that a step has started, uses this like any running scheduler.
+            self._joined.follow(self, Scope("batch", answer.id))
+        return answer
 
-    def quick(self, request: requests.Request[Any]) -> None:
-        """Return None, so that every request goes through `ask`."""
+    def quick(self, request: requests.Request[Any]) -> "tuple[asyncio.Future[Any], Callable[[Any], Any]] | None":
+        """Start a request as `Dispatcher.quick` does, unless `ask` may have to refuse it."""
+        return super().quick(request) if self._refusal is None else None
 
     def close(self) -> None:
-        """Abort the client's uploads, and stop running its batch."""
+        """Abort the client's uploads, and stop running its work."""
         super().close()
         self._joined.leave(self)

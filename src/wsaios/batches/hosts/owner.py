@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from wsaios.batches.hosts.blockers import describe_limits, refuse_paused
 from wsaios.batches.hosts.driver import TICK_S, BatchListener, Host, Rows
+from wsaios.batches.hosts.joined_models import JoinedModels
 from wsaios.batches.hosts.joined_runs import JoinedRuns, RunDispatcher
 from wsaios.batches.plan.on_workers import is_stand_in, refuse_other_model
 from wsaios.batches.plan.planner import BatchPlan
@@ -27,7 +28,7 @@ from wsaios.kernel.batch_progress import BatchProgress
 from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, UnknownHandler
 from wsaios.kernel.message import option
-from wsaios.kernel.ports.events import Hold, RestrictToBatches
+from wsaios.kernel.ports.events import Hold, Scope
 from wsaios.kernel.task import MODEL, Batch, HandlerSpec
 from wsaios.ledger.location import locate
 from wsaios.registry.handler_info import described_by
@@ -56,8 +57,9 @@ class OwnerHost(Host):
         self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote, for_run=True)
         self._dispatcher = Dispatcher(self.wiring.service)
         self.wiring.follow_workers(self._take_offer)
-        self._runs = JoinedRuns(plan, self.wiring, url, self._dispatcher)
-        models = ChainMap(plan.models.served, self._runs.registry.models.served)
+        self._joined_models = JoinedModels(plan, self.wiring, self._dispatcher)
+        self._runs = JoinedRuns(self.wiring, url, self._joined_models)
+        models = ChainMap(plan.models.served, self._joined_models.registry.models.served)
         connect_provider_batches(self.wiring, plan.registry.handlers, models)
         self._server = server_for(url, self.wiring, partial(RunDispatcher, self._runs, self._refuse_other_work))
         self._plugins = Plugins(None, self.wiring, plan.models.config, [])
@@ -65,7 +67,7 @@ class OwnerHost(Host):
 
     async def start(self, who: str) -> None:
         """Acquire the ledger under the name `who`. No work starts until `release`."""
-        self.wiring.loop.post(RestrictToBatches(frozenset()))
+        self._runs.restrict()
         self.wiring.loop.post(Hold(held=True))
         await self.wiring.start(who)
         self._who = who
@@ -90,7 +92,7 @@ class OwnerHost(Host):
         await self.wiring.stop(self._server.stop_accepting)
         await self._server.close()
         await self._plugins.stop()
-        await self._runs.registry.stop()
+        await self._joined_models.registry.stop()
         await self._plan.registry.stop()
 
     async def ask(self, request: Request[A], /) -> A:
@@ -143,7 +145,7 @@ class OwnerHost(Host):
         TUNING.expect_requests(plan.models.concurrent_requests)
         if self._refusal is not None:
             raise self._refusal
-        self._runs.follow(self, batch.id)
+        self._runs.follow(self._runs, Scope("batch", batch.id))
 
     async def wait(self, batch: Batch) -> None:
         """Wait until every row of the batch has finished. Raises `InvalidInput` if a worker with other models joins."""

@@ -1,18 +1,27 @@
-"""What a run needs from the run that owns its ledger, in a form that holds no key and no code."""
+"""What a command needs from the command that owns its ledger, in a form that holds no key and no code."""
 
 import hmac
 import json
+import os
+import re
+from collections.abc import Mapping
 from secrets import token_hex
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from wsaios.batches.plan.planner import BatchPlan, handler_options
+from wsaios.config.file import Config
 from wsaios.config.models import ModelConfig
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.limit import REQUESTS, TASKS, Limit
 from wsaios.kernel.task import MODEL
 from wsaios.registry.registry import Registry
+
+_ACCESS_VARIABLE: Final = re.compile(
+    r"(.*_)?(KEY|KEY_ID|TOKEN|SECRET|PASSWORD|CREDENTIALS|URL|BASE|ENDPOINT|HOSTS?|PROXY)"
+)
 
 
 class HandlerNeed(msgspec.Struct, frozen=True):
@@ -35,35 +44,78 @@ class HandlerNeed(msgspec.Struct, frozen=True):
 
 
 class Needs(msgspec.Struct, frozen=True):
-    """The handlers of a run, the random salt of their digests, and its plugins."""
+    """What a command needs.
+
+    Attributes:
+        salt: A random text, which is part of all digests.
+        setup: For a workflow that does more than call models' servers, a digest of each aspect of its process.
+        on_workers: Whether its handlers run on workers, so that it cannot join at all.
+        is_trial: Whether it runs only a sample, which goes ahead of other rows.
+    """
 
     salt: str
     handlers: list[HandlerNeed]
     plugins: list[str]
+    setup: dict[str, str] = {}
+    on_workers: bool = False
+    is_trial: bool = False
 
 
 def needs_of(plan: BatchPlan) -> Needs:
     """Describe a plan. Raises `ModelUnavailable` if this process lacks one of its keys."""
     salt = token_hex(16)
+    request = plan.request
     handlers = []
-    for spec in plan.registry.specs.values():
-        limit = spec.limit or Limit(spec.name)
-        is_given = spec.name == plan.request.callee and plan.request.running is not None
-        limit = replace(limit, running=limit.running if is_given else {})
-        model = plan.models.served.get(spec.name.removeprefix(MODEL))
-        digests = digests_of(plan.registry, spec.name, plan.revisions.get(spec.name), salt)
-        options = handler_options(plan, spec.name)
+    for name, spec in plan.registry.specs.items():
+        need = need_of(plan.registry, name, plan.revisions.get(name), salt)
+        options = handler_options(plan, name)
         if options.get("rates"):
-            options["rates"] = {REQUESTS: plan.request.rate}
-        settings = _settings(model) if model is not None and model.backend.is_portable() else None
-        handlers.append(HandlerNeed(spec.name, digests, limit, settings, options, spec.lane, spec.batch_size))
-    return Needs(salt, handlers, plugins_of(plan))
+            options["rates"] = {REQUESTS: request.rate}
+        limit = spec.limit if name == request.callee and request.running is not None else None
+        handlers.append(replace(need, limit=limit or need.limit, options=options))
+    is_trial = request.sample is not None or request.limit is not None
+    return Needs(salt, handlers, plugins_of(plan.models.config), on_workers=bool(plan.on_workers), is_trial=is_trial)
 
 
-def plugins_of(plan: BatchPlan) -> list[str]:
-    """Return the plugins whose hooks must hear of the plan's rows."""
-    plugins = plan.models.config.plugins
+def need_of(registry: Registry, name: str, revision: str | None, salt: str) -> HandlerNeed:
+    """Describe a registered handler, which may share the owner's limit on running calls. Raises as `digests_of`."""
+    spec = registry.specs[name]
+    limit = replace(spec.limit or Limit(name), running={})
+    model = registry.models.served.get(name.removeprefix(MODEL))
+    settings = _settings(model) if model is not None and model.backend.is_portable() else None
+    return HandlerNeed(
+        name, digests_of(registry, name, revision, salt), limit, settings, {}, spec.lane, spec.batch_size
+    )
+
+
+async def take_on(registry: Registry, need: HandlerNeed, revision: str | None, salt: str) -> str:
+    """Load the owner's handler for another command. Return how it differs from the `need`, or else an empty text."""
+    name = need.name
+    digests = digests_of(registry, name, revision, salt)
+    if differing := [aspect for aspect, digest in need.digests.items() if digests.get(aspect) != digest]:
+        return f"its {name} differs in its {' and '.join(differing)}"
+    if is_stricter(need.limit, registry.specs[name].limit):
+        return f"it has higher limits for {name}; a run that sets no limits of its own would share those"
+    if (model := registry.models.served.get(name.removeprefix(MODEL))) is not None:
+        await model.pool.load()
+    return ""
+
+
+def plugins_of(config: Config) -> list[str]:
+    """Return the plugins whose hooks must hear of a command's work."""
+    plugins = config.plugins
     return [] if plugins is None else sorted((*plugins.installed, *plugins.manifests))
+
+
+def environment() -> list[tuple[str, str]]:
+    """Return the variables whose names suggest a key or a server. Any function or program may use them."""
+    return sorted((name, value) for name, value in os.environ.items() if _ACCESS_VARIABLE.fullmatch(name.upper()))
+
+
+def salted(aspects: Mapping[str, object], salt: str) -> dict[str, str]:
+    """Return a digest of each value."""
+    texts = {aspect: json.dumps(msgspec.to_builtins(value, enc_hook=repr)) for aspect, value in aspects.items()}
+    return {aspect: hmac.digest(salt.encode(), text.encode(), "sha256").hex() for aspect, text in texts.items()}
 
 
 def digests_of(registry: Registry, name: str, revision: str | None, salt: str) -> dict[str, str]:
@@ -77,14 +129,15 @@ def digests_of(registry: Registry, name: str, revision: str | None, salt: str) -
     aspects: dict[str, object] = {"settings": settings}
     if (model := registry.models.served.get(name.removeprefix(MODEL))) is None:
         aspects["code"] = revision
+        if not name.startswith(MODEL):
+            aspects["environment"] = environment()
     else:
         shared = replace(_settings(model), price=None, running=None, requests_per_minute=None, tokens_per_minute=None)
         settings += (shared, spec.fingerprints)
         if model.price is not None:
             aspects["price"] = model.price
         aspects["key or proxy"] = model.backend.accounts()
-    texts = {aspect: json.dumps(msgspec.to_builtins(value, enc_hook=repr)) for aspect, value in aspects.items()}
-    return {aspect: hmac.digest(salt.encode(), text.encode(), "sha256").hex() for aspect, text in texts.items()}
+    return salted(aspects, salt)
 
 
 def is_stricter(limit: Limit, in_force: Limit | None) -> bool:

@@ -29,7 +29,7 @@ from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
-from wsaios.kernel.reuse import REUSED
+from wsaios.kernel.reuse import REUSED, mixed_models, mixed_models_warning
 from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import STARTS_OVER
@@ -211,6 +211,8 @@ class MapJob:
                 self.listener.note(line)
         for line in (*warning_lines(self._results.tally.warnings), *rare_label_warnings(driver.cascade.view)):
             self._warn(line)
+        if mixed := mixed_models(driver.batch.meta):
+            self._warn(mixed_models_warning(name, mixed))
         return rows
 
     def _summary(self, driver: BatchDriver, name: str, succeeded: int) -> Iterator[str]:

@@ -30,6 +30,7 @@ from wsaios.kernel.batch_progress import FoundBatch
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, UnknownBatch
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
+from wsaios.kernel.reuse import mixed_models
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
 from wsaios.kernel.trial_views import Projection
@@ -60,7 +61,7 @@ class BatchRun:
         self._url = ledger_from(plan.folder, ledger)
         self._began_s = time.monotonic()
         self._work: asyncio.Task[None] | None = None
-        self._stopping = self._completed = False
+        self._stopping = self._interrupted = self._completed = False
         self._errors: tuple[ErrorCount, ...] = ()
         self._truncated: int | None = None
         self._tally = Tally(None)
@@ -99,7 +100,8 @@ class BatchRun:
             if final:
                 await self._read_counts(self._scheduler)
             elif self._work.cancelled() and self._driver.batch is not None:
-                await self._scheduler.pause(self._driver.batch.id, self._listener.note)
+                pause = self._scheduler.interrupt if self._interrupted else self._scheduler.pause
+                await pause(self._driver.batch.id, self._listener.note)
         finally:
             await self._scheduler.stop()
         if not self._work.cancelled():
@@ -113,6 +115,11 @@ class BatchRun:
     def rerun_suffix(self) -> str:
         """The suffix for a "run the same command again" hint, given whether the batch has been accepted yet."""
         return self._plan.request.rerun_suffix(accepted=self._driver.batch is not None)
+
+    def interrupt(self) -> None:
+        """Do what `stop` does, and pause the batch until the run is repeated."""
+        self._interrupted = True
+        self.stop()
 
     def stop(self) -> None:
         """Make `go` return soon. Running rows get the grace period; the others stay in the ledger for the next run."""
@@ -234,6 +241,7 @@ class BatchRun:
             examples = tuple(trial.examples)
             projection = self._projection
             summary = replace(summary, examples=examples, accuracy=trial.accuracy, projection=projection)
+        summary = replace(summary, mixed_models=tuple(mixed_models(driver.batch.meta if driver.batch else {})))
         usage = driver.spent.view() if driver.spent.calls else None
         truncated = driver.spent.truncated if self._truncated is None else self._truncated
         return replace(summary, top_errors=self._errors, stopped=driver.stopped, usage=usage, truncated=truncated)

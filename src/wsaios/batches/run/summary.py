@@ -42,6 +42,7 @@ class Summary(msgspec.Struct, frozen=True):
         examples: the first answers of a sample.
         accuracy: how many of a finished batch's answers are the expected ones; None if none are expected.
         projection: what the whole input would cost; None unless the batch is a finished sample with paid calls.
+        mixed_models: the handlers whose model or server was changed while the batch ran.
     """
 
     id: str | None
@@ -74,6 +75,7 @@ class Summary(msgspec.Struct, frozen=True):
     projection: Projection | None = None
     unreadable: int = 0
     too_long: int = 0
+    mixed_models: tuple[str, ...] = ()
 
     @property
     def ended(self) -> int:

@@ -15,6 +15,7 @@ import typer
 from msgspec.structs import asdict, replace
 
 from wsaios.batches.costs.changes import describe_no_work, describe_usage, how_to_ask_again
+from wsaios.batches.hosts.parents import as_parent
 from wsaios.batches.hosts.provider_progress import WAITING
 from wsaios.batches.plan.planner import prepare
 from wsaios.batches.plan.request import BatchRequest, request_of
@@ -35,6 +36,7 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
 from wsaios.kernel.message import Spelling, option, spell
+from wsaios.kernel.reuse import mixed_models_warning
 from wsaios.kernel.views import amount
 from wsaios.ledger.location import STARTS_OVER, is_in_memory
 from wsaios.registry.event_loop import loop_factory
@@ -72,7 +74,7 @@ class Interrupts:
             self.first = signals.Signal(number)
             grace = f"starting no more rows; running rows have {self._grace_s:g} s to finish"
             self._print_notice(f"{self.first.name}: {grace}; press Ctrl-C again to exit immediately")
-            self._loop.call_soon_threadsafe(self._run.stop)
+            self._loop.call_soon_threadsafe(self._run.interrupt if number == signals.INTERRUPT else self._run.stop)
         elif number == signals.INTERRUPT:
             suffix = spell(self._run.rerun_suffix, flag_spelling)
             hint = f"nothing is lost, run the same command again{suffix} to resume"
@@ -175,7 +177,7 @@ def _run(
         plan = prepare(request, folder, lambda size: progress.phase("check", size), progress.advance, note, supplied)
         run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s, host=host)
         interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet, can_resume=not is_in_memory(url))
-        with signals.handling(interrupts.handle, signals.INTERRUPT, signals.TERMINATE):
+        with as_parent(), signals.handling(interrupts.handle, signals.INTERRUPT, signals.TERMINATE):
             summary = runner.run(run.go())
     if flags.out is None:
         summary = replace(summary, out="", first_out="", errors=None)
@@ -186,7 +188,7 @@ def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_j
     if quiet or as_json:
         for line in warning_lines(summary.prompt_warnings):
             print_stderr(spell(line, flag_spelling))
-        for line in _rare_label_lines(summary):
+        for line in (*_rare_label_lines(summary), *_mixed_lines(summary)):
             print_stderr(line)
     if as_json:
         print_json(plain(summary) | {"rate": round(summary.rate, 3)})
@@ -288,6 +290,7 @@ def _usage_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     if summary.cascade is not None and summary.finished:
         yield from map(printable, describe_cascade(summary.cascade, summary.rows))
         yield from _rare_label_lines(summary)
+    yield from _mixed_lines(summary)
     if summary.reused:
         again = spell(how_to_ask_again(request), flag_spelling)
         yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost ({again})"
@@ -296,6 +299,11 @@ def _usage_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     if summary.truncated:
         count = amount(summary.truncated, "result")
         yield f"truncated: {count} may be incomplete (token limit or unknown finish reason)"
+
+
+def _mixed_lines(summary: Summary) -> Iterator[str]:
+    if summary.id and summary.mixed_models:
+        yield printable(mixed_models_warning(summary.id, summary.mixed_models))
 
 
 def _rare_label_lines(summary: Summary) -> Iterator[str]:

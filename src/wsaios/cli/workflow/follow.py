@@ -5,80 +5,66 @@ import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import nullcontext, suppress
-from pathlib import Path
 from typing import Any, Final, NoReturn, TypeVar
 
 import typer
 
-from wsaios.bootstrap.settings import Settings
+from wsaios.batches.hosts.parents import as_parent
 from wsaios.cli.connect import warn_if_unowned
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import OK, SOME_FAILED, TRY_AGAIN
-from wsaios.cli.terminal.output import only_json, print_json, print_lines
+from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.cli.workflow.views import path_lines, run_fields, run_json, step_json, step_lines
-from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NoOwner
+from wsaios.cli.workflow.views import element_advice, path_lines, run_fields, run_json, step_json, step_lines
+from wsaios.kernel.errors import LedgerUnavailable, NoOwner
+from wsaios.kernel.reuse import mixed_models, mixed_models_warning
 from wsaios.kernel.views import RunView, StepView
-from wsaios.registry.working_dir import lanes_from, ledger_flag, ledger_from
-from wsaios.sdk.embedded.scheduler import Scheduler
-from wsaios.sdk.handles import Run
-from wsaios.sdk.identifiers import number_of
+from wsaios.registry.working_dir import ledger_flag, ledger_from
+from wsaios.sdk.embedded.signals import Signals, end_by_sigterm
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
-from wsaios.sdk.remote.owner_lookup import live_owner
-from wsaios.transport.retry import RETRY_S
+from wsaios.sdk.workflow_command.host import WorkflowCommand, WorkflowHost
 
 T = TypeVar("T")
 _FRAME_S: Final = 0.25
-_OWNER_RETRY_S: Final = 0.1
-_TAKEOVER_S: Final = 1.0
-_DRAIN_NOTICE_S: Final = 1.0
-_OWNER_NAME: Final = "workflow run"
 _PAUSE_FACTOR: Final = 10
 _LIVE_STEPS: Final = 30
+_RECENT_BATCHES: Final = 100
 
-
-Begin = Callable[[Any], Awaitable[Run]]
-"""Starts or resumes a run through a scheduler or a client."""
+Begin = Callable[[WorkflowHost], Awaitable[str]]
+"""Starts or continues a run, has the host follow it, and returns its id."""
+Report = tuple[RunView, list[str], dict[str, Any]]
 
 
 def run_and_follow(
-    ledger: str | None,
-    origin: Path,
-    begin: Begin,
-    *,
-    config: Path | None,
-    limit: int,
-    as_json: bool,
-    detach: bool = False,
+    ledger: str | None, command: WorkflowCommand, begin: Begin, *, limit: int, as_json: bool
 ) -> NoReturn:
-    """Start a run, follow it until it finishes, and exit. If no scheduler is running, this process runs one meanwhile.
-
-    `origin` is the working directory in which the command was started, and `config` the scheduler's configuration file.
-    """
-    with reporting_errors(as_json=as_json), only_json() if as_json else nullcontext():
-        work = _run_and_follow(
-            ledger_from(origin, ledger), origin, config, begin, limit, as_json=as_json, detach=detach
-        )
-        view, lines, shown = run_loop(work)
+    """Start a run, follow it until it finishes, and exit. If the ledger is free, this process schedules meanwhile."""
+    with reporting_errors(as_json=as_json), only_json() if as_json else nullcontext(), as_parent():
+        view, lines, shown = run_loop(_run_and_follow(ledger, command, begin, limit, quiet=as_json))
     if as_json:
         print_json(shown)
     else:
         print_lines(lines)
         if "result" in shown:
             print_json(shown["result"])
-    if view.stopped and not detach:
+    if view.stopped and not command.detach:
         _exit_at_cap(view, ledger)
+    if view.waits and not command.detach:
+        print_stderr(printable(f"{view.id} waits: {view.waits}"))
+        raise typer.Exit(TRY_AGAIN)
     if view.state == "failed" and not view.parent:
         retry = f"wsaios workflow retry {view.id}{ledger_flag(ledger)}"
-        print_stderr(f"a new run would repeat the finished steps; to keep them, correct the cause and run: {retry}")
+        print_stderr(
+            f"the same command would repeat the finished steps; to keep them, correct the cause and run: {retry}"
+        )
     raise typer.Exit(SOME_FAILED if view.ended and view.state != "succeeded" else OK)
 
 
 def watch_run(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> NoReturn:
     """Follow an existing run until it finishes or pauses at a cap, and exit."""
     with reporting_errors(as_json=as_json):
-        view, lines, shown = run_loop(_follow_remote(ledger, attach_to(run_id), limit, as_json=as_json))
+        view, lines, shown = run_loop(_watch(ledger, run_id, limit, quiet=as_json))
     if as_json:
         print_json(shown)
     else:
@@ -106,121 +92,87 @@ def run_loop(work: Coroutine[Any, Any, T]) -> T:
         return runner.run(work)
 
 
-def attach_to(run_id: str, max_cost: float | None = None) -> Begin:
-    """Return a `Begin` that attaches to an existing run, and gives it this cap if there is one."""
-
-    async def begin(operations: Any) -> Run:
-        await operations.run_status(run_id)
-        if max_cost is not None:
-            await operations.update_run(run_id, max_cost=max_cost)
-        return handle(operations, run_id)
-
-    return begin
-
-
-def handle(operations: Any, run_id: str) -> Run:
-    """Return the handle of a run."""
-    return Run(operations, number_of(run_id, "run"))
-
-
-Report = tuple[RunView, list[str], dict[str, Any]]
-
-
 async def _run_and_follow(
-    ledger: str, origin: Path, config: Path | None, begin: Begin, limit: int, *, as_json: bool, detach: bool
+    ledger: str | None, command: WorkflowCommand, begin: Begin, limit: int, *, quiet: bool
 ) -> Report:
-    run_id = ""
+    """Follow the run. Ctrl-C and SIGTERM both cancel this, and the scheduler stops before the process ends."""
+    host = WorkflowHost(ledger_from(command.origin, ledger), command, lambda text: print_stderr(printable(text)))
+    work = asyncio.ensure_future(_on_host(host, ledger, command, begin, limit, quiet=quiet))
 
-    async def begun(operations: Any) -> Run:
-        nonlocal begin, run_id
-        run = await begin(operations)
-        begin = attach_to(run.id)
-        run_id = run.id
-        return run
+    def cancel() -> None:
+        work.cancel()
 
-    if detach:
-        return await _follow_remote(ledger, begin, limit, as_json=as_json, detach=True)
-    while True:
-        owner = live_owner(ledger)
-        if owner is not None:
-            # Another `workflow run` command does not restart, so take over from it. A service may restart, and has
-            # handlers and lanes that this process lacks.
-            command = owner.who == _OWNER_NAME
-            try:
-                return await _follow_remote(
-                    ledger, begun, limit, as_json=as_json, retry_s=_TAKEOVER_S if command else RETRY_S
-                )
-            except NoOwner:
-                if not command:
-                    if run_id:
-                        again = f"wsaios workflow run {run_id}{ledger_flag(ledger)}"
-                        print_stderr(f"the scheduler has stopped; continue with: {again}")
-                    raise
-            continue
-        scheduler = Scheduler(ledger, config=config, settings=Settings(lanes_from(origin), who=_OWNER_NAME))
-        try:
-            await scheduler.start()
-        except LedgerOwned:
-            # Another process took ownership first.
-            await asyncio.sleep(_OWNER_RETRY_S)
-            continue
-        async with scheduler:
-            return await _run_embedded(scheduler, ledger, begun, limit, as_json=as_json)
-
-
-async def _run_embedded(scheduler: Scheduler, ledger: str, begin: Begin, limit: int, *, as_json: bool) -> Report:
-    """Execute a run in this process's scheduler, then wait for any other work that the scheduler has started."""
-    run = await begin(scheduler)
+    sigterm = Signals(cancel)
+    sigterm.listen(interrupt=False)
     try:
-        shown = await _follow(scheduler, ledger, run.id, limit, quiet=as_json)
+        return await work
     except asyncio.CancelledError:
-        print_stderr(f"stopped; nothing is lost, continue with: wsaios workflow run {run.id}{ledger_flag(ledger)}")
+        if not sigterm.received:
+            await host.interrupt()
+        _say_how_to_go_on(host, ledger)
         raise
-    if shown[0].stopped:
-        # Its running steps may be waiting for work that the cap holds back.
-        return shown
-    drained = asyncio.ensure_future(scheduler.drain())
-    try:
-        await asyncio.wait((drained,), timeout=_DRAIN_NOTICE_S)
-        if not drained.done():
-            print_stderr("the run has finished; waiting for other tasks that started here (Ctrl-C requeues them)")
-        await drained
-    except asyncio.CancelledError:
-        # Ctrl-C ends only this wait; the run's result is still printed.
-        drained.cancel()
-    return shown
+    finally:
+        await host.stop()
+        sigterm.close()
+        if sigterm.received:
+            end_by_sigterm()
 
 
-async def _follow_remote(
-    ledger: str | None, begin: Begin, limit: int, *, as_json: bool, detach: bool = False, retry_s: float = RETRY_S
+async def _on_host(
+    host: WorkflowHost, ledger: str | None, command: WorkflowCommand, begin: Begin, limit: int, *, quiet: bool
 ) -> Report:
-    """Follow a run through a client, waiting up to `retry_s` seconds for a scheduler that has become unavailable."""
+    host.start()
+    run_id = await begin(host)
+    if command.detach:
+        view = await host.run_status(run_id)
+        warn_if_unowned(ledger_from(command.origin, ledger), view)
+        return view, [f"{run_id} {view.state}"], {"run": run_json(view)}
+    for note in host.own.interrupted_notes(ledger) if host.own is not None else ():
+        print_stderr(note)
+    try:
+        report = await _follow(host, ledger, run_id, limit, quiet=quiet, gives_up=lambda: host.outlasts_command)
+    except NoOwner:
+        print_stderr(f"the scheduler has stopped; continue with: wsaios workflow run {run_id}{ledger_flag(ledger)}")
+        raise
+    if host.own is not None:
+        # Ctrl-C ends only this wait; the run's result is still printed.
+        with suppress(asyncio.CancelledError):
+            await host.own.finish(print_stderr, at_cap=bool(report[0].stopped))
+    return report
+
+
+def _say_how_to_go_on(host: WorkflowHost, ledger: str | None) -> None:
+    if (run_id := host.followed) is None:
+        return
+    if host.outlasts_command:
+        print_stderr(f"stopped watching; the run continues: wsaios workflow show {run_id}{ledger_flag(ledger)}")
+    else:
+        again = f"wsaios workflow run {run_id}{ledger_flag(ledger)}"
+        print_stderr(f"stopped; nothing is lost, repeat the command or continue with: {again}")
+
+
+async def _watch(ledger: str | None, run_id: str, limit: int, *, quiet: bool) -> Report:
     async with AsyncClient(ledger) as client:
-        run = await begin(client)
-        if detach:
-            view = await client.run_status(run.id)
-            warn_if_unowned(ledger, view)
-            return view, [f"{run.id} {view.state}"], {"run": run_json(view)}
-    async with AsyncClient(ledger, retry_s=retry_s) as client:
+        await client.run_status(run_id)
         try:
-            return await _follow(client, ledger, run.id, limit, quiet=as_json)
+            return await _follow(client, ledger, run_id, limit, quiet=quiet, gives_up=lambda: False)
         except asyncio.CancelledError:
-            print_stderr(f"stopped watching; the run continues: wsaios workflow show {run.id}{ledger_flag(ledger)}")
+            print_stderr(f"stopped watching; the run continues: wsaios workflow show {run_id}{ledger_flag(ledger)}")
             raise
 
 
-async def _follow(operations: Operations, ledger: str | None, run_id: str, limit: int, *, quiet: bool) -> Report:
-    end = asyncio.ensure_future(_end_or_stop(operations, run_id))
+async def _follow(
+    operations: Operations, ledger: str | None, run_id: str, limit: int, *, quiet: bool, gives_up: Callable[[], bool]
+) -> Report:
+    end = asyncio.ensure_future(_end_or_stop(operations, run_id, gives_up))
     try:
         if not quiet and sys.stderr.isatty():
             await _draw_live(operations, run_id, end)
         else:
             with suppress(LedgerUnavailable):
-                if (
-                    (view := await operations.run_status(run_id)).state == "paused"
-                    and not view.stopped
-                    and view.max_cost is None
-                ):
+                view = await operations.run_status(run_id)
+                # A run whose cap has just been raised is about to resume by itself.
+                if view.state == "paused" and not view.stopped and view.max_cost is None:
                     resume = f"wsaios workflow resume {run_id}{ledger_flag(ledger)}"
                     print_stderr(f"{run_id} is paused; resume it with: {resume}")
         view = await end
@@ -231,17 +183,29 @@ async def _follow(operations: Operations, ledger: str | None, run_id: str, limit
     shown: dict[str, Any] = {"run": run_json(view), "steps": [step_json(step) for step in steps]}
     if view.state == "succeeded":
         shown["result"] = await operations.run_result(run_id)
+    for note in (*element_advice(view, steps), *await _mixed_warnings(operations, view)):
+        print_stderr(printable(note))
     return view, lines, shown
 
 
-async def _end_or_stop(operations: Operations, run_id: str) -> RunView:
-    """Wait until a run has finished or has paused at a cap."""
+async def _mixed_warnings(operations: Operations, view: RunView) -> list[str]:
+    """Name the steps whose batches have answers of two models."""
+    recent = await operations.batches(limit=_RECENT_BATCHES) if view.usage is not None else []
+    return [
+        mixed_models_warning(f"the batch {batch.meta.get('name', batch.id)}", handlers)
+        for batch in recent
+        if batch.parent == view.id and (handlers := mixed_models(batch.meta))
+    ]
+
+
+async def _end_or_stop(operations: Operations, run_id: str, gives_up: Callable[[], bool]) -> RunView:
+    """Wait until a run has finished or has paused at a cap or, if it `gives_up`, until the scheduler holds it back."""
     end = asyncio.ensure_future(operations.run_end(run_id))
     try:
         while not (await asyncio.wait((end,), timeout=_FRAME_S))[0]:
             with suppress(LedgerUnavailable):
                 view = await operations.run_status(run_id)
-                if view.stopped:
+                if view.stopped or (view.waits and gives_up()):
                     return view
         return await end
     finally:

@@ -52,9 +52,9 @@ def rollout(
     Exit status: 0 (promoted, or started with --detach), 1 (not promoted), 2 (bad usage or input).
     """
     with open_client(ledger, as_json=as_json) as client:
+        from wsaios.bootstrap.ledgers import live_owner
         from wsaios.registry.working_dir import ledger_flag
         from wsaios.sdk.identifiers import user
-        from wsaios.sdk.remote.owner_lookup import live_owner
         from wsaios.sdk.workflows import read_plan
 
         plan = read_plan(file)

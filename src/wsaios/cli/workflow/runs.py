@@ -1,8 +1,9 @@
 """``wsaios workflow``: run a definition, and inspect and control runs."""
 
 import json
+from collections.abc import Callable
 from contextlib import nullcontext
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -17,8 +18,9 @@ from wsaios.cli.terminal.output import only_json, print_json, print_lines, print
 from wsaios.cli.terminal.streams import print_stderr
 
 if TYPE_CHECKING:
+    from wsaios.cli.workflow.follow import Begin
     from wsaios.definitions.workflow.plan import WorkflowPlan
-    from wsaios.sdk.handles import Run
+    from wsaios.sdk.workflow_command.host import WorkflowCommand, WorkflowHost
 
 RunArgument = Annotated[str, typer.Argument(metavar="RUN", help="The id of a run, such as run_0s9vgx7540800.")]
 StepsOption = Annotated[int, typer.Option("--limit", min=1, max=10_000, help="Maximum steps to show.")]
@@ -65,28 +67,26 @@ class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
 def _run(request: RunOptions) -> None:
     """Run a workflow, wait for it to finish, and show its steps and output.
 
-    If no scheduler is running, this command runs one until the workflow finishes.
-    In that case it resumes an unfinished run with the same definition and input, if there is one.
+    If no scheduler is running, this command runs one until the workflow finishes, or joins another command's.
+    Ctrl-C then pauses the run. The same command continues it, and can add or raise --max-cost.
+    A corrected command reuses the answers of the workflow's runs since its last success.
 
     Exit status: 0 (success), 1 (the run failed or was cancelled), 2 (bad usage or input), 75 (paused at a cap),
     130 (stopped by SIGINT).
     """
-    from wsaios.cli.workflow.follow import attach_to, run_and_follow
-    from wsaios.sdk.admin.find_run import require_models
+    from wsaios.cli.workflow.follow import run_and_follow
+    from wsaios.cli.workflow.repeat import continue_run
+    from wsaios.sdk.workflow_command.earlier_runs import plans_of_run
 
     with reporting_errors(as_json=request.as_json), only_json() if request.as_json else nullcontext():
-        origin = Path.cwd()
-        config, models = _configured(request.config, origin)
-        if RUN_ID.fullmatch(request.file) and not request.detach:
-            require_models(request.ledger, request.file, models)
-        begin = (
-            attach_to(request.file, request.max_cost)
-            if RUN_ID.fullmatch(request.file)
-            else _starter(request, origin, models)
-        )
-    run_and_follow(
-        request.ledger, origin, begin, config=config, limit=_SHOWN, as_json=request.as_json, detach=request.detach
-    )
+        begin: Begin
+        if RUN_ID.fullmatch(request.file):
+            plans = partial(plans_of_run, run_id=request.file)
+            command = _stored_command(plans, request.ledger, request.config, detach=request.detach)
+            begin = partial(continue_run, request.file, request.max_cost)
+        else:
+            command, begin = _starter(request)
+    run_and_follow(request.ledger, command, begin, limit=_SHOWN, as_json=request.as_json)
 
 
 runs.command("run")(command_of(_run, RunOptions, "run"))
@@ -130,7 +130,7 @@ def show(
         from wsaios.cli.workflow.follow import watch_run
 
         watch_run(ledger, run_id, limit=limit, as_json=as_json)
-    from wsaios.cli.workflow.views import path_lines, run_fields, run_json, step_json, step_lines
+    from wsaios.cli.workflow.views import element_advice, path_lines, run_fields, run_json, step_json, step_lines
 
     with open_client(ledger, as_json=as_json) as client:
         view = client.run_status(run_id)
@@ -140,6 +140,7 @@ def show(
             return
         print_lines([*run_fields(view, steps), "", *step_lines(view, steps, limit)])
         print_lines(path_lines(steps) if view.ended else ())
+        print_lines(map(printable, element_advice(view, steps)))
         warn_if_unowned(ledger, view)
 
 
@@ -199,23 +200,23 @@ def retry(
     as_json: JsonOption = False,
 ) -> None:
     """Rerun the failed steps of a finished run, and the steps that depend on them. Other results are kept."""
-    from wsaios.cli.workflow.follow import handle, run_and_follow
+    from wsaios.cli.workflow.follow import run_and_follow
     from wsaios.cli.workflow.views import kept_line
-    from wsaios.sdk.admin.find_run import require_models
+    from wsaios.sdk.workflow_command.earlier_runs import plans_of_run
 
     with reporting_errors(as_json=as_json):
-        file, models = _configured(config, Path.cwd())
-        if not detach:
-            require_models(ledger, run_id, models, retrying=True, latest=latest)
+        plans = partial(plans_of_run, run_id=run_id, retrying=True, latest=latest)
+        command = _stored_command(plans, ledger, config, detach=detach)
 
-    async def begin(operations: Any) -> "Run":
-        before = await operations.run_status(run_id)
-        await operations.retry(run_id, from_step=start, latest=latest)
+    async def begin(host: "WorkflowHost") -> str:
+        before = await host.run_status(run_id)
+        await host.retry(run_id, from_step=start, latest=latest)
+        await host.follow(run_id)
         if latest:
-            print_stderr(kept_line(await operations.run_steps(run_id), before))
-        return handle(operations, run_id)
+            print_stderr(kept_line(await host.run_steps(run_id), before))
+        return run_id
 
-    run_and_follow(ledger, Path.cwd(), begin, config=file, limit=limit, as_json=as_json, detach=detach)
+    run_and_follow(ledger, command, begin, limit=limit, as_json=as_json)
 
 
 @runs.command()
@@ -264,36 +265,55 @@ def _configured(given: str | None, origin: Path) -> tuple[Path | None, list[str]
     return file if file.exists() else None, models
 
 
-def _starter(request: RunOptions, origin: Path, models: list[str]) -> Any:
-    from wsaios.cli.workflow.follow import attach_to
+def _may_run_here(url: str, *, detach: bool) -> bool:
+    """Return whether this process may have to call the handlers, at once or when it takes over."""
+    from wsaios.sdk.open_host import running_scheduler
+
+    return not detach and running_scheduler(url) is None
+
+
+def _stored_command(
+    read_plans: "Callable[[str], list[WorkflowPlan]]", ledger: str | None, config: str | None, *, detach: bool
+) -> "WorkflowCommand":
+    """Describe a command whose definition is in the ledger, and check that its models are available."""
+    from wsaios.registry.working_dir import ledger_from
+    from wsaios.sdk.workflow_command.earlier_runs import require_models
+    from wsaios.sdk.workflow_command.host import WorkflowCommand
+
+    origin = Path.cwd()
+    url = ledger_from(origin, ledger)
+    file, models = _configured(config, origin)
+    plans = cache(partial(read_plans, url))
+    if _may_run_here(url, detach=detach):
+        require_models(plans(), models)
+    return WorkflowCommand(origin, file, plans, detach=detach)
+
+
+def _starter(request: RunOptions) -> "tuple[WorkflowCommand, Begin]":
+    """Check the definition and the input of a command that names no run, and return how it starts."""
+    from wsaios.cli.workflow.repeat import RunRequest, continue_or_start
     from wsaios.registry.registry import look_up
     from wsaios.registry.working_dir import ledger_from
-    from wsaios.sdk.admin.find_run import require_models, unfinished_run
-    from wsaios.sdk.remote.owner_lookup import live_owner
+    from wsaios.sdk.workflow_command.earlier_runs import plans_of_name
+    from wsaios.sdk.workflow_command.host import WorkflowCommand
     from wsaios.sdk.workflow_loader import name_in
     from wsaios.sdk.workflows import read_plan
 
-    here = not request.detach and live_owner(request.ledger) is None
-    find = partial(look_up, models=models) if here else None
-    plan = None if name_in(request.file) else read_plan(request.file, find=find)
+    plan = None
+    if name_in(request.file):
+        plans = partial(plans_of_name, name=request.file)
+        command = _stored_command(plans, request.ledger, request.config, detach=request.detach)
+    else:
+        origin = Path.cwd()
+        config, models = _configured(request.config, origin)
+        here = _may_run_here(ledger_from(origin, request.ledger), detach=request.detach)
+        plan = from_file = read_plan(request.file, find=partial(look_up, models=models) if here else None)
+        command = WorkflowCommand(origin, config, lambda: [from_file], detach=request.detach)
     declared = plan or (_published(request) if request.given else None)
     values = dict(parse_input(declared, text) for text in request.given or ())
-    options: dict[str, Any] = {"priority": request.priority, "tenant": request.tenant, "callback": request.callback}
-    if request.max_cost is not None:
-        options["max_cost"] = request.max_cost
-    ledger = ledger_from(origin, request.ledger)
-    if here and not request.fresh and (left := unfinished_run(ledger, plan or request.file, values, request.tenant)):
-        require_models(ledger, left, models)
-        fresh = "use --fresh to start a separate run, which pays again"
-        but = "" if request.max_cost is None else " and this --max-cost"
-        print_stderr(f"resuming unfinished {left} with its original options{but}; {fresh}")
-        return attach_to(left, request.max_cost)
-
-    async def begin(operations: Any) -> "Run":
-        made: Run = await operations.run_workflow(plan or request.file, input=values, **options)
-        return made
-
-    return begin
+    options = {name: getattr(request, name) for name in ("priority", "tenant", "callback", "max_cost")}
+    run = RunRequest(plan or request.file, values, options, request.fresh, request.ledger)
+    return command._replace(has_callback=request.callback is not None), partial(continue_or_start, run)
 
 
 def _published(request: RunOptions) -> "WorkflowPlan":

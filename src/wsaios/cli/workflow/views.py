@@ -48,7 +48,8 @@ def run_fields(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
             ("workflow", view.workflow),
             ("version", view.version[:12]),
             ("state", view.state),
-            ("stopped", view.stopped),
+            ("stopped", "its command was interrupted" if view.interrupted else view.stopped),
+            ("waits", view.waits),
             ("tenant", view.tenant),
             ("parent", view.parent),
             ("created", f"{view.created_at:%Y-%m-%d %H:%M:%S} UTC"),
@@ -152,7 +153,11 @@ def _duration(seconds: float) -> str:
 def _note(step: StepView) -> str:
     parts = []
     if step.items is not None:
-        parts.append(f"{step.done:,} of {step.items:,}" + (f", {step.failed:,} failed" if step.failed else ""))
+        counts = [f"{step.done - step.cancelled:,} of {step.items:,}"]
+        counts += [
+            f"{count:,} {state}" for count, state in ((step.failed, "failed"), (step.cancelled, "cancelled")) if count
+        ]
+        parts.append(", ".join(counts))
     if step.children:
         more = f" and {len(step.children) - 1:,} more" if len(step.children) > 1 else ""
         parts.append(f"child {step.children[0]}{more}")
@@ -166,6 +171,14 @@ def _note(step: StepView) -> str:
     elif step.kept:
         parts.append(f"{amount(step.kept, 'event')} {step.event} kept for it")
     return "; ".join(parts)
+
+
+def element_advice(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
+    """Yield how to go on without an element, if the failure of one has failed the run."""
+    for step in steps:
+        if step.failed and view.failure is not None and view.failure.message.startswith(f"step {step.id!r} "):
+            advice = "to go on without the elements that fail, give the step `on_failure: continue`"
+            yield f"{amount(step.failed, 'element')} of {step.id} failed; {advice}"
 
 
 def kept_line(steps: Sequence[StepView], before: RunView) -> str:

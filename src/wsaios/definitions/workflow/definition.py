@@ -50,6 +50,7 @@ if TYPE_CHECKING:
 
     class _WithOptions(_Part, CallOptions, frozen=True, gc=False):
         cheap_model: str | None = None
+        reuse: bool | str | None = None
 
 else:
     # A step has a field for each option of a batch, so a new option needs no change here.
@@ -134,6 +135,7 @@ class Definition(_Part, frozen=True, gc=False):
     """A complete workflow. `input` declares each input by name, and `output` is a template for a run's result.
 
     Without `imports`, steps can call only registered handlers: no MODULE:FUNCTION is imported and no model is added.
+    `reuse` is the default of that option for all model steps.
     """
 
     name: str
@@ -142,6 +144,7 @@ class Definition(_Part, frozen=True, gc=False):
     input: dict[str, dict[str, Any]] = {}
     output: Any = None
     imports: bool = True
+    reuse: bool = False
 
 
 def _amounts(given: dict[str, float]) -> Amounts | None:

@@ -71,6 +71,8 @@ def check_rules(
         checker.step(number, step, parents[number])
         if step.batch_options:
             _check_batch(number, step, language, findings)
+        elif step.model is not None:
+            _check_reuse(number, step, findings, by_default=definition.reuse)
     checker.output()
     if not any(_affects_graph(finding) for finding in findings):
         for number, target in sorted(unreached(parents, order.steps, checker.indirect_reads)):
@@ -164,11 +166,24 @@ def _check_stages(number: int, step: Step, findings: Findings) -> None:
         findings.append(Finding(("steps", number, "then"), "type", message, "then", at_key=True))
 
 
-def _check_batch(number: int, step: Step, language: Expressions, findings: Findings) -> None:
-    options = step.batch_options
+def _check_reuse(number: int, step: Step, findings: Findings, *, by_default: bool) -> None:
+    """Check a model step that has no options of a batch. It becomes one if it reuses answers."""
+    if not isinstance(step.reuse, bool | None):
+        message = f"step {step.id!r} has no foreach, so its reuse must be true or false"
+        findings.append(Finding(("steps", number, "reuse"), "type", message, "reuse"))
+    elif by_default:
+        _check_one_key(number, step, findings)
+
+
+def _check_one_key(number: int, step: Step, findings: Findings) -> None:
     if step.max_parallel and step.concurrency_key:
         message = f"step {step.id!r} is a batch, so it takes max_parallel or concurrency_key, but not both"
         findings.append(Finding(("steps", number, "max_parallel"), "type", message, "max_parallel", at_key=True))
+
+
+def _check_batch(number: int, step: Step, language: Expressions, findings: Findings) -> None:
+    options = step.batch_options
+    _check_one_key(number, step, findings)
     try:
         # `_ExpressionChecker` reports an invalid expression.
         with suppress(InvalidExpression):

@@ -18,6 +18,7 @@ REQUIRES: Final = {
     "stdin": ("command",),
     "version": ("workflow",),
     **dict.fromkeys(OPTIONS, ("model", "foreach")),
+    "reuse": ("model",),
 }
 """The step fields that are valid only with other fields."""
 _LONGEST_S: Final = 100_000_000_000
@@ -191,6 +192,7 @@ SCHEMA: Final[dict[str, Any]] = {
                 "description": "A run's result. Strings may contain ${ … }. Default: the results of the final steps."
             },
             "imports": {"type": "boolean", "description": "If false, steps can call only registered handlers."},
+            "reuse": {"type": "boolean", "description": "If true, all model steps take answers that the ledger has."},
         },
         "A set of steps and the dependencies between them.",
     ),

@@ -194,7 +194,7 @@ class StartRun(msgspec.Struct):
 
 
 class CapRun(msgspec.Struct):
-    """Change the `max_cost` of a run that has one. The reply is None."""
+    """Change the `max_cost` of a run that has one, or that a command has started. The reply is None."""
 
     token: Token
     run: int
@@ -340,10 +340,22 @@ class Degrade(msgspec.Struct):
     wanted: Degradation | None
 
 
-class RestrictToBatches(msgspec.Struct):
-    """Start only the tasks of these batches; None removes the restriction."""
+class RestrictToWork(msgspec.Struct):
+    """Make this the scheduler of a command, which starts the batches and runs that commands follow.
+
+    With `queued` it also starts all work that no command has left behind. With `batches` None, all work starts.
+    """
 
     batches: frozenset[int] | None
+    runs: frozenset[int] = frozenset()
+    queued: bool = False
+
+
+class Interrupt(msgspec.Struct):
+    """Pause the batch or run of an interrupted command, until the command is repeated. The reply is None."""
+
+    token: Token
+    scope: Scope
 
 
 class SetQuotas(msgspec.Struct):
@@ -427,7 +439,8 @@ Event = (
     | ActOnJob
     | Hold
     | Degrade
-    | RestrictToBatches
+    | RestrictToWork
+    | Interrupt
     | SetQuotas
     | PutTrigger
     | ActOnTrigger

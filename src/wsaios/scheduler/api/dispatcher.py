@@ -57,12 +57,15 @@ from wsaios.scheduler.api.requests import (
     FollowEnd,
     FollowNext,
     FollowOpen,
+    FollowRun,
     GetRecords,
     GetUsage,
     GoalAct,
     GoalCycles,
     HandlerOf,
     HistoryOf,
+    InterruptWork,
+    IsRunFollowed,
     JoinRun,
     LimitBy,
     ListAlerts,
@@ -266,6 +269,9 @@ class Dispatcher:
             WrittenFilesOf: self._written_files,
             JoinRun: _refuse_to_join,
             FollowBatch: _refuse_to_join,
+            FollowRun: _refuse_to_join,
+            IsRunFollowed: _refuse_to_join,
+            InterruptWork: lambda request: service.control.interrupt(request.scope),
             ScanRecords: lambda request: service.records.scan(
                 request.collection, request.prefix, request.after, request.limit, descending=request.descending
             ),
@@ -278,6 +284,10 @@ class Dispatcher:
                 audit_records=request.audit_records,
             ),
         }
+
+    def route(self, kind: type, answer: Callable[[Any], Awaitable[Any]]) -> None:
+        """Answer the requests of this class in another way."""
+        self._routes[kind] = answer
 
     async def ask(self, request: Request[A]) -> A:
         """Execute a request and return its answer.
@@ -418,9 +428,9 @@ class Dispatcher:
         arguments = arguments_of(request.input)
         sent = ClientToken(request.token, request.again)
         if not request.definition:
-            return await service.start_named(request.name, arguments, request.options, sent)
+            return await service.start_named(request.name, arguments, request.options, sent, request.command)
         plan = await asyncio.to_thread(service.check, request.definition)
-        return await service.start(plan, arguments, request.options, sent)
+        return await service.start(plan, arguments, request.options, sent, command=request.command)
 
     async def _publish(self, request: PublishOn) -> int:
         plan = await asyncio.to_thread(self._service.workflows.check, request.definition)
@@ -487,8 +497,8 @@ class Dispatcher:
         return next(self._handles)
 
 
-async def _refuse_to_join(_: JoinRun | FollowBatch) -> NoReturn:
-    raise InvalidInput("request", "only a batch run on a SQLite ledger can be joined")
+async def _refuse_to_join(_: JoinRun | FollowBatch | FollowRun | IsRunFollowed) -> NoReturn:
+    raise InvalidInput("request", "only a command on a SQLite ledger can be joined")
 
 
 def _open_stream(streams: dict[int, S], handle: int) -> S:

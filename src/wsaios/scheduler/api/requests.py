@@ -12,6 +12,7 @@ import msgspec
 from wsaios.kernel.alert import AlertList
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch, HandlerInfo
+from wsaios.kernel.commands import CommandOptions
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.durable import SignalReceipt, StepPage, StepRecord, StepWait, TaskStep, WaitView
 from wsaios.kernel.goals.cycle import Cycle
@@ -251,7 +252,7 @@ class HandlerOf(Request[HandlerInfo], frozen=True, tag="handler_of"):
 
 
 class JoinRun(Request[str], frozen=True, tag="run_join"):
-    """Ask the ``batch run`` or `map` that owns the ledger to run another run's handlers, which `needs` describes.
+    """Ask the command or `map` that owns the ledger to run another run's handlers, which `needs` describes.
 
     The answer says why it cannot, or is empty. The run has joined until its connection closes.
     """
@@ -268,6 +269,24 @@ class FollowBatch(Write[list[str]], frozen=True, tag="batch_follow"):
 
     batch: Number
     continues: bool = False
+
+
+class FollowRun(Write[list[str]], frozen=True, tag="run_follow"):
+    """Let a workflow run start on the scheduler of a command, and return the handlers whose models have changed."""
+
+    run: Number
+
+
+class IsRunFollowed(Write[bool], frozen=True, tag="run_followed"):
+    """Return whether a command follows a workflow run on the scheduler of a command."""
+
+    run: Number
+
+
+class InterruptWork(Write[None], frozen=True, tag="interrupt"):
+    """Pause the batch or run of an interrupted command, until the command is repeated."""
+
+    scope: Scope
 
 
 class BatchRelease(Write[None], frozen=True, tag="batch_release"):
@@ -357,6 +376,7 @@ class RunStart(Write[int], frozen=True, tag="run_start"):
     Attributes:
         definition: the workflow as canonical JSON; empty to run the one published under `name`.
         input: a JSON object.
+        command: given by ``workflow run``.
     """
 
     creates_ledger: ClassVar[bool] = True
@@ -367,6 +387,7 @@ class RunStart(Write[int], frozen=True, tag="run_start"):
     token: Token
     again: bool = False
     name: str = ""
+    command: CommandOptions | None = None
 
 
 class PublishOn(Write[int], frozen=True, tag="publish"):
@@ -431,7 +452,7 @@ class RunStatus(Read[RunView], frozen=True, tag="run_status"):
 
 
 class RunCap(Write[None], frozen=True, tag="run_cap"):
-    """Change the `max_cost` of a run that has one."""
+    """Change the `max_cost` of a run that has one, or that a command has started."""
 
     run: Number
     max_cost: float

@@ -33,6 +33,7 @@ from wsaios.scheduler.core.durable.functions import Functions
 from wsaios.scheduler.core.goal_loop import GoalLoop
 from wsaios.scheduler.core.goals.plans import Plans
 from wsaios.scheduler.core.handover import Handover
+from wsaios.scheduler.core.interrupts import Interrupts
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.batch_keys import BatchKeys
@@ -120,6 +121,8 @@ class Core:
         self._catalog = Catalog(table, opening.facts)
         self.runs = Runs(table, self._admission, self._batches, self._control, serves=recover)
         self._accounts.runs = self.runs
+        table.commands.is_unfinished_run = self.runs.is_unfinished
+        self._interrupts = Interrupts(table, self.cycle, self.runs)
         self._cancellations = Cancellations(table, self._control, self._batches, self.runs)
         self._serves = recover
         self.degraded_mode = DegradedMode(table, self.cycle, self.runs, self._catalog, opening.facts)
@@ -182,7 +185,8 @@ class Core:
             ev.WriteRecords: self._write_records,
             ev.Hold: self._hold,
             ev.Degrade: self.degraded_mode.change,
-            ev.RestrictToBatches: self._restrict_to_batches,
+            ev.RestrictToWork: self._restrict_to_work,
+            ev.Interrupt: self._interrupts.interrupt,
             ev.RequeueRunning: self._requeue_running,
             ev.PutTrigger: self.triggers.put,
             ev.ActOnTrigger: self.triggers.act,
@@ -456,6 +460,7 @@ class Core:
         self._upgrade.recover(opening.facts)
         self.functions.recover(opening.facts)
         self.runs.recover(opening.runs)
+        table.commands.recover()
         if self._goal_loop is not None:
             self._goal_loop.recover(opening.facts)
         self.handover.settle(table)
@@ -519,6 +524,8 @@ class Core:
 
     def _act(self, event: ev.Act) -> None:
         self.reuse.acted(event)
+        if self._interrupts.before(event):
+            return
         if event.verb == "replay" and event.scope.kind == "task" and event.scope.name:
             self.functions.replay_from(event)
         else:
@@ -531,6 +538,9 @@ class Core:
     def _handler_registered(self, event: ev.HandlerRegistered) -> None:
         self.reuse.registering(event.spec)
         self.executor.handler(event.spec)
+        if self.table.commands.work:
+            self.table.commands.handlers_changed()
+            self.cycle.wake("only")
         if self._goal_loop is not None:
             self._goal_loop.replan()
 
@@ -554,9 +564,12 @@ class Core:
             self._stopping = stopping
             self.table.commit.facts.append((*_STOPPING, stopping or None))
 
-    def _restrict_to_batches(self, event: ev.RestrictToBatches) -> None:
-        self.table.effects.recalls |= event.batches is not None and bool((self.cycle.only or set()) - event.batches)
-        self.cycle.only = event.batches
+    def _restrict_to_work(self, event: ev.RestrictToWork) -> None:
+        before = self.table.commands.restriction
+        if before is not None and event.batches is not None:
+            # Prefetched calls of work that is no longer followed must not start.
+            self.table.effects.recalls |= bool((before.batches or set()) - event.batches or before.runs - event.runs)
+        self.table.commands.restrict(event)
         self.cycle.stops.followed = event.batches or frozenset()
         self.cycle.wake("only")
         free_keys(self.table)

@@ -80,15 +80,16 @@ class StepSweep:
         if not gone:
             return
         terms = self._ask(RecordsByKey(accounts.ACCOUNTS, tuple(map(accounts.terms_key, sorted(gone))), 0)).records
-        capped = {
-            record.key for record in terms if msgspec.json.decode(record.value, type=accounts.Terms).cap is not None
-        }
+        by_key = {record.key: msgspec.json.decode(record.value, type=accounts.Terms) for record in terms}
+        capped = {key for key, stored in by_key.items() if stored.cap is not None}
+        # Work below an account without terms cannot start, and what a command's run has started may go on for ever.
+        lasting = {key for key, stored in by_key.items() if stored.command and stored.started_work} - capped
         changes = [
             RecordChange(accounts.ACCOUNTS, record.key, record.value, self._now_us + _CAP_KEPT_US)
             if accounts.terms_key(name) in capped
             else RecordChange(accounts.ACCOUNTS, record.key, None)
             for record, name in owners.items()
-            if name in gone
+            if name in gone and record.key not in lasting
         ]
         self._write(Commit(self._epoch, self._now_us, records=changes))
 

@@ -12,7 +12,7 @@ from wsaios.kernel.ports.events import (
     HandlerRegistered,
     Hold,
     LaneRegistered,
-    RestrictToBatches,
+    RestrictToWork,
 )
 from wsaios.kernel.ports.ledger import Ledger, RecoveryState
 from wsaios.kernel.ports.log import Log
@@ -24,7 +24,7 @@ _LONGEST_WAIT_S: Final = 0.5
 """The longest wait between attempts to reopen the ledger: well within a lease, so that no standby takes over."""
 _LOG_EVERY: Final = 120
 _MAX_FAILURES: Final = 5
-_REMEMBERED_EVENTS: Final = (HandlerRegistered, LaneRegistered, Hold, RestrictToBatches)
+_REMEMBERED_EVENTS: Final = (HandlerRegistered, LaneRegistered, Hold, RestrictToWork)
 
 
 class CoreFactory(Protocol):

@@ -15,6 +15,7 @@ from wsaios.kernel.ports.events import (
     Act,
     Barrier,
     DefineBatch,
+    Interrupt,
     ReleaseBatch,
     Scope,
     Verb,
@@ -87,6 +88,10 @@ class ControlService:
     async def end_stop(self, batch: int, *, restricted: bool) -> None:
         """Resume a batch. If `restricted`, one that an operator has paused stays paused."""
         await self._post(lambda token: Act(token, "resume", Scope("batch", batch), restricted=restricted))
+
+    async def interrupt(self, scope: Scope) -> None:
+        """Pause the batch or run of an interrupted command, unless it is paused already or is ending."""
+        await self._post(lambda token: Interrupt(token, scope))
 
     async def release(self, batch: int) -> None:
         """Let a batch that was submitted with `keep` be pruned. Raises `UnknownBatch`."""

@@ -206,7 +206,7 @@ class DurableService:
         for option, reason in _REFUSED.items():
             if option in given and (option, given[option]) != ("tenant", tenant):
                 raise InvalidInput(option, f"not an option of a child: {reason}")
-        if core.cycle.only is not None:
+        if core.table.commands.runs_only_followed:
             raise InvalidInput(
                 "call", "this process runs only one batch; run the function in a scheduler or `wsaios work`"
             )

@@ -46,7 +46,6 @@ class Blocker(NamedTuple):
 _PARKED: Final = {
     "pause": Blocker("pause", "its batch is paused"),
     "seal": Blocker("seal", "its batch is still being uploaded"),
-    "only": Blocker("pause", "this process is restricted to another batch"),
     "provider": Blocker("pause", "its batch is held because the provider fails"),
     "reuse": Blocker("order", "its batch is looking for answers to reuse"),
     "cascade": Blocker("order", "its batch is about to try the cheap model"),
@@ -245,7 +244,9 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
         return Blocker("pause", f"its batch {encode(view.shard.batch, 'batch')} is paused{f': {stop}' if stop else ''}")
     if core.cycle.bulk_held and not view.shard.grade:
         return Blocker("pause", f"bulk tasks are {core.cycle.bulk_held}")
-    return absent(core, view.shard.handler, lane)
+    # Only the core's own shard has the accounts.
+    held = core.table.commands.held(core.table.shards.get(view.shard.id, view.shard))
+    return absent(core, view.shard.handler, lane) if held is None else Blocker("pause", held.reason)
 
 
 def _suspected(core: Core, task: Task) -> str:

@@ -14,7 +14,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.usage import Cap
 from wsaios.kernel.views import RunView, StepView, moment
-from wsaios.scheduler.core.workflows.recovery import UNSUCCESSFUL, state_of
+from wsaios.scheduler.core.workflows.recovery import state_of
 
 _ENDED: Final = int(StepState.SUCCEEDED)
 
@@ -84,10 +84,11 @@ def _with_items(
     """Complete the view of a step that runs once for each item of a list."""
     count = len(msgspec.json.decode(head.data or "{}")["items"])
     end_states = [state_of(row) for row in items if state_of(row) >= _ENDED]
-    failed = sum(end_state in UNSUCCESSFUL for end_state in end_states)
+    failed = end_states.count(StepState.FAILED)
+    cancelled = end_states.count(StepState.CANCELLED)
     state = state_of(head)
     if len(end_states) == count:
-        state = StepState.FAILED if failed else StepState.SUCCEEDED
+        state = StepState.FAILED if failed or cancelled else StepState.SUCCEEDED
     ended_us = None
     if state >= _ENDED:
         word = state.word
@@ -105,6 +106,7 @@ def _with_items(
         items=count,
         done=len(end_states),
         failed=failed,
+        cancelled=cancelled,
         failure=next((failure for failure in failures if failure is not None), None),
     )
 

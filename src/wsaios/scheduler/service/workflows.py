@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.definitions.batch_definitions import check_reuse
 from wsaios.definitions.callbacks import refuse_unsigned
 from wsaios.definitions.calls import check_max_cost, check_name
 from wsaios.definitions.cascade_options import cheap_handlers
@@ -22,6 +23,7 @@ from wsaios.definitions.workflow.inputs import bind_input, with_run_options
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.codec.json_value import JsonValue, checked
+from wsaios.kernel.commands import COMMANDS, CommandOptions, CommandWork
 from wsaios.kernel.errors import (
     IdempotencyConflict,
     InvalidInput,
@@ -34,11 +36,12 @@ from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Barrier, CapRun, Signal, StartRun
-from wsaios.kernel.ports.ledger import ById, DefinitionOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
+from wsaios.kernel.ports.ledger import ById, DefinitionOf, FactOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.task import Failure, HandlerSpec, Outcome, Task
 from wsaios.kernel.views import RunView, StepView
 from wsaios.scheduler.core.workflows.retries import rows_to_keep
+from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
 from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.accounts import AccountReader
@@ -108,6 +111,7 @@ class WorkflowService:
         *,
         child_of: int = 0,
         earlier: Sequence[int] = (),
+        command: CommandOptions | None = None,
     ) -> int:
         """Start a run of a validated plan, and return its id once it is durable. See `NewRun` for `child_of`.
 
@@ -124,6 +128,7 @@ class WorkflowService:
             NewRun(plan, msgspec.json.encode(values).decode()), await self._accounts.resolved(options)
         )
         new.child_of = child_of
+        new.command = command
         self._check_steps(plan, capped=new.max_cost is not None)
         if earlier:
             new.rows = await self._rows_kept(earlier, new)
@@ -159,7 +164,13 @@ class WorkflowService:
                     raise InvalidInput(f"step {step.id!r}, {error.field}", error.reason, code=error.code) from error
                 for name in cheap_handlers(options):
                     require_classifier(self._specs.get(name))
-        for spec in (self._specs.get(name) for step in (plan.steps if capped else ()) for name in handlers_of(step)):
+        for step in (step for step in plan.steps if asks_for_reuse(plan.definition, step)):
+            check_reuse(handlers_of(step), self._specs.get)
+        if capped:
+            self._check_prices(plan)
+
+    def _check_prices(self, plan: WorkflowPlan) -> None:
+        for spec in (self._specs.get(name) for step in plan.steps for name in handlers_of(step)):
             if spec is not None and spec.unpriced:
                 raise InvalidInput(option("max_cost"), f"{spec.name} has no price; give it one", code="no_price")
 
@@ -169,6 +180,7 @@ class WorkflowService:
         given: Mapping[str, object] | None,
         options: Mapping[str, Any],
         sent: ClientToken = FROM_HERE,
+        command: CommandOptions | None = None,
     ) -> int:
         """Start a run of a published workflow, choosing the version by its route.
 
@@ -178,7 +190,7 @@ class WorkflowService:
 
         async def start() -> int:
             plan = await self.versions.chosen(workflow_name, options, sent.token if sent.again else "")
-            return await self.start(plan, given, options, sent)
+            return await self.start(plan, given, options, sent, command=command)
 
         # An identical call may have started a run just before the route changed; a second try finds that run.
         with suppress(IdempotencyConflict):
@@ -305,16 +317,24 @@ class WorkflowService:
 
         Raises:
             UnknownRun: no run has this id.
-            InvalidInput: the amount is invalid, or the run was started without a cap.
+            InvalidInput: the amount is invalid, or the run was started without a cap, and not by a command.
         """
         checked_cost = check_max_cost(max_cost)
-        await self._run(number)
+        run = await self._run(number)
+        terms = (await self._accounts.statement(encode(number, "run"))).terms
+        if terms is not None and terms.takes_cap and terms.max_cost is None:
+            self._check_prices(await self.plan(run.version))
         await self._post(lambda token: CapRun(token, number, checked_cost))
         # The account is loaded again with that commit, so the run resumes in the next.
         await self._post(Barrier)
 
     async def _view(self, run: Run) -> RunView:
-        return run_view(run, await self._accounts.statement(encode(run.id, "run")))
+        name = encode(run.id, "run")
+        view = run_view(run, await self._accounts.statement(name))
+        facts = () if view.ended else (await self._read(self._reads.asked, FactOf(COMMANDS, name))).facts
+        for work in msgspec.convert(facts, list[CommandWork]):
+            view = msgspec.structs.replace(view, interrupted=work.interrupted, waits=work.waits or None)
+        return view
 
     async def runs(
         self, states: Sequence[str], before: int, limit: int, tenant: str = "", workflow: str = ""

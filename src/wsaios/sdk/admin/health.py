@@ -13,7 +13,7 @@ from typing import Any, Final, cast
 import apsw
 import msgspec
 
-from wsaios.bootstrap.ledgers import ledger_of, ledger_url
+from wsaios.bootstrap.ledgers import ledger_of, ledger_url, remote_holder
 from wsaios.bootstrap.settings import Settings
 from wsaios.inference.models import downloaded
 from wsaios.inference.verify import verify
@@ -34,7 +34,6 @@ from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.scheduler.runtime.clock_check import check_clock
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.remote.client import Client
-from wsaios.sdk.remote.owner_lookup import remote_holder
 from wsaios.system import features, files
 
 SLOW_SYNC_MS: Final = 50.0

@@ -192,7 +192,7 @@ class Rounds:
             try:
                 await driver.follow(batch)
             except BaseException:
-                await host.pause(batch.id, listener.note)
+                await host.interrupt(batch.id, listener.note)
                 raise
             await host.finish()
             self.spent += driver.spent

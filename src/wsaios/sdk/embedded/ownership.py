@@ -1,11 +1,13 @@
 """Acquire and release ownership of the ledger. A scheduler may do so several times."""
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.runtime.prune import retention_of
+from wsaios.scheduler.service.interrupted_work import log_interrupted_work
 from wsaios.sdk.embedded.run_handlers import HandlerResolver, restore_trigger_handlers
 from wsaios.sdk.triggers import Declarations
 from wsaios.transport.connect import server_for
@@ -46,9 +48,15 @@ class Ownership:
         self._wiring = wiring
         self._resolver = resolver
         self._declarations = declarations
+        self._dispatcher: Callable[..., Dispatcher] | None = None
         self._server = server_for(url, wiring)
         self._owner_retention_s = math.inf
         self._shorter_polls = 0
+
+    def answer_with(self, dispatcher: Callable[..., Dispatcher]) -> None:
+        """Make this a command's scheduler, where `dispatcher` creates what answers a client. Call it before `take`."""
+        self._dispatcher = dispatcher
+        self._server = server_for(self._url, self._wiring, dispatcher)
 
     async def take(self) -> None:
         """Acquire the ledger and start running work; may be called again after `lose` or `end`.
@@ -67,6 +75,9 @@ class Ownership:
         finally:
             lifecycle.waits = waits_for_server
         self.epoch = opening.epoch
+        # A command may be about to resume that work, so it says this later.
+        if self._dispatcher is None and not self._wiring.settings.only_client:
+            log_interrupted_work(opening, self._wiring.log)
         try:
             for prerequisite in self.prerequisites:
                 await prerequisite.begin()
@@ -128,7 +139,7 @@ class Ownership:
             await prerequisite.end()
         await self._wiring.stop(self._server.stop_accepting)
         await self._server.close()
-        self._server = server_for(self._url, self._wiring)
+        self._server = server_for(self._url, self._wiring, self._dispatcher)
 
     def abandon(self) -> None:
         """Release the ledger as a crash would, without the event loop. Running tasks restart under the next owner."""

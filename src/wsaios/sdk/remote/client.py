@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overl
 import msgspec
 
 from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
-from wsaios.bootstrap.ledgers import ledger_url
+from wsaios.bootstrap.ledgers import ledger_url, live_owner
 from wsaios.definitions.calls import TaskBuilder, check_name
 from wsaios.engines.invoke.unawaited import watched
 from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
@@ -49,7 +49,6 @@ from wsaios.sdk.remote.blocking import (
 )
 from wsaios.sdk.remote.blocking_operations import BlockingOperations
 from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
-from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.remote.redirection import ledger_in_use
 from wsaios.sdk.triggers import Triggers
 from wsaios.sdk.workflow_loader import Definition, name_in, plan_from

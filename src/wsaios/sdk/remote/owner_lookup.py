@@ -1,49 +1,29 @@
-"""Find the process that holds a ledger, without waiting for its lock."""
+"""The errors of a command whose work the ledger's owner cannot do."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, cast
 
-from wsaios.bootstrap.ledgers import ledger_of, ledger_url
-from wsaios.bootstrap.settings import Settings
+from wsaios.batches.hosts.parents import has_other_provider, is_parent
+from wsaios.bootstrap.ledgers import live_owner
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import LedgerOwned, NoOwner, UnknownHandler, WsaiosError
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL
-from wsaios.ledger.location import is_service, locate
-from wsaios.ledger.ownership import Holder, holder_of
-
-
-def remote_holder(url: str) -> Holder | None:
-    """Return the running process that holds a PostgreSQL ledger, or None.
-
-    Raises:
-        LedgerUnavailable: the server cannot be queried.
-    """
-    holder: Holder | None = cast("Any", ledger_of(url, Settings())).holder()
-    return holder
-
-
-def live_owner(ledger: str | None) -> Holder | None:
-    """Return the running scheduler that owns a ledger, whether or not it accepts clients, or None.
-
-    A service is its own scheduler, so it always has one.
-    """
-    url = ledger_url(ledger)
-    if is_service(url):
-        return Holder("owner", "wsaios serve", "", 0, "", "", 0)
-    location = locate(url)
-    if not location.remote and location.path is None:
-        return None
-    holder = remote_holder(url) if location.remote else holder_of(location.lock)
-    return holder if holder is not None and holder.kind == "owner" else None
+from wsaios.ledger.location import locate
+from wsaios.ledger.ownership import Holder
 
 
 def owned(url: str, holder: Holder, advice: str) -> LedgerOwned:
     """Return the error for a run that cannot use the scheduler which owns its ledger."""
     other = ", or use another " + option("ledger") + ", which has none of this one's answers"
     return LedgerOwned(locate(url).name, holder.described(), advice + other)
+
+
+def refuse_other_provider(url: str, holder: Holder) -> None:
+    """Raise `LedgerOwned` if the owner has started this command, and would send its work to another server."""
+    if is_parent(holder) and has_other_provider(holder):
+        raise owned(url, holder, "it has started this command, and has another server or key; give both the same")
 
 
 @contextmanager

@@ -281,6 +281,9 @@ RULES: Final[dict[type, Rule]] = {
     # A run that joins brings the settings of a model, which name addresses and environment variables.
     requests.JoinRun: NEVER,
     requests.FollowBatch: NEVER,
+    requests.FollowRun: NEVER,
+    requests.IsRunFollowed: NEVER,
+    requests.InterruptWork: NEVER,
     requests.GetRecords: NEVER,
     requests.ScanRecords: NEVER,
     requests.PutRecords: NEVER,

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
+from wsaios.bootstrap.ledgers import live_owner
 from wsaios.ledger.ownership import holder_of
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.sdk.remote.owner_lookup import live_owner
 
 
 def test_the_holder_is_the_process_that_owns_the_ledger_as_long_as_it_does(tmp_path: Path) -> None:

@@ -66,7 +66,6 @@ class Cycle:
         self.bulk_held = ""
         self.emptied: frozenset[str] = frozenset()
         self.stalled: frozenset[str] = frozenset()
-        self.only: frozenset[int] | None = None
         self.first = 0
         self.quarantine = Quarantine(table, self._start_alone, self._resume, self.allows)
         self.stops = Stops(table)
@@ -232,13 +231,14 @@ class Cycle:
         return self.allows(window.shard, window.lane)
 
     def excludes(self, batch: int) -> bool:
-        """Return whether this process is restricted to other batches. `batch` is 0 for a task outside any."""
-        return self.only is not None and batch not in self.only
+        """Return whether this scheduler may not start a batch, because of the command that it belongs to."""
+        handler = self._table.batches[batch].handler
+        return self._table.commands.held(Shard(0, "", "", handler, batch, "")) is not None
 
     def allows(self, shard: Shard, lane: str) -> bool:
         """Return whether no pause, batch restriction or degraded mode blocks the shard's tasks."""
         paused = self._paused()
-        if self.excludes(shard.batch) or (self.bulk_held and not shard.grade):
+        if self._table.commands.held(shard) is not None or (self.bulk_held and not shard.grade):
             return False
         return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
 
@@ -484,12 +484,13 @@ class Cycle:
         return bool(blocked)
 
     def _is_switched_off(self, window: ShardWindow) -> bool:
-        """Return whether a pause, a restriction to other batches or degraded mode has parked the window."""
+        """Return whether a pause, the rules for the work of commands or degraded mode has parked the window."""
         paused = self._table.paused
         shard = window.shard
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
             window.parked = "pause"
-        elif self.excludes(shard.batch):
+        elif (held := self._table.commands.held(shard)) is not None:
+            self._table.commands.report(held)
             window.parked = "only"
         elif self.bulk_held and not shard.grade:
             window.parked = "degraded"

@@ -36,6 +36,7 @@ from wsaios.kernel.task import (
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.state.commands import Commands
 from wsaios.scheduler.core.state.lineages import Lineages
 from wsaios.scheduler.core.state.stage_counts import Key, StageCounts
 from wsaios.scheduler.core.state.working_set import WorkingSet, finished
@@ -79,6 +80,7 @@ class TaskTable(WorkingSet):
         super().__init__(executor, opening)
         self.stage_counts = StageCounts(self)
         self.lineages = Lineages(self, opening.facts)
+        self.commands = Commands(self, opening.facts)
         self.online_call_made: Callable[[NewTask], None] = lambda _: None
 
     def add(self, task: Task, payload: Payload) -> None:

@@ -21,6 +21,7 @@ from wsaios.kernel.batch_definition import (
     operator_caps,
     put_definition,
 )
+from wsaios.kernel.commands import OF_COMMAND
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.message import option
@@ -59,6 +60,8 @@ class Batches:
         self._table.id_high = max(self._table.id_high, batch.id)
         self._table.batches[batch.id] = batch
         self._table.touch_batch(batch)
+        if batch.meta.pop(OF_COMMAND, False):
+            self._table.commands.record(encode(batch.id, "batch"))
         if LINEAGE in batch.meta:
             self._table.lineages.note_child(lineage_in(batch.meta))
         self._table.reply(event.token, batch.id)

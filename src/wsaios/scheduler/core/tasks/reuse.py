@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel.answer_index import Completion, IndexEntry, Origin
@@ -14,7 +15,19 @@ from wsaios.kernel.limit import MANY
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.ports.events import Act, IndexEarlier, LookedUp
 from wsaios.kernel.provider_batch import SHOWN
-from wsaios.kernel.reuse import CACHED, ENDPOINT_SETS, REUSED, FoundRow, LookUp, model_in, split_serving
+from wsaios.kernel.reuse import (
+    ANSWERED_BY,
+    CACHED,
+    ENDPOINT_SETS,
+    REUSED,
+    SOURCES,
+    FoundRow,
+    LookUp,
+    Sources,
+    model_and_server,
+    model_in,
+    split_serving,
+)
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
 from wsaios.kernel.usage import NOTHING, Spend
@@ -54,6 +67,7 @@ class Reuse:
         self._first_round = (table.epoch << _ROUND_BITS) + 1
         self._round = self._first_round + 1
         self._model_rounds: dict[str, int] = {}
+        self._earlier_models: dict[str, str] = {}
         self._asked: dict[int, LookUp] = {}
         self._waiting: dict[int, set[int]] = {}
         self._full: set[int] = set()
@@ -74,6 +88,7 @@ class Reuse:
             self._round += 1
             if split_serving(before.fingerprints)[0] != split_serving(spec.fingerprints)[0]:
                 self._model_rounds[spec.name] = self._round
+                self._earlier_models[spec.name] = model_and_server(before.fingerprints)
 
     def acted(self, event: Act) -> None:
         """Begin a new round if work is resumed or replayed."""
@@ -145,10 +160,24 @@ class Reuse:
     def answered(self, task: Task, report: Ended) -> None:
         """Add the answer of a running row to its entry, if it is certain which model gave it."""
         shard = self._table.shards[task.shard]
-        if task.looked_up >= self._model_rounds.get(shard.handler, 0) or at_provider(task):
+        batch = self._table.batches.get(shard.batch)
+        is_current = task.looked_up >= self._model_rounds.get(shard.handler, 0)
+        if is_current or at_provider(task):
             entry = answered_entry(shard.batch, shard.handler, report, is_result=_gives_result(task))
             self._table.commit.entries.append(entry)
-        self._note_origin(self._table.batches.get(shard.batch), report.origin)
+        self._note_origin(batch, report.origin)
+        # A provider's batch keeps the model that it was sent to, which may be neither of the two.
+        if batch is not None and not at_provider(task):
+            self._note_model(batch, shard.handler, "" if is_current else self._earlier_models[shard.handler])
+
+    def _note_model(self, batch: Batch, handler: str, earlier: str = "") -> None:
+        """Record in a batch that a handler's model has given it an answer: the present model, or the `earlier` one."""
+        spec = self._table.executor.handlers.get(handler)
+        model = earlier or (model_and_server(spec.fingerprints) if spec is not None else "")
+        by_handler = batch.meta.get(ANSWERED_BY) or {}
+        if model and model not in by_handler.get(handler, ()):
+            batch.meta[ANSWERED_BY] = by_handler | {handler: [*by_handler.get(handler, ()), model]}
+            self._table.touch_batch(batch)
 
     def _note_origin(self, batch: Batch | None, origin: Origin | None) -> None:
         if batch is not None and origin is not None and origin.shared and CACHED not in batch.meta:
@@ -172,7 +201,8 @@ class Reuse:
         definition = definition_of(batch.meta)
         expensive = table.executor.handlers.get(definition.expensive_handler)
         jobs = {token: self._cycle.provider_rows.jobs[token].origin for token in self.awaited.open_jobs(batch)}
-        self._asked[batch.id] = look_up = LookUp(shard, tasks, self._round, definition, spec, expensive, jobs)
+        sources = msgspec.convert(batch.meta.get(SOURCES), Sources | None)
+        self._asked[batch.id] = look_up = LookUp(shard, tasks, self._round, definition, spec, expensive, jobs, sources)
         table.effects.look_ups.append(look_up)
         self._record_endpoints(spec.fingerprints)
 
@@ -224,6 +254,7 @@ class Reuse:
         entry.token_limit = source.token_limit
         entry.data = b"" if is_result else row.result
         entry.completion = replace(ended, thinking="" if is_result else row.thinking)
+        self._note_model(batch, shard.handler)
         if entry.occurrence:
             self._note_origin(batch, ended.origin)
         if ended.origin is not None:

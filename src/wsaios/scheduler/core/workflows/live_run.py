@@ -164,6 +164,7 @@ class LiveRun:
         events: The events delivered to waiting steps.
         early: The events that arrived before any step waited for them.
         earlier_children: By `child_key`, the child runs that did not succeed before a retry, newest first.
+        children_started: A hash of the name and input of each child run that a command's run has started.
         sizes: The size of each step's results, in bytes.
         heights: The longest path from each step to the end, in µs. Computed when the first task is created.
         open: The number of unfinished tasks.
@@ -183,6 +184,7 @@ class LiveRun:
         self.events: dict[int, str] = {}
         self.early: dict[int, BufferedEvent] = {}
         self.earlier_children: dict[str, list[int]] = {}
+        self.children_started: set[int] = set()
         self.sizes: dict[int, int] = {}
         self.held: dict[int, None] = {}
         self.ended = 0

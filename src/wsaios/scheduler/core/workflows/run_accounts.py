@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from functools import partial
 
+from msgspec.structs import replace
+
 from wsaios.kernel.accounts import (
     ACCOUNTS,
     NO_LINEAGE,
@@ -15,6 +17,7 @@ from wsaios.kernel.accounts import (
     terms_key,
 )
 from wsaios.kernel.batch_definition import stop_of
+from wsaios.kernel.commands import CommandOptions
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import CapRun
@@ -38,10 +41,23 @@ class RunAccounts:
 
     def begin(self, run: int, new: NewRun) -> None:
         """Store the terms of a new run."""
-        if new.lineage is not None or new.max_cost is not None:
-            self.by_run[run] = Terms(new.max_cost, new.lineage or NO_LINEAGE)
+        if new.lineage is not None or new.max_cost is not None or new.command is not None:
+            self.by_run[run] = Terms(new.max_cost, new.lineage or NO_LINEAGE, command=new.command)
             self.store(run)
             self._table.lineages.note_child(new.lineage or NO_LINEAGE)
+        if new.command is not None and new.command.followed:
+            self._table.commands.record(encode(run, "run"))
+
+    def command_of(self, run: int) -> CommandOptions | None:
+        """Return what the command that started a run has asked for, if one did."""
+        terms = self.by_run.get(run)
+        return None if terms is None else terms.command
+
+    def stop_reusing(self, run: int) -> None:
+        """Let a run's steps take no more answers of earlier runs."""
+        if (command := self.command_of(run)) is not None and command.reuses:
+            self.by_run[run].command = replace(command, reuses=())
+            self.store(run)
 
     def load(self, run: int) -> None:
         """Query the terms of a run. They arrive before the answers of later queries."""
@@ -65,11 +81,11 @@ class RunAccounts:
     def _change_cap(self, changed: Callable[[str], None], event: CapRun, answer: Answer) -> None:
         name = encode(event.run, "run")
         stored = statement_of(answer.records).terms
-        if stored is None or stored.max_cost is None:
+        if stored is None or not stored.takes_cap:
             self._table.reply(event.token, error=InvalidInput("max_cost", f"{name} was started without one"))
             return
         held = self.by_run.get(event.run)
-        terms = stored if held is None or held.max_cost is None else held
+        terms = stored if held is None or not held.takes_cap else held
         terms.max_cost = event.max_cost
         self._table.commit.records.append(storing_terms(name, terms))
         changed(name)
@@ -78,9 +94,9 @@ class RunAccounts:
     def lineage_of_steps(self, run: int) -> Lineage | None:
         """Return the lineage of a run's tasks, or None if it is only the run."""
         terms = self.by_run.get(run)
-        if terms is None or (terms.max_cost is None and not terms.lineage.above):
+        if terms is None or not (terms.takes_cap or terms.lineage.above):
             return None
-        return terms.lineage.below(encode(run, "run"), capped=terms.max_cost is not None)
+        return terms.lineage.below(encode(run, "run"), capped=terms.takes_cap)
 
     def stopped_batches(self) -> dict[int, tuple[str, str]]:
         """Return, for each run that waits for the batch of a step which has paused by itself, that batch and why."""

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from wsaios.definitions.workflow.limits import OUTPUT_BYTES
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.accounts import Lineage
+from wsaios.kernel.commands import CommandOptions
 from wsaios.kernel.errors import (
     IdempotencyConflict,
     InvalidInput,
@@ -154,6 +155,11 @@ class Runs:
         """Return whether a run is neither finished, nor failing or being cancelled."""
         run = self._live_runs[number].run if number in self._live_runs else self._recovered.get(number)
         return run is not None and not run.stopping
+
+    def is_running(self, number: int) -> bool:
+        """Return whether a run can continue, and is not paused."""
+        run = self._live_runs[number].run if number in self._live_runs else self._recovered.get(number)
+        return run is not None and run.state == RunState.RUNNING and not run.stopping
 
     def stop_at_cap(self, number: int, account: str, reason: str) -> None:
         """Pause a run at the cap of this account, unless it is paused or cannot continue."""
@@ -351,7 +357,19 @@ class Runs:
             self._table.reply(event.token, error=NotPossible("start a child of", encode(number), "not running", ""))
         else:
             event.run.lineage = self._table.lineages.below(task)
+            event.run.command = self._command_for_child(task, event.run)
             self._begin(event, [], [])
+
+    def _command_for_child(self, task: Task, child: NewRun) -> CommandOptions | None:
+        """Return the options that a child run inherits. Equal children must not all take the same earlier answers."""
+        parent = self._live_runs.get(task.body.step[0]) if task.body.step is not None else None
+        command = None if parent is None else self.accounts.command_of(parent.run.id)
+        if parent is None or command is None:
+            return None
+        asked = hash((child.plan.name, child.input))
+        reuses = () if asked in parent.children_started else command.reuses
+        parent.children_started.add(asked)
+        return CommandOptions(reuses, command.fresh)
 
     def _keys_found(self, event: StartRun, pairs: list[Pair], sent: list[Pair], answer: Answer) -> None:
         self._table.active.workflows = True
@@ -560,6 +578,9 @@ class Runs:
             self._steps.rows.update((row.key, row) for row in kept if stored.pop(row.key, None) != row)
             self._steps.gone += stored
             self._touched[run.id] = alive
+            if event.scope.name:
+                # Whoever names a step to begin from wants new answers.
+                self.accounts.stop_reusing(run.id)
             self._table.reply(event.token, alive.state)
             self._activate(live_run, waiting)
         for request in deferred:
@@ -597,7 +618,7 @@ class Runs:
         return number
 
     def _refuse(self, event: Act | Signal, run: Run, hint: str) -> None:
-        verb = "signal" if isinstance(event, Signal) else event.verb
+        verb: str = "signal" if isinstance(event, Signal) else event.verb
         if verb == "replay":
             verb = "retry"
         state = RunState(run.state).word

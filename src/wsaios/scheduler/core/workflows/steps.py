@@ -8,7 +8,8 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.definitions.workflow.batches import Draft
+from wsaios.definitions.batch_definitions import with_definition
+from wsaios.definitions.workflow.batches import MAX_BYTES, Draft, PreparedBatch
 from wsaios.definitions.workflow.budget import Budget
 from wsaios.definitions.workflow.definition import Step, handler_of
 from wsaios.definitions.workflow.limits import ARGUMENT_BYTES, MAX_BATCH_ITEMS, MAX_ITEMS, READ_BYTES
@@ -33,6 +34,7 @@ from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, Li
 from wsaios.scheduler.core.workflows.run_accounts import RunAccounts
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom, RunQuotas
 from wsaios.scheduler.core.workflows.run_traces import RunTraces
+from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse, batch_name, set_reuse
 
 _MAX_PER_STEP: Final = 4096
 """Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""
@@ -316,7 +318,7 @@ class Steps:
                 step = live_run.plan.steps[number]
                 payload = compiled.payloads[number] = self._encoded(step, step.args)
             if payload is not None:
-                self._task(live_run, number, WHOLE, payload, None)
+                self._start_whole(live_run, number, payload, None)
                 return 1
             prepared = compiled.prepared(number, self.language)
             if state == StepState.LIST:
@@ -393,11 +395,15 @@ class Steps:
         """Start as many `foreach` items as `max_parallel` and the budget allow. `shared` is their common context."""
         fan_out = live_run.fan_outs[number]
         step = prepared.step
-        if prepared.batch is not None and fan_out.draft is None:
-            fan_out.draft = self._draft(live_run, number, prepared, shared)
+        if fan_out.draft is None and (prepared.batch is not None or self._is_indexed(live_run, step)):
+            fan_out.draft = self._draft(live_run, number, prepared.batch, shared)
         begun = 0
         most = step.max_parallel or len(fan_out.items)
         while fan_out.todo and begun < room and len(fan_out.live) < most and self.spent < self._until:
+            if prepared.batch is None and fan_out.draft is not None and _is_full(fan_out.draft):
+                # A step without options of a batch has no limit on its size, so it goes on in another batch.
+                self._start_batch(live_run, number, fan_out, fan_out.draft)
+                break
             item = fan_out.todo.popleft()
             context = {**shared, "item": fan_out.items[item], "index": item}
             try:
@@ -431,9 +437,10 @@ class Steps:
         if _evaluate("args", partial(live_run.lacks_input, number, prepared, context)):
             self._skip(live_run, number, item)
         elif fan_out is not None and fan_out.draft is not None:
+            row_of = prepared.arguments if prepared.batch is None else prepared.row
             payload = self._encoded(
                 step,
-                _evaluate("args", partial(prepared.row, context, budget)),
+                _evaluate("args", partial(row_of, context, budget)),
                 is_call=not fan_out.draft.definition.renders,
             )
             try:
@@ -445,8 +452,33 @@ class Steps:
             arguments = _evaluate(_field(step), partial(prepared.arguments, context, budget))
             if step.workflow and (earlier := live_run.earlier_children.get(child_key(step, item))):
                 arguments["earlier"] = earlier
-            event_json = live_run.events.get(number) if item == WHOLE else None
-            self._task(live_run, number, item, self._encoded(step, arguments), event_json)
+            if item == WHOLE:
+                self._start_whole(live_run, number, self._encoded(step, arguments), live_run.events.get(number))
+            else:
+                self._task(live_run, number, item, self._encoded(step, arguments), None)
+
+    def _start_whole(self, live_run: LiveRun, number: int, payload: bytes, event_json: str | None) -> None:
+        """Create the task of a step without `foreach`, by itself or as the only row of a batch."""
+        if not self._is_indexed(live_run, live_run.plan.steps[number]):
+            self._task(live_run, number, WHOLE, payload, event_json)
+            return
+        draft = self._draft(live_run, number, None, {})
+        draft.add(payload)
+        self.quotas.take(live_run.run, 1, len(payload))
+        self._accept(live_run, number, [WHOLE], draft, event_json)
+
+    def _is_indexed(self, live_run: LiveRun, step: Step) -> bool:
+        """Return whether a step without options of a batch runs as one, so that answers can be reused."""
+        if step.model is None:
+            return False
+        if asks_for_reuse(live_run.plan.definition, step):
+            return True
+        if step.reuse is False or self.accounts.command_of(live_run.run.id) is None:
+            return False
+        # A batch has only one concurrency key, and a tenant's quota would have to have room for all its rows at once.
+        spec = self._table.executor.handlers.get(handler_of(step))
+        has_key = step.concurrency_key or (spec is not None and spec.calls.get("concurrency_key"))
+        return not (step.max_parallel and has_key) and not (step.foreach and self.quotas.applies_to(live_run.run))
 
     def _skip(self, live_run: LiveRun, number: int, item: int) -> None:
         self.put(live_run, number, StepState.SKIPPED, item)
@@ -459,21 +491,28 @@ class Steps:
         if fan_out.done == len(fan_out.items):
             self.over(live_run, number, StepState.FAILED if fan_out.bad else StepState.SUCCEEDED)
 
-    def _draft(self, live_run: LiveRun, number: int, prepared: PreparedStep, context: dict[str, Any]) -> Draft:
-        """Return the batch of a step, still without rows. It spends from the run's account."""
-        assert prepared.batch is not None
-        step = prepared.step
+    def _draft(self, live_run: LiveRun, number: int, options: PreparedBatch | None, context: dict[str, Any]) -> Draft:
+        """Return the batch of a step, still without rows. It spends from the run's account.
+
+        Without `options`, its rows fail and are retried like single tasks.
+        """
+        step = live_run.plan.steps[number]
         template = self._new_task(live_run, number, b"{}")
         template.lineage = template.lineage or Lineage((encode(live_run.run.id, "run"),))
         if step.max_parallel:
             template.concurrency_key = f"{live_run.name}/{step.id}"
             template.options = replace(template.options or Options(), concurrency_limit=step.max_parallel)
-        meta = {"name": f"{live_run.run.name}/{step.id}"}
+        meta = {"name": batch_name(live_run.run.name, step)}
         specs = self._table.executor.handlers.get
         try:
-            return prepared.batch.draft(template, meta, context, specs, self.budget(live_run.run))
+            if options is None:
+                draft = Draft(template, with_definition(meta, {"hold": False}, template, specs), specs)
+            else:
+                draft = options.draft(template, meta, context, specs, self.budget(live_run.run))
         except (InvalidInput, ExpressionFailed) as error:
             raise StepRefused(str(error)) from error
+        set_reuse(draft, live_run.plan.definition, step, self.accounts.command_of(live_run.run.id))
+        return draft
 
     def _start_batch(self, live_run: LiveRun, number: int, fan_out: FanOut, draft: Draft) -> None:
         """Accept the batch of a step. Its rows are the tasks of the step's items. Raises as `RunQuotas.take`."""
@@ -481,11 +520,15 @@ class Steps:
         items = fan_out.drafted
         fan_out.draft = None
         fan_out.drafted = []
-        for item, row in zip(items, self._batches.accept(draft), strict=True):
+        self._accept(live_run, number, items, draft, None)
+
+    def _accept(self, live_run: LiveRun, number: int, items: list[int], draft: Draft, event_json: str | None) -> None:
+        rows = self._batches.accept(draft)
+        for item, row in zip(items, rows, strict=True):
             row.body = replace(row.body, step=(live_run.run.id, number, item), history=list(row.body.history))
-            self._note_task(live_run, number, item, row.id, None)
+            self._note_task(live_run, number, item, row.id, event_json)
         if live_run.plan.steps[number].risky and self.risky_held:
-            self.each_task(list(fan_out.live.values()), lambda task: self._control.pause(task, self.risky_held))
+            self.each_task([row.id for row in rows], lambda task: self._control.pause(task, self.risky_held))
 
     def _refuse_item(self, live_run: LiveRun, number: int, fan_out: FanOut, item: int, why: str) -> None:
         self.put(live_run, number, StepState.FAILED, item, failure=Failure("StepFailed", why))
@@ -569,6 +612,10 @@ class Steps:
             fan_out.tasks[item] = fan_out.live[item] = task
         row = StepRow(live_run.run.id, number, item, task, _TASK, self._table.now_us, event_json)
         self.rows[row.key] = row
+
+
+def _is_full(draft: Draft) -> bool:
+    return len(draft.rows) >= MAX_BATCH_ITEMS or draft.size_bytes > MAX_BYTES - ARGUMENT_BYTES
 
 
 def _field(step: Step) -> str:

@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.definitions.cascade_options import embeds
 from wsaios.definitions.rendering import render_payload
+from wsaios.kernel.accounts import lineage_in
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.cascade import cascade_of
 from wsaios.kernel.errors import InvalidInput
@@ -21,7 +22,7 @@ from wsaios.kernel.ports.ledger import (
     Payload,
     Reads,
 )
-from wsaios.kernel.reuse import FoundRow, LookUp
+from wsaios.kernel.reuse import FoundRow, LookUp, Sources
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Codec
 from wsaios.scheduler.service.reuse.digests import ModelScope, Request, is_valid_under, request_of
@@ -59,6 +60,8 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     if look_up.definition.reuse or look_up.jobs:
         is_cheap = shard.handler == look_up.definition.cheap_handler and not embeds(spec)
         offers = offers_for(reads, [entry for _, entry in rows], origins, is_cheap=is_cheap)
+        if look_up.sources is not None:
+            offers = _from_sources(reads, offers, look_up.sources)
         for (row, _), offered in zip(rows, offers, strict=True):
             row.job = next((offer.job for offer in offered if offer.completion is None), "")
         if look_up.definition.reuse:
@@ -125,6 +128,19 @@ def offers_for(
         ]
         for own in entries
     ]
+
+
+def _from_sources(reads: Reads, offers: list[list[IndexEntry]], sources: Sources) -> list[list[IndexEntry]]:
+    """Return each row's offers, without those of other batches than the `sources`."""
+    offering = {offer.batch for offered in offers for offer in offered}
+    allowed = {
+        batch.id
+        for number in offering
+        for batch in reads.asked(BatchById(number)).batches
+        if any(name in sources.runs for name in lineage_in(batch.meta).above)
+        and batch.meta.get("name") not in sources.other_steps
+    }
+    return [[offer for offer in offered if offer.batch in allowed] for offered in offers]
 
 
 def _take_answers(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]]) -> None:

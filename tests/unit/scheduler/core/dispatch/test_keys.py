@@ -7,7 +7,7 @@ import pytest
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.limit import amounts
 from wsaios.kernel.ports.engine import Ended, Verdict
-from wsaios.kernel.ports.events import Act, OpenBatch, Reported, RestrictToBatches, Scope, SealBatch, StageRows
+from wsaios.kernel.ports.events import Act, OpenBatch, Reported, RestrictToWork, Scope, SealBatch, StageRows
 from wsaios.kernel.task import Batch, Effective, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.components.executor.limits.limiter import Limiter
 
@@ -37,7 +37,7 @@ def test_a_task_starts_when_the_one_ahead_of_it_can_no_longer_start() -> None:
     rig.ask(lambda token: StageRows(token, batch, beside(2), [b"{}"]))
     rig.ask(lambda token: SealBatch(token, batch))
     assert len(rig.works) == 1
-    rig.step(RestrictToBatches(frozenset({batch})))
+    rig.step(RestrictToWork(frozenset({batch})))
     assert len(rig.works) == 2
 
 

@@ -1,0 +1,51 @@
+"""Tell a command whether the ledger's owner has started it, for example in a step. It must then not wait for it."""
+
+import hashlib
+import os
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from wsaios.ledger.ownership import Holder
+
+_VARIABLE: Final = "WSAIOS_PARENTS"
+"""Has ``PID:DIGEST`` for each command above this process. The digest is that of `_PROVIDER_VARIABLES`."""
+_PROVIDER_VARIABLES: Final = tuple(
+    f"{provider}_{setting}" for provider in ("OPENAI", "ANTHROPIC", "SYSTEM_ONE") for setting in ("BASE_URL", "API_KEY")
+)
+
+
+@contextmanager
+def as_parent() -> Iterator[None]:
+    """Let the processes that are started during the block know that this one is above them."""
+    before = os.environ.get(_VARIABLE, "")
+    os.environ[_VARIABLE] = f"{before} {os.getpid()}:{_provider_digest()}".strip()
+    try:
+        yield
+    finally:
+        if before:
+            os.environ[_VARIABLE] = before
+        else:
+            os.environ.pop(_VARIABLE, None)
+
+
+def is_parent(holder: Holder) -> bool:
+    """Return whether the ledger's owner is a command that has started this process, or is this process."""
+    return str(holder.pid) in _parents() and holder.host == socket.gethostname()
+
+
+def has_other_provider(parent: Holder) -> bool:
+    """Return whether this process was given another server or key than its parent has."""
+    is_given = any(name in os.environ for name in _PROVIDER_VARIABLES)
+    return is_given and parent.pid != os.getpid() and _parents()[str(parent.pid)] != _provider_digest()
+
+
+def _parents() -> dict[str, str]:
+    parts = (parent.partition(":") for parent in os.environ.get(_VARIABLE, "").split())
+    return {pid: digest for pid, _, digest in parts}
+
+
+def _provider_digest() -> str:
+    values = "\0".join(os.environ.get(name, "") for name in _PROVIDER_VARIABLES)
+    return hashlib.sha256(os.fsencode(values)).hexdigest()[:16]

@@ -1,0 +1,194 @@
+"""How commands share a ledger: the first owns it, and each later one joins that command or waits for it."""
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Generic, Protocol, TypeVar
+
+from wsaios.batches.hosts.driver import TICK_S
+from wsaios.batches.hosts.parents import is_parent
+from wsaios.batches.hosts.run_needs import Needs
+from wsaios.bootstrap.ledgers import live_owner
+from wsaios.engines.invoke.owner import NO_OWNER, OWNER
+from wsaios.kernel.errors import LedgerOwned, NotRunning, Unacknowledged
+from wsaios.kernel.message import option
+from wsaios.ledger.location import is_service, locate
+from wsaios.ledger.ownership import Holder
+from wsaios.registry.working_dir import ledger_from
+from wsaios.scheduler.api.requests import A, Request
+from wsaios.transport.retry import ConnectionLost
+
+if TYPE_CHECKING:
+    from wsaios.batches.hosts.joined import JoinedHost
+
+WORKFLOW_RUN: Final = "workflow run"
+"""The name under which ``workflow run`` and ``workflow retry`` own a ledger."""
+_JOIN_AGAIN_TICKS: Final = 20
+_REMOTE_POLL_S: Final = 0.5
+
+
+class Reached(Protocol):
+    """A scheduler that a command has reached. `is_joined` says that it is that of another command, which may end."""
+
+    is_joined: bool
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+
+    async def stop(self) -> None:
+        """Leave the scheduler, or stop it if it is the command's own."""
+
+
+T = TypeVar("T")
+R = TypeVar("R", bound=Reached)
+
+
+class LedgerSharing(ABC, Generic[R]):
+    """Owns the ledger if it is free. Otherwise joins the command that owns it, or waits if that cannot do the work.
+
+    When that command ends or dies, this choice is made again, and the requests that it left unanswered are repeated.
+    """
+
+    _sharing_rules = "runs of the same model share its limits"
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self._host: R | JoinedHost | None = None
+        self._connecting: asyncio.Task[R | JoinedHost] | None = None
+        self._stopping = False
+        self._said = ""
+
+    @abstractmethod
+    def _shares_with(self, holder: Holder) -> bool:
+        """Return whether this owner is a command to join or to wait for."""
+
+    @abstractmethod
+    def _tries_again(self, holder: Holder | None) -> bool:
+        """Return whether to choose again, after this process has taken the ledger first."""
+
+    @abstractmethod
+    async def _needs(self) -> Needs:
+        """Describe what the owner must have to do this command's work."""
+
+    @abstractmethod
+    async def _open(self, holder: Holder | None) -> R:
+        """Return this command's own scheduler, started, or a running one that is the `holder`.
+
+        Raises:
+            LedgerOwned: another process has the ledger.
+        """
+
+    @abstractmethod
+    async def _continue_on(self, host: "R | JoinedHost") -> None:
+        """Let the work go on that was started on an earlier scheduler, if there is any."""
+
+    def _begin(self, folder: Path, note: Callable[[str], None], warn: Callable[[str], None]) -> None:
+        """Begin to reach a scheduler. The first request waits for that, and raises its errors."""
+        self._folder = folder
+        self._note = note
+        self._warn = warn
+        # Inside a handler, the owner may be waiting for this very call.
+        self._may_share = OWNER.get() is NO_OWNER
+        self._connecting = asyncio.ensure_future(self._connect())
+
+    async def stop(self) -> None:
+        """Leave the scheduler, or stop it if it is this command's own."""
+        connecting = self._connecting
+        self._connecting = None
+        self._stopping = True
+        if connecting is not None:
+            await asyncio.gather(connecting, return_exceptions=True)
+            if self._host is not None:
+                await self._host.stop()
+
+    async def _repeated(self, operation: "Callable[[R | JoinedHost], Awaitable[T]]") -> T:
+        while (connecting := self._connecting) is not None:
+            host = connecting.result() if connecting.done() else await asyncio.shield(connecting)
+            try:
+                return await operation(host)
+            except (ConnectionLost, NotRunning, Unacknowledged):
+                if not host.is_joined:
+                    raise
+                if connecting is self._connecting:
+                    self._connecting = asyncio.ensure_future(self._connect())
+        raise NotRunning
+
+    async def _connect(self) -> "R | JoinedHost":
+        while True:
+            if self._host is not None:
+                await self._host.stop()
+            with suppress(ConnectionLost):
+                if (host := await self._own_or_join()) is not None:
+                    await self._continue_on(host)
+                    return host
+            await asyncio.sleep(TICK_S)
+
+    async def _own_or_join(self) -> "R | JoinedHost | None":
+        """Return a scheduler that can do the work, or None if this must be tried again."""
+        if self._stopping:
+            raise NotRunning
+        self._host = None
+        holder = await self._holder()
+        if holder is not None and self._shares_with(holder):
+            return await self._join(holder)
+        try:
+            self._host = await self._open(holder)
+        except LedgerOwned:
+            if not self._tries_again(await self._holder()):
+                raise
+        return self._host
+
+    async def _join(self, holder: Holder) -> "JoinedHost | None":
+        from wsaios.batches.hosts.joined import JoinedHost  # noqa: PLC0415  # most runs are alone
+
+        location = locate(self._address())
+        if location.remote:
+            self._wait_for(LedgerOwned(location.name, holder.described()), "commands take turns on PostgreSQL")
+            await asyncio.sleep(_REMOTE_POLL_S)
+            return None
+        self._host = first = JoinedHost(self._address())
+        if (reason := await first.join(await self._needs())) is None:
+            return None
+        if not reason:
+            self._say(f"joined {holder.described()}; {self._sharing_rules}", self._note)
+            return first
+        if is_parent(holder):
+            advice = "it has started this command, and cannot do its work, because " + reason
+            raise LedgerOwned(location.name, holder.described(), advice + "; use another " + option("ledger"))
+        self._wait_for(LedgerOwned(location.name, holder.described()), reason)
+        for _ in range(_JOIN_AGAIN_TICKS):
+            if not self._stopping and await self._holder() == holder:
+                await asyncio.sleep(TICK_S)
+        return None
+
+    def _address(self) -> str:
+        """Return an address of the ledger that holds now, when a handler may have changed the working directory."""
+        return ledger_from(self._folder, self.url)
+
+    async def _holder(self) -> Holder | None:
+        address = self._address()
+        if is_service(address) or not locate(address).remote:
+            return live_owner(address)
+        return await asyncio.to_thread(live_owner, address)
+
+    def _wait_for(self, owned: LedgerOwned, reason: str) -> None:
+        if self._stopping or not self._may_share:
+            raise owned
+        self._say(f"waiting for {owned.owner} to end, because " + reason, self._warn)
+
+    def _say(self, text: str, show: Callable[[str], None]) -> None:
+        if text != self._said:
+            self._said = text
+            show(text)
+
+
+def is_batch_command(holder: Holder) -> bool:
+    """Return whether the owner is ``batch run``, `map` or a comparison. PostgreSQL records only its name."""
+    return holder.is_run or holder.who.startswith(("batch run of ", "wsaios.map", "wsaios compare"))
+
+
+def is_other_workflow_command(holder: Holder) -> bool:
+    """Return whether the owner is a ``workflow run``, other than one whose step has started this process."""
+    return holder.who == WORKFLOW_RUN and not is_parent(holder)

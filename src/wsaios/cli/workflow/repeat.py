@@ -1,0 +1,103 @@
+"""What ``workflow run`` does about earlier runs: it continues one, or starts a new one that reuses their answers."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from secrets import token_hex
+from typing import Any, NamedTuple
+
+import msgspec
+
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.commands import CommandOptions
+from wsaios.kernel.errors import Forbidden, NotPossible
+from wsaios.kernel.ids import encode
+from wsaios.kernel.views import RunView, amount
+from wsaios.registry.working_dir import ledger_flag
+from wsaios.scheduler.api.requests import RunStart
+from wsaios.sdk.workflow_command.earlier_runs import EarlierRuns, Reusable
+from wsaios.sdk.workflow_command.host import WorkflowHost
+from wsaios.transport.encoding import plain
+
+
+class RunRequest(NamedTuple):
+    """A run that the command asks for.
+
+    Attributes:
+        of: Its plan, or the name of a published workflow.
+        options: Those of `Scheduler.run_workflow`; None for one that is not given.
+        ledger: The ledger as the user has named it, for messages.
+    """
+
+    of: WorkflowPlan | str
+    values: Mapping[str, object]
+    options: dict[str, Any]
+    fresh: bool
+    ledger: str | None
+
+
+async def continue_or_start(request: RunRequest, host: WorkflowHost) -> str:
+    """Return the id of the run that the command follows."""
+    if request.fresh:
+        return await _start(request, host, ())
+    earlier = EarlierRuns(host, request.of, request.values, request.options["tenant"])
+    async for view in earlier.unfinished():
+        # On a running scheduler, any other run is still going on, and a second command asks for a second run.
+        if view.interrupted or view.stopped or await host.is_of_command():
+            with suppress(Forbidden):  # a submitter may start a run, but not change one
+                if await _continue_unless_followed(view, request.options["max_cost"], host):
+                    return view.id
+    reusable = await earlier.reusable()
+    _announce(reusable, request.ledger)
+    return await _start(request, host, reusable.runs)
+
+
+async def continue_run(run_id: str, max_cost: float | None, host: WorkflowHost) -> str:
+    """Continue the run with this id, under this cap if there is one."""
+    view = await host.run_status(run_id)
+    if max_cost is not None:
+        await host.update_run(run_id, max_cost=max_cost)
+    await _resume(view, await host.follow(run_id), host)
+    return run_id
+
+
+async def _continue_unless_followed(view: RunView, max_cost: float | None, host: WorkflowHost) -> bool:
+    if await host.is_followed(view.id):
+        return False
+    # The cap comes first, because steps start as soon as the run is followed.
+    if max_cost is not None and max_cost != view.max_cost:
+        await host.update_run(view.id, max_cost=max_cost)
+    await _resume(view, await host.follow(view.id), host)
+    but = "" if max_cost is None else " and this --max-cost"
+    fresh = "use --fresh to start a separate run, which pays again"
+    print_stderr(f"resuming unfinished {view.id} with its original options{but}; {fresh}")
+    return True
+
+
+async def _resume(view: RunView, changed_models: list[str], host: WorkflowHost) -> None:
+    if view.interrupted:
+        with suppress(NotPossible):  # someone else has just resumed or cancelled it
+            await host.resume(view.id)
+    if changed_models and view.usage is not None:
+        changed = f"the model or server of {' and '.join(changed_models)} has changed since {view.id} last ran"
+        print_stderr(f"{changed}; the answers that it has so far are kept")
+
+
+def _announce(reusable: Reusable, ledger: str | None) -> None:
+    if reusable.repeats is not None and reusable.repeats.state == "failed":
+        retry = f"wsaios workflow retry {reusable.repeats.id}{ledger_flag(ledger)}"
+        print_stderr(f"the same command has failed before; this run asks and pays again, which `{retry}` would avoid")
+    elif reusable.runs:
+        others = f" and {amount(len(reusable.runs) - 1, 'earlier run')}" if reusable.runs[1:] else ""
+        print_stderr(f"reusing the answers of {reusable.runs[0]}{others} for unchanged requests; --fresh pays again")
+
+
+async def _start(request: RunRequest, host: WorkflowHost, reuses: tuple[str, ...]) -> str:
+    content, name = (b"", request.of) if isinstance(request.of, str) else (request.of.content, "")
+    values = msgspec.json.encode(checked(dict(request.values), "input"))
+    command = CommandOptions(reuses, request.fresh, followed=await host.is_of_command())
+    start = RunStart(content, values, plain(request.options), token_hex(16), name=name, command=command)
+    run_id = encode(await host.ask(start), "run")
+    await host.follow(run_id)
+    return run_id

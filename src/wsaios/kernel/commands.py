@@ -1,0 +1,38 @@
+"""What the ledger records about the batches and workflow runs of commands."""
+
+from typing import Final
+
+import msgspec
+
+COMMANDS: Final = "commands"
+"""The fact component that has a `CommandWork` under the id of each such batch or run."""
+OF_COMMAND: Final = "of_command"
+"""Is set in the metadata of a new batch that gets a `CommandWork`. It is not stored."""
+
+
+class CommandWork(msgspec.Struct, omit_defaults=True):
+    """An unfinished batch or run that was started or continued on the scheduler of a command.
+
+    Attributes:
+        models: By handler, the `model_and_server` of each model that this scheduler had.
+        interrupted: Whether it is paused because the command was interrupted.
+        waits: Why the latest scheduler does not start it, unless it is `interrupted`.
+    """
+
+    models: dict[str, str] = {}
+    interrupted: bool = False
+    waits: str = ""
+
+
+class CommandOptions(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What ``workflow run`` asks of a new run. Such a run can be given a cap later, and its answers can be reused.
+
+    Attributes:
+        reuses: The ids of the earlier runs whose answers its model steps may take.
+        fresh: Whether every step asks again, even one with ``reuse: true``.
+        followed: Whether it gets a `CommandWork`, because its scheduler is that of a command.
+    """
+
+    reuses: tuple[str, ...] = ()
+    fresh: bool = False
+    followed: bool = False

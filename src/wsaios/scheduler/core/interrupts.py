@@ -1,0 +1,63 @@
+"""The pause that a command records when it is interrupted, and the operations that end it."""
+
+from typing import Final
+
+from wsaios.kernel.batch_definition import INTERRUPTED, STOP, Stop
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Act, Interrupt, Scope
+from wsaios.kernel.run import RunState
+from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.workflows.runs import Runs
+
+_STOP: Final = Stop(INTERRUPTED, "its command was interrupted")
+
+
+class Interrupts:
+    """Pauses a batch or run, with all that it has started, in a way that the repeated command undoes."""
+
+    def __init__(self, table: TaskTable, cycle: Cycle, runs: Runs) -> None:
+        self._table = table
+        self._cycle = cycle
+        self._runs = runs
+
+    def interrupt(self, event: Interrupt) -> None:
+        """Pause the work, unless it is paused already or is ending."""
+        table = self._table
+        scope = event.scope
+        batch = table.batches.get(scope.number)
+        stops = self._cycle.stops
+        if scope.kind == "run" and self._runs.is_running(scope.number):
+            self._runs.act(Act(None, "pause", scope))
+            table.commands.set_interrupted(_name_of(scope), interrupted=True)
+        elif batch is not None and not (over(batch) or stops.stopped(batch) or scope.key in table.paused):
+            stops.stop(batch, _STOP)
+            table.commands.set_interrupted(_name_of(scope), interrupted=True)
+        table.reply(event.token)
+
+    def before(self, event: Act) -> bool:
+        """End the interrupt of the work that an operation names. Return whether that has answered the operation.
+
+        Pausing such work turns the interrupt into an ordinary pause, which the repeated command does not undo.
+        """
+        table = self._table
+        scope = event.scope
+        if event.verb == "replay":
+            table.commands.prune()
+            return False
+        if scope.kind not in {"batch", "run"} or not table.commands.is_interrupted(_name_of(scope)):
+            return False
+        table.commands.set_interrupted(_name_of(scope), interrupted=False)
+        self._cycle.wake("only")
+        if event.verb != "pause":
+            return False
+        if scope.kind == "batch":
+            table.batches[scope.number].meta.pop(STOP, None)
+            return False
+        table.reply(event.token, int(RunState.PAUSED))
+        return True
+
+
+def _name_of(scope: Scope) -> str:
+    return encode(scope.number, "run" if scope.kind == "run" else "batch")

@@ -1,0 +1,171 @@
+"""Which scheduler may start the work of a command.
+
+A command's scheduler starts such work only while a command follows it. Any other scheduler continues it, but only
+with the models and servers that the command had. None starts it while it is paused by an interrupt.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from wsaios.kernel.accounts import kind_of, lineage_in
+from wsaios.kernel.commands import COMMANDS, CommandWork
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.events import RestrictToWork
+from wsaios.kernel.reuse import model_and_server
+from wsaios.kernel.task import Shard
+from wsaios.scheduler.core.state.working_set import WorkingSet, over
+
+_RESTRICTED: Final = "this process is restricted to another batch"
+
+
+class Held(NamedTuple):
+    """Why a shard's tasks may not start. `work` is the id of the batch or run whose record should say so, if any."""
+
+    reason: str
+    work: str = ""
+
+
+class Commands:
+    """Holds the records of the batches and runs that commands have started.
+
+    Attributes:
+        work: The records, by id. Those of finished work stay until the next `prune`.
+        restriction: What may start, if this is the scheduler of a command.
+        is_unfinished_run: Returns whether the run with this number is unfinished.
+    """
+
+    def __init__(self, table: WorkingSet, facts: Iterable[tuple[str, str, Any]]) -> None:
+        self._table = table
+        self.work = {key: msgspec.convert(value, CommandWork) for part, key, value in facts if part == COMMANDS}
+        self.restriction: RestrictToWork | None = None
+        self.is_unfinished_run: Callable[[int], bool] = lambda _: False
+        self._followed = frozenset[str]()
+        self._followed_runs = frozenset[str]()
+        # ``batch run`` leaves no record if it is of an earlier release, or has used a running scheduler.
+        self._file_batches = {batch.id for batch in table.batches.values() if "out" in batch.meta}
+
+    @property
+    def runs_only_followed(self) -> bool:
+        """Whether this scheduler starts nothing but the work that commands follow."""
+        return self.restriction is not None and not self.restriction.queued
+
+    def restrict(self, event: RestrictToWork) -> None:
+        """Apply a restriction, and record this scheduler's models for the work that is followed."""
+        self.restriction = None if event.batches is None else event
+        self._followed_runs = frozenset(encode(number, "run") for number in event.runs)
+        self._followed = self._followed_runs | {encode(number, "batch") for number in event.batches or ()}
+        self.prune()
+        self._record_followed()
+
+    def record(self, name: str) -> None:
+        """Store that a batch or run belongs to a command, which has this scheduler's models."""
+        before = self.work.get(name)
+        work = CommandWork(self._models()) if before is None else CommandWork(before.models | self._models())
+        work.interrupted = before is not None and before.interrupted
+        if work != before:
+            self._store(name, work)
+
+    def set_interrupted(self, name: str, *, interrupted: bool) -> None:
+        """Store whether a batch or run is paused by an interrupt."""
+        self._store(name, CommandWork(self.work.get(name, CommandWork(self._models())).models, interrupted))
+
+    def is_interrupted(self, name: str) -> bool:
+        """Return whether a batch or run is paused by an interrupt."""
+        return name in self.work and self.work[name].interrupted and self._is_unfinished(name)
+
+    def changed_models(self, name: str) -> list[str]:
+        """Return the handlers for which this scheduler has another model or server than the work's command had."""
+        recorded = self.work.get(name, CommandWork()).models
+        return [handler for handler, model in self._models().items() if recorded.get(handler, model) != model]
+
+    def handlers_changed(self) -> None:
+        """Note that a handler has been registered, so that the work which waits is checked again."""
+        self._record_followed()
+        for name, work in self.work.items():
+            if work.waits and self.restriction is None:
+                self._store(name, CommandWork(work.models))
+
+    def recover(self) -> None:
+        """Drop what concerned only the previous scheduler."""
+        self.prune()
+        self.handlers_changed()
+
+    def prune(self) -> None:
+        """Delete the records of finished work. If that is replayed, it belongs to whoever replays it."""
+        for name in [name for name in self.work if not self._is_unfinished(name)]:
+            del self.work[name]
+            self._table.commit.facts.append((COMMANDS, name, None))
+
+    def held(self, shard: Shard) -> Held | None:
+        """Return why a shard's tasks may not start here, or None if they may."""
+        restriction = self.restriction
+        if restriction is None and not self.work:
+            return None
+        if restriction is not None and shard.batch in (restriction.batches or ()):
+            return None
+        above = self._above(shard)
+        recorded = [name for name in above if name in self.work and self._is_unfinished(name)]
+        if interrupted := next(filter(self.is_interrupted, recorded), None):
+            return Held(f"{interrupted} is paused, because its command was interrupted")
+        if restriction is None:
+            return next(filter(None, (self._other_model(name, shard.handler) for name in recorded)), None)
+        if not restriction.queued:
+            return Held(_RESTRICTED) if self._followed_runs.isdisjoint(above) else None
+        return self._left_behind(shard, recorded) if self._followed.isdisjoint(above) else None
+
+    def report(self, held: Held) -> None:
+        """Store why work waits, and log it unless that is expected."""
+        work = self.work.get(held.work)
+        if work is not None and not work.waits:
+            self._store(held.work, CommandWork(work.models, waits=held.reason))
+            if self.restriction is None:
+                self._table.warn("the work of a command waits", work=held.work, reason=held.reason)
+
+    def _left_behind(self, shard: Shard, recorded: list[str]) -> Held | None:
+        if not recorded and shard.batch not in self._file_batches:
+            return None
+        name = recorded[0] if recorded else encode(shard.batch, "batch")
+        return Held(f"another command has left {name} behind; repeat that command to continue it", name)
+
+    def _other_model(self, name: str, handler: str) -> Held | None:
+        spec = self._table.executor.handlers.get(handler)
+        if spec is None:
+            return None
+        recorded = self.work[name].models.get(handler)
+        if recorded is None:
+            # The command had not yet used this model. Its other models show whether it had other settings.
+            changed = self.changed_models(name) if spec.fingerprints else []
+        else:
+            changed = [] if recorded == model_and_server(spec.fingerprints) else [handler]
+        if not changed:
+            return None
+        cause = f"the command that started {name} had another model or server for {changed[0]} than this scheduler"
+        advice = "stop this scheduler and repeat that command, give it the same model, or cancel the work"
+        return Held(f"{cause}; {advice}", name)
+
+    def _above(self, shard: Shard) -> list[str]:
+        """Return the ids of a shard's batch and of the work above it that may be a command's."""
+        batch = self._table.batches.get(shard.batch)
+        if batch is None:
+            return shard.accounts.split()
+        return [*lineage_in(batch.meta).charged, encode(batch.id, "batch")]
+
+    def _is_unfinished(self, name: str) -> bool:
+        if kind_of(name) == "run":
+            return self.is_unfinished_run(decode(name, "run"))
+        batch = self._table.batches.get(decode(name, "batch"))
+        return batch is not None and not over(batch)
+
+    def _record_followed(self) -> None:
+        for name in sorted(filter(self._is_unfinished, self._followed)):
+            self.record(name)
+
+    def _models(self) -> dict[str, str]:
+        specs = self._table.executor.handlers.values()
+        return {spec.name: model_and_server(spec.fingerprints) for spec in specs if spec.fingerprints}
+
+    def _store(self, name: str, work: CommandWork) -> None:
+        self.work[name] = work
+        self._table.commit.facts.append((COMMANDS, name, msgspec.to_builtins(work)))

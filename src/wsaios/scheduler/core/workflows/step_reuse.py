@@ -1,0 +1,49 @@
+"""Which answers the model steps of a run may reuse.
+
+The index of answers knows only the rows of batches. So a model step that has no options of a batch runs as one all
+the same, if it is to reuse answers, or if a corrected command may later want its own.
+"""
+
+from itertools import islice
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.definitions.workflow.batches import Draft
+from wsaios.definitions.workflow.definition import Definition, Step, handler_of
+from wsaios.kernel.batch_definition import put_definition
+from wsaios.kernel.commands import CommandOptions
+from wsaios.kernel.reuse import FRESH, SOURCES, Sources
+
+_MAX_SIBLINGS: Final = 100
+
+
+def asks_for_reuse(definition: Definition, step: Step) -> bool:
+    """Return whether the definition lets a model step take the answers of any batch."""
+    return step.reuse is True or (step.reuse is None and definition.reuse and step.model is not None)
+
+
+def batch_name(workflow: str, step: Step) -> str:
+    """Return the name under which a step's batch is listed."""
+    return f"{workflow}/{step.id}"
+
+
+def set_reuse(draft: Draft, definition: Definition, step: Step, command: CommandOptions | None) -> None:
+    """Store in a step's batch whose answers its rows may take."""
+    meta = draft.batch.meta
+    reuse = draft.definition.reuse or asks_for_reuse(definition, step)
+    if command is not None and command.fresh:
+        meta[FRESH] = True
+        reuse = False
+    elif command is not None and command.reuses and step.reuse is None and not reuse:
+        meta[SOURCES] = msgspec.to_builtins(Sources(command.reuses, _siblings(definition, step)))
+        reuse = True
+    if reuse != draft.definition.reuse:
+        put_definition(meta, replace(draft.definition, reuse=reuse))
+
+
+def _siblings(definition: Definition, step: Step) -> tuple[str, ...]:
+    """Return the batch names of the other steps of this model. Two that ask the same want two answers."""
+    others = (other for other in definition.steps if other is not step and handler_of(other) == handler_of(step))
+    return tuple(batch_name(definition.name, other) for other in islice(others, _MAX_SIBLINGS))

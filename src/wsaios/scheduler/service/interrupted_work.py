@@ -1,0 +1,28 @@
+"""Say which batches and runs are paused because their commands were interrupted."""
+
+import msgspec
+
+from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.commands import COMMANDS, CommandWork
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.ledger import RecoveryState
+from wsaios.kernel.ports.log import Log
+
+
+def resume_command(name: str) -> str:
+    """Return the command that resumes the batch or run with this id."""
+    return f"wsaios {'workflow' if kind_of(name) == 'run' else 'batch'} resume {name}"
+
+
+def log_interrupted_work(opening: RecoveryState, log: Log) -> None:
+    """Log each such batch and run of a ledger that has just been opened, with how to resume it."""
+    records = {name: msgspec.convert(value, CommandWork) for part, name, value in opening.facts if part == COMMANDS}
+    if not records:
+        return
+    # A record outlasts its work until the next start.
+    unfinished = {encode(run.id, "run") for run in opening.runs} | {
+        encode(batch.id, "batch") for batch in opening.batches
+    }
+    for name in sorted(name for name in records.keys() & unfinished if records[name].interrupted):
+        advice = f"to resume it, repeat its command, or run `{resume_command(name)}` on this ledger"
+        log.warning("work is paused, because its command was interrupted", work=name, reason=advice)

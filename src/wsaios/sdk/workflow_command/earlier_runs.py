@@ -1,0 +1,153 @@
+"""Find the earlier runs of a ``workflow run`` command, and check that this process can continue a stored run."""
+
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from wsaios.definitions.workflow.definition import handlers_of
+from wsaios.definitions.workflow.inputs import bind_input
+from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
+from wsaios.inference.models import resolve
+from wsaios.inference.serving.registry import is_served
+from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable, UnknownRun, UnknownWorkflow
+from wsaios.kernel.task import DEFAULT_TENANT, MODEL
+from wsaios.kernel.views import RunView
+from wsaios.sdk.operations import Operations
+from wsaios.sdk.remote.client import Client
+
+_MAX_UNFINISHED: Final = 1000
+_MAX_REUSED: Final = 100
+_MAX_PAGE: Final = 32
+
+
+class Reusable(NamedTuple):
+    """What a new run gets from the earlier ones.
+
+    Attributes:
+        runs: The ids of those whose answers it reuses.
+        repeats: The run of the same command that has ended without success, if any. Nothing is reused then.
+    """
+
+    runs: tuple[str, ...] = ()
+    repeats: RunView | None = None
+
+
+class EarlierRuns:
+    """One tenant's runs of a workflow, compared with a command that names this plan or published name and input."""
+
+    def __init__(
+        self, operations: Operations, of: WorkflowPlan | str, given: Mapping[str, object], tenant: str | None
+    ) -> None:
+        self._operations = operations
+        self._of = of
+        self._given = given
+        self._tenant = tenant
+        self._plans: dict[str, WorkflowPlan] = {of.version: of} if isinstance(of, WorkflowPlan) else {}
+
+    async def unfinished(self) -> AsyncIterator[RunView]:
+        """Yield the unfinished runs of the same command, newest first."""
+        async for view in self._newest(("running", "paused"), _MAX_UNFINISHED):
+            # Publishing a new version corrects a run that has stopped, but does not replace one that has crashed.
+            keeps_version = isinstance(self._of, str) and not (view.interrupted or view.stopped)
+            if (keeps_version or await self._has_definition(view)) and await self._has_input(view):
+                yield view
+
+    async def reusable(self) -> Reusable:
+        """Return the runs since the last success, unless the latest with this input has ended and was not corrected."""
+        run_ids = []
+        has_seen_input = False
+        async for view in self._newest((), _MAX_REUSED):
+            if view.state == "succeeded":
+                break
+            if not has_seen_input and await self._has_input(view):
+                has_seen_input = True
+                if view.ended and await self._has_definition(view):
+                    return Reusable(repeats=view)
+            run_ids.append(view.id)
+        return Reusable(tuple(run_ids))
+
+    async def _newest(self, states: tuple[str, ...], most: int) -> AsyncIterator[RunView]:
+        """Yield runs that no other work has started. The first pages are small, because a run's input may be large."""
+        before = None
+        size = 1
+        while most > 0 and (page := await self._page(states, before, size)):
+            for view in page:
+                if view.parent is None:
+                    yield view
+            before = page[-1].id
+            most -= len(page)
+            size = min(2 * size, _MAX_PAGE)
+
+    async def _page(self, states: tuple[str, ...], before: str | None, size: int) -> list[RunView]:
+        name = self._of.name if isinstance(self._of, WorkflowPlan) else self._of
+        tenant = DEFAULT_TENANT if self._tenant is None else self._tenant
+        try:
+            return await self._operations.runs(states, before=before, limit=size, tenant=tenant, workflow=name)
+        except Forbidden:
+            if self._tenant is not None:
+                raise
+            # On a service, the key has a tenant of its own.
+            self._tenant = ""
+            return await self._page(states, before, size)
+        except LedgerUnavailable as error:
+            if not error.unmade:
+                raise
+            return []
+
+    async def _has_definition(self, view: RunView) -> bool:
+        if isinstance(self._of, str):
+            published = await self._operations.published(self._of)
+            return any(known.version == view.version for known in published.versions if known.number in published.route)
+        # A service stores a definition under the tenant's name, and without imports.
+        own = self._of.definition
+        stored = (await self._plan(view)).definition
+        return view.version == self._of.version or replace(stored, name=own.name, imports=own.imports) == own
+
+    async def _has_input(self, view: RunView) -> bool:
+        # Another version may declare different inputs.
+        with suppress(InvalidInput):
+            return bool(view.input == bind_input((await self._plan(view)).definition, self._given))
+        return False
+
+    async def _plan(self, view: RunView) -> WorkflowPlan:
+        if view.version not in self._plans:
+            self._plans[view.version] = plan_of(await self._operations.run_definition(view.version))
+        return self._plans[view.version]
+
+
+def plans_of_run(
+    ledger: str | None, run_id: str, *, retrying: bool = False, latest: bool = False
+) -> list[WorkflowPlan]:
+    """Return the plan with which a stored run goes on; none if it has nothing left to do."""
+    # The caller reports an unknown run or an unreachable ledger when it opens the run.
+    with suppress(UnknownRun, UnknownWorkflow, LedgerUnavailable), Client(ledger) as client:
+        view = client.run_status(run_id)
+        if retrying or not view.ended:
+            version = client.published(view.workflow).latest.version if latest else view.version
+            return [plan_of(client.run_definition(version))]
+    return []
+
+
+def plans_of_name(ledger: str | None, name: str) -> list[WorkflowPlan]:
+    """Return the plans of the versions of a published workflow that get new runs; none if it is not known."""
+    with suppress(UnknownWorkflow, LedgerUnavailable), Client(ledger) as client:
+        published = client.published(name)
+        versions = (known.version for known in published.versions if known.number in published.route)
+        return [plan_of(client.run_definition(version)) for version in versions]
+    return []
+
+
+def require_models(plans: Iterable[WorkflowPlan], declared: Collection[str]) -> None:
+    """Check that the models of stored plans are available to this process.
+
+    A scheduler only logs such a failure and lets the steps wait, so a command that follows the run would never return.
+
+    Raises:
+        UnknownModel: a model is neither built in nor among the `declared` names.
+        MissingExtra, ModelUnavailable: a built-in model is not installed or cannot be loaded.
+    """
+    for name in {name for plan in plans for step in plan.steps for name in handlers_of(step)}:
+        if name.startswith(MODEL) and not is_served(name.removeprefix(MODEL), declared):
+            resolve(name.removeprefix(MODEL))

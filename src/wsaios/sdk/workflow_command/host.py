@@ -1,0 +1,171 @@
+"""The scheduler on which ``workflow run`` and ``workflow retry`` follow a run."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import chain, repeat
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from wsaios.batches.hosts.parents import is_parent
+from wsaios.batches.hosts.run_needs import Needs
+from wsaios.batches.hosts.sharing import LedgerSharing, Reached, is_batch_command, is_other_workflow_command
+from wsaios.config.file import read_config
+from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.events import Scope
+from wsaios.ledger.ownership import Holder
+from wsaios.scheduler.api.requests import A, FollowRun, InterruptWork, IsRunFollowed, Request, ResultOf, TimedWait
+from wsaios.sdk.identifiers import Handle, number_of
+from wsaios.sdk.operations import Operations
+from wsaios.sdk.remote.client import AsyncClient
+from wsaios.sdk.remote.owner_lookup import refuse_other_provider
+from wsaios.sdk.workflow_command.needs import workflow_needs
+from wsaios.sdk.workflow_command.scheduler import CommandScheduler
+
+_PAUSE_S: Final = 5.0
+
+
+class WorkflowCommand(NamedTuple):
+    """What decides where a command's run can go.
+
+    Attributes:
+        origin: The working directory in which the command was started.
+        config: Its configuration file, if it has one.
+        plans: Returns the definitions that its run may have. It may read the ledger, and so blocks.
+        detach: Whether it only submits the run, and never acts as a scheduler.
+    """
+
+    origin: Path
+    config: Path | None
+    plans: Callable[[], list[WorkflowPlan]]
+    has_callback: bool = False
+    detach: bool = False
+
+
+class _Client:
+    """A running scheduler, or the ledger itself. `of_parent` says that it belongs to the command above this one."""
+
+    is_joined = False
+
+    def __init__(self, url: str, *, of_parent: bool) -> None:
+        self._client = AsyncClient(url)
+        self.of_parent = of_parent
+
+    async def ask(self, request: Request[A], /) -> A:
+        return await self._client.asked(request)
+
+    async def stop(self) -> None:
+        await self._client.aclose()
+
+
+class WorkflowHost(LedgerSharing[Reached], Operations):
+    """A running scheduler if there is one. Otherwise the command owns the ledger or joins its owner, as batches do.
+
+    Call `start` first, and `stop` at last.
+    """
+
+    def __init__(self, url: str, command: WorkflowCommand, note: Callable[[str], None]) -> None:
+        super().__init__(url)
+        self._command = command
+        self._note = note
+        self._described: Needs | None = None
+        self._followed = 0
+
+    def start(self) -> None:
+        """Begin to reach a scheduler. The first request waits for that, and raises its errors."""
+        self._begin(self._command.origin, self._note, self._note)
+
+    async def is_of_command(self) -> bool:
+        """Return whether the scheduler is that of a command, which starts a run only while it is followed."""
+
+        async def check(host: Reached) -> bool:
+            return _is_of_command(host)
+
+        return await self._repeated(check)
+
+    @property
+    def own(self) -> CommandScheduler | None:
+        """The scheduler, if it runs in this process."""
+        return self._host if isinstance(self._host, CommandScheduler) else None
+
+    async def is_followed(self, run_id: str) -> bool:
+        """Return whether another command follows a run, which then goes on without this one."""
+        return await self.is_of_command() and await self.ask(IsRunFollowed(number_of(run_id, "run")))
+
+    async def follow(self, run_id: str) -> list[str]:
+        """Let a run start, here and on any later scheduler. Return the handlers whose models have changed."""
+        self._followed = number_of(run_id, "run")
+        return await self._repeated(self._follow_on)
+
+    async def interrupt(self) -> None:
+        """Pause the run that is followed, unless it `outlasts_command`."""
+        if self._followed and not self.outlasts_command:
+            # If this fails, the run is left as after a crash.
+            with suppress(WsaiosError, TimeoutError):
+                await asyncio.wait_for(self.ask(InterruptWork(Scope("run", self._followed))), _PAUSE_S)
+
+    @property
+    def followed(self) -> str | None:
+        """The id of the run that is followed."""
+        return encode(self._followed, "run") if self._followed else None
+
+    @property
+    def outlasts_command(self) -> bool:
+        """Whether the run goes on when this command ends."""
+        return self._host is not None and not _is_of_command(self._host)
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+        attempts = chain([request], repeat(request.resent()))
+        return await self._repeated(lambda host: host.ask(next(attempts)))
+
+    async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
+        """Wait for a task and return its result."""
+        return msgspec.json.decode(await self._wait(ResultOf(number_of(task_id)), timeout_s))
+
+    async def _send(self, request: Request[A], /) -> A:
+        return await self.ask(request)
+
+    async def _wait(self, request: TimedWait, timeout_s: float | None, /) -> Any:
+        waiting: Request[Any] = request
+        return await asyncio.wait_for(self._send(waiting), timeout_s)
+
+    def _shares_with(self, holder: Holder) -> bool:
+        return not self._command.detach and (is_batch_command(holder) or is_other_workflow_command(holder))
+
+    def _tries_again(self, holder: Holder | None) -> bool:
+        return holder is None or not is_parent(holder)
+
+    async def _needs(self) -> Needs:
+        if self._described is None:
+            command = self._command
+            plans = await asyncio.to_thread(command.plans)
+            config = read_config(command.config, command.origin)
+            self._described = workflow_needs(plans, config, command.origin, has_callback=command.has_callback)
+        return self._described
+
+    async def _open(self, holder: Holder | None) -> Reached:
+        command = self._command
+        if command.detach:
+            return _Client(self._address(), of_parent=False)
+        if holder is not None:
+            refuse_other_provider(self.url, holder)
+            return _Client(self._address(), of_parent=is_parent(holder))
+        scheduler = CommandScheduler(self._address(), command.origin, command.config)
+        await scheduler.own()
+        return scheduler
+
+    async def _continue_on(self, host: Reached) -> None:
+        if self._followed:
+            await self._follow_on(host)
+
+    async def _follow_on(self, host: Reached) -> list[str]:
+        return await host.ask(FollowRun(self._followed)) if _is_of_command(host) else []
+
+
+def _is_of_command(host: Reached) -> bool:
+    return not isinstance(host, _Client) or host.of_parent

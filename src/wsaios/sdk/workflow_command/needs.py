@@ -1,0 +1,105 @@
+"""What a workflow needs from the command that owns its ledger, and how ``workflow run`` provides for others."""
+
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from secrets import token_hex
+
+from wsaios.batches.hosts.run_needs import HandlerNeed, Needs, environment, need_of, plugins_of, salted, take_on
+from wsaios.bootstrap.interpreter import TUNING
+from wsaios.bootstrap.lanes import lanes_of
+from wsaios.bootstrap.log import StderrLog
+from wsaios.bootstrap.settings import Settings
+from wsaios.config.file import Config
+from wsaios.config.lanes import local_lanes
+from wsaios.definitions.workflow.definition import handlers_of
+from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.inference.serving.identity import source_revision
+from wsaios.kernel.task import MODEL
+from wsaios.registry.registry import Registry
+from wsaios.sdk.plugin_handlers import plugin_handlers
+
+
+def workflow_needs(plans: Iterable[WorkflowPlan], config: Config, origin: Path, *, has_callback: bool) -> Needs:
+    """Describe a run of one of these plans, as a command in the folder `origin` would run it by itself.
+
+    Raises:
+        ModelUnavailable: this process lacks the key of a model.
+    """
+    salt = token_hex(16)
+    steps = [step for plan in plans for step in plan.steps]
+    names = dict.fromkeys(name for step in steps for name in handlers_of(step))
+    registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes, ()))), StderrLog())
+    from_plugins = plugin_handlers(config).models
+    handlers = []
+    for name in filter(registry.runs_locally, names):
+        model = name.removeprefix(MODEL)
+        if name.startswith(MODEL) and model in config.models:
+            registry.add_model(model, config.models[model])
+        elif (name.startswith(MODEL) and model not in from_plugins) or (not name.startswith(MODEL) and ":" in name):
+            registry.require([name])
+        else:
+            continue
+        handlers.append(need_of(registry, name, _code_revision(registry, name), salt))
+    # Any other step may use whatever its process has, or needs a scheduler that takes events.
+    calls_only_servers = len(handlers) == len(names) and all(need.model is not None for need in handlers)
+    is_plain = calls_only_servers and not has_callback and not any(step.lane or step.wait_for for step in steps)
+    return Needs(salt, handlers, plugins_of(config), {} if is_plain else _setup_of(config, origin, salt))
+
+
+class WorkflowHandlers:
+    """Offers other commands the handlers that a workflow's scheduler has, or would add for its own steps.
+
+    It takes no settings from them, because queued work might then go to their servers.
+    """
+
+    def __init__(self, registry: Registry, config: Config, origin: Path) -> None:
+        self._registry = registry
+        self._config = config
+        self._origin = origin
+        self._revisions: dict[str, str | None] = {}
+        self.specs = registry.specs
+
+    def note_imported(self) -> None:
+        """Record the source of the functions that have been imported, before their files can be edited."""
+        for name in list(self.specs):
+            self._revision(name)
+
+    def refusal(self, needs: Needs) -> str:
+        """Return why no handler of this process can serve a command, or else an empty text."""
+        if needs.plugins != plugins_of(self._config):
+            return "it has other plugins"
+        own = _setup_of(self._config, self._origin, needs.salt)
+        differing = [aspect for aspect, digest in needs.setup.items() if own.get(aspect) != digest]
+        return f"it differs in its {' and '.join(differing)}" if differing else ""
+
+    async def provide(self, need: HandlerNeed, salt: str, in_use: Collection[str]) -> str:  # noqa: ARG002  # it replaces none
+        """Get a handler ready. Return why that is not possible, or else an empty text."""
+        registry = self._registry
+        if not registry.runs_locally(need.name):
+            return f"it runs {need.name} on workers"
+        registry.require([need.name])
+        reason = await take_on(registry, need, self._revision(need.name), salt)
+        TUNING.expect_requests(registry.models.concurrent_requests)
+        return reason
+
+    def _revision(self, name: str) -> str | None:
+        if name not in self._revisions:
+            revision = _code_revision(self._registry, name)
+            module = name.partition(":")[0]
+            # A module is imported once, so this function may be older than its file.
+            is_stale = any(
+                other.partition(":")[0] == module and _code_revision(self._registry, other) != known
+                for other, known in self._revisions.items()
+            )
+            self._revisions[name] = "unknown" if is_stale else revision
+        return self._revisions[name]
+
+
+def _code_revision(registry: Registry, name: str) -> str | None:
+    handler = registry.handlers.get(name)
+    return None if handler is None or name.startswith(MODEL) else source_revision(name, handler.function)
+
+
+def _setup_of(config: Config, origin: Path, salt: str) -> dict[str, str]:
+    aspects = {"folder": str(origin), "configuration": (config.models, config.lanes), "environment": environment()}
+    return salted(aspects, salt)

@@ -1,0 +1,114 @@
+"""The scheduler that ``workflow run`` starts when its ledger is free."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from wsaios.batches.hosts.driver import TICK_S
+from wsaios.batches.hosts.joined_runs import JoinedRuns, RunDispatcher
+from wsaios.batches.hosts.sharing import WORKFLOW_RUN
+from wsaios.bootstrap.settings import Settings
+from wsaios.kernel.errors import LedgerOwned
+from wsaios.kernel.ports.events import Scope
+from wsaios.registry.working_dir import lanes_from, ledger_flag
+from wsaios.scheduler.api.requests import A, FollowRun, InterruptWork, IsRunFollowed, Request, RunStart
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.service.interrupted_work import resume_command
+from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.sdk.workflow_command.needs import WorkflowHandlers
+
+_DRAIN_NOTICE_S: Final = 1.0
+
+
+class _Restriction:
+    """Restricts the core before it starts any task, each time that the scheduler takes the ledger."""
+
+    def __init__(self, runs: JoinedRuns) -> None:
+        self._runs = runs
+
+    async def begin(self) -> None:
+        self._runs.restrict()
+
+    async def end(self) -> None:
+        pass
+
+
+class CommandScheduler(Scheduler):
+    """A scheduler that other commands can join, and that starts no work which a command has left behind."""
+
+    is_joined = False
+
+    def __init__(self, url: str, origin: Path, config: Path | None) -> None:
+        super().__init__(url, config=config, settings=Settings(lanes_from(origin), who=WORKFLOW_RUN))
+        self._offered = WorkflowHandlers(self._registry, self._registry.models.config, origin)
+        self._commands = JoinedRuns(self._wiring, url, self._offered, queued=True)
+        self._ownership.prerequisites.append(_Restriction(self._commands))
+        self._ownership.answer_with(partial(RunDispatcher, self._commands, None))
+        self._dispatcher.route(FollowRun, partial(self._commands.follow_run, self._commands))
+        self._dispatcher.route(IsRunFollowed, self._commands.is_followed)
+
+    async def own(self) -> None:
+        """Start as the ledger's owner. Raises `LedgerOwned` if another process was first."""
+        await self.start()
+        if self.on_standby:
+            await self.stop()
+            raise LedgerOwned(self._location.name, "another scheduler")
+        self._offered.note_imported()
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Answer a request of the command itself."""
+        if isinstance(request, InterruptWork):
+            for scope in self._commands.work_of_steps():
+                await self._send(InterruptWork(scope))
+        answer = await self._send(request)
+        if isinstance(request, RunStart):
+            self._offered.note_imported()
+        return answer
+
+    def interrupted_notes(self, ledger: str | None) -> list[str]:
+        """Say which work is paused by an interrupt, and how to resume it. `ledger` is as the user has named it."""
+        core = self._wiring.loop.core
+        names = [] if core is None else sorted(filter(core.table.commands.is_interrupted, core.table.commands.work))
+        advice = "repeat its command to resume it, or leave it to a running scheduler with"
+        return [
+            f"{name} was interrupted and stays paused; {advice} `{resume_command(name)}{ledger_flag(ledger)}`"
+            for name in names
+        ]
+
+    async def finish(self, note: Callable[[str], None], *, at_cap: bool) -> None:
+        """Start no more tasks, and wait for the running ones.
+
+        Steps of a run that is `at_cap` may be waiting for work that the cap holds back, so it waits only for the sake
+        of other commands.
+        """
+        if at_cap and not self._commands.has_run_others:
+            return
+        drained = asyncio.ensure_future(self._drain_after_steps())
+        try:
+            if not (await asyncio.wait((drained,), timeout=_DRAIN_NOTICE_S))[0]:
+                note("the run has finished; waiting for other tasks that started here (Ctrl-C requeues them)")
+            await drained
+        finally:
+            drained.cancel()
+
+    async def _drain_after_steps(self) -> None:
+        """Drain, but go on starting tasks while a running step waits for a command that it has started."""
+        lifecycle = self._wiring.lifecycle
+        while (core := self._wiring.loop.core) is not None and self._wiring.loop.running():
+            if any(_is_running(core, scope) for scope in self._commands.work_of_steps()):
+                lifecycle.drained = False
+                lifecycle.go()
+                await asyncio.sleep(TICK_S)
+                continue
+            with suppress(TimeoutError):
+                await asyncio.wait_for(lifecycle.drain(), _DRAIN_NOTICE_S)
+                return
+
+
+def _is_running(core: Core, scope: Scope) -> bool:
+    if scope.kind == "run":
+        return core.runs.is_running(scope.number)
+    return scope.number in core.table.batches and scope.key not in core.table.paused
