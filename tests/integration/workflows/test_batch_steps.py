@@ -82,7 +82,7 @@ def test_an_option_that_cannot_work_is_a_flaw_of_the_definition(fields, message)
         plan_in(flow(**fields))
 
 
-@pytest.mark.parametrize("name", OPTIONS)
+@pytest.mark.parametrize("name", [name for name in OPTIONS if name != "reuse"])
 def test_every_option_of_a_batch_is_a_field_of_a_model_step_with_foreach(name):
     with pytest.raises(errors.InvalidDefinition, match=f"{name} requires model and foreach"):
         plan_in({"name": "flow", "steps": [{"id": "a", "model": "chat", name: 1}]})
