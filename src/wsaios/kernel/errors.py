@@ -549,8 +549,8 @@ class BatchStopped(WsaiosError):
         batch: The batch's id.
         reason: The cause, such as ``cap`` (`max_cost` or `token_budget` was reached), ``uncounted`` (the cap cannot be
             enforced, because usage is not reported), ``outage`` (the provider is down), ``account`` (the provider
-            rejects the account), ``refused`` (the first rows were all refused with the same error) or ``unusable`` (the
-            first rows all got unusable answers).
+            rejects the account), ``refused`` (the first rows were all refused with the same error), ``unusable`` (the
+            first rows all got unusable answers) or ``failing`` (the provider now fails a request that had succeeded).
         rows: What `map` would return. A row that has not run has no result, and the error ``Unfinished``.
     """
 

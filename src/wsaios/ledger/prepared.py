@@ -9,10 +9,12 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.answer_index import Completion, IndexEntry
+from wsaios.kernel.codec.vectors import MARK, MIN_BYTES, packed, unpacked
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.failpoints import FAMILIES
-from wsaios.kernel.ports.ledger import Commit, Query
+from wsaios.kernel.ports.ledger import Commit, Payload, Query
 from wsaios.kernel.record import RecordChange
+from wsaios.kernel.task import Codec
 
 STATEMENT_BYTES: Final = 64 << 20
 """The most bytes of arguments, results or checkpoints in one statement. Neither database accepts more than 1 GB."""
@@ -24,6 +26,7 @@ _BINARY_FIELDS: Final = {
     "entries": "entries",
 }
 """Maps each family with binary data of unbounded size to the `Commit` field that holds the data."""
+_MAY_HOLD_VECTORS: Final = ("results", "passed", "entries")
 _COMPLETION: Final = msgspec.json.Decoder(Completion)
 CHECKPOINTS_REMOVE: Final = "checkpoints_remove"
 PASSED: Final = "the stored fence of a task that moves to its next handler"
@@ -99,11 +102,27 @@ def prepare(ledger: str, batch: Commit, makers: Makers) -> PreparedCommit:
     strays = {item.id for item in batch.results}.difference([outcome.id for outcome in batch.ended])
     if strays:
         raise LedgerBroken(ledger, f"{len(strays)} results belong to no finished task; nothing was written")
+    batch = _with_packed_vectors(batch)
     owner = {"epoch": batch.epoch, "id_high": batch.id_high, "now_us": batch.now_us}
     families = [(family, list(_writes(batch, family, makers))) for family in FAMILIES if getattr(batch, family)]
     return PreparedCommit(
         owner, families, list(batch.purged), batch.purge_rows, list(batch.questions), list(batch.fetch)
     )
+
+
+def _with_packed_vectors(batch: Commit) -> Commit:
+    """Return a commit whose vectors take less space. Every read must undo that, with `unpacked` or `payload_of`."""
+    changes = {}
+    for field in _MAY_HOLD_VECTORS:
+        items = getattr(batch, field)
+        if any(len(item.data) >= MIN_BYTES for item in items):
+            changes[field] = [msgspec.structs.replace(item, data=packed(item.data)) for item in items]
+    return msgspec.structs.replace(batch, **changes) if changes else batch
+
+
+def payload_of(task: int, codec: int, data: bytes) -> Payload:
+    """Return stored arguments, a result or a checkpoint as they were given to the ledger."""
+    return Payload(task, codec, unpacked(data) if MARK in data and codec != Codec.MSGPACK else data)
 
 
 def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
@@ -130,7 +149,9 @@ def record_changes(batch: Commit) -> tuple[list[RecordChange], list[RecordChange
 def entries_of(rows: Iterable[Sequence[Any]]) -> list[IndexEntry]:
     """Return the entries that rows of the table `answer_entry` hold."""
     return [
-        IndexEntry(batch, task, handler, digest, occurrence, limit, job, ended and _COMPLETION.decode(ended), data)
+        IndexEntry(
+            batch, task, handler, digest, occurrence, limit, job, ended and _COMPLETION.decode(ended), unpacked(data)
+        )
         for batch, task, handler, digest, occurrence, limit, job, ended, data in rows
     ]
 

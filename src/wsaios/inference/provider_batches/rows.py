@@ -30,7 +30,7 @@ from wsaios.inference.serving.calls import Answer
 from wsaios.inference.serving.estimates import estimate_input
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.meter import Meter
-from wsaios.inference.serving.results import checked_answer, result_of, with_thinking
+from wsaios.inference.serving.results import checked_answer, result_of, with_float32_vector, with_thinking
 from wsaios.inference.serving.structured import judged, may_refuse_format
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, ProgressReport, Report, Returned
@@ -212,6 +212,8 @@ class AnswerReader:
         meter = Meter(cast("Any", self), self._handler, self._prices, remote=True, in_batch=True)
         (answer,) = await meter.call(call, [given])
         answer = checked_answer(given, answer, from_provider=True, online=False)
+        if reading.path == _EMBEDDINGS:
+            answer = with_float32_vector(given, answer)
         final = await judged(given, answer, reading.asked + 1, reading.schema_retries)
         if isinstance(final, ModelInput):
             saved = Checkpoint(reading.asked + 1, final.messages[-2:], reading.response_format)

@@ -15,6 +15,7 @@ from wsaios.inference.serving.answer_checks import still_fits
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.codec.vectors import packed, unpacked
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
@@ -158,7 +159,7 @@ class AnswerCache:
             fields.append(msgspec.to_builtins(output.origin))
         data = self._writer.write(fields)
         if isinstance(data, bytes):  # otherwise the task fails too
-            await _put(records, [Record(key, data, expires_us)])
+            await _put(records, [Record(key, packed(data), expires_us)])
 
 
 async def _put(records: Records, new: list[Record]) -> None:
@@ -172,7 +173,7 @@ def shared(output: ModelOutput) -> ModelOutput:
 
 
 def _decode(stored: bytes) -> ModelOutput:
-    value, finish_reason, *rest = msgspec.json.decode(stored)
+    value, finish_reason, *rest = msgspec.json.decode(unpacked(stored))
     output = ModelOutput(value, finish_reason, **(rest[0] if rest else {}))
     return replace(output, origin=Origin(*rest[1])) if rest[1:] else output
 

@@ -13,6 +13,7 @@ from wsaios.inference.serving.calls import Answer
 from wsaios.inference.serving.conversations import Conversations
 from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.online import OnlineRows
+from wsaios.inference.serving.results import with_float32_vector
 from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.serving.structured import ResponseFormats, Structured
 from wsaios.inference.serving.whole_requests import answer_requests
@@ -54,6 +55,7 @@ def layers_of(
     layers: list[Layer] = []
     if cache is not None:
         layers.append(partial(_use_cache, cache))
+    layers.append(partial(_round_vectors, backend))
     if backend.remote:
         layers.append(partial(_confine_to_tenant, stored, backend))
     layers.append(partial(_set_caller, backend))
@@ -77,6 +79,13 @@ def _use_cache(cache: AnswerCache, below: Step, call: HandlerCall, inputs: Input
     if call.online.streamed:
         return below(call, inputs)
     return cache.answer(partial(below, call), inputs, call.attempts)
+
+
+def _round_vectors(backend: Backend, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
+    async def rounded() -> Sequence[Answer]:
+        return list(map(with_float32_vector, inputs, await below(call, inputs)))
+
+    return rounded() if backend.api == "embeddings" else below(call, inputs)
 
 
 def _confine_to_tenant(

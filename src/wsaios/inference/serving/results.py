@@ -11,6 +11,7 @@ from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.refusals import LESS_REASONING
 from wsaios.inference.formats.thinking import split_thinking
 from wsaios.inference.serving.calls import Answer
+from wsaios.kernel.codec.vectors import as_float32
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
 
 _QUOTED_CHARS: Final = 1000
@@ -70,6 +71,13 @@ def _problem(answer: ModelOutput, ending: Ending, reason: str, *, needs_text: bo
         hint = f"; raise the token limit{reasoning_hint(answer)}" if ending == Ending.CUT_OFF else ""
         return f"the answer contains no text ({reason}){hint}"
     return None
+
+
+def with_float32_vector(given: ModelInput, answer: Answer) -> Answer:
+    """Return an embedding model's answer with the numbers that the ledger can pack. A whole request's stay exact."""
+    if given.request is not None or not isinstance(answer, ModelOutput):
+        return answer
+    return replace(answer, value=as_float32(answer.value))
 
 
 def reasoning_hint(answer: ModelOutput) -> str:

@@ -5,6 +5,7 @@ from typing import Any, Final, TypeVar
 
 from msgspec.structs import asdict
 
+from wsaios.kernel.codec.vectors import unpacked
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import (
     Answer,
@@ -25,6 +26,7 @@ from wsaios.ledger.postgres.commit import rollback
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.lookups import PostgresLookups
+from wsaios.ledger.prepared import payload_of
 
 T = TypeVar("T")
 
@@ -73,7 +75,7 @@ async def batch_list(session: Session, limit: int, where: BatchFilter = ALL_BATC
 async def outcomes(session: Session, first: int, last: int, limit: int) -> list[tuple[Outcome, bytes]]:
     """Return the outcomes with `first` ≤ id ≤ `last`, by id, each with its result bytes (empty if it has none)."""
     rows = await session.rows("outcomes_between", first=first, last=last, limit=limit)
-    return [(outcome, row[11] or b"") for outcome, row in zip(records.outcomes_of(rows), rows, strict=True)]
+    return [(outcome, unpacked(row[11] or b"")) for outcome, row in zip(records.outcomes_of(rows), rows, strict=True)]
 
 
 async def ends(session: Session, ids: Sequence[int]) -> Ends:
@@ -86,7 +88,7 @@ async def ends(session: Session, ids: Sequence[int]) -> Ends:
     ended = {outcome.id for outcome in outcomes}
     rest = [number for number in ids if number not in ended]
     return (
-        [(outcome, row[11] or b"", row[12]) for outcome, row in zip(outcomes, rows, strict=True)],
+        [(outcome, unpacked(row[11] or b""), row[12]) for outcome, row in zip(outcomes, rows, strict=True)],
         await unknown(session, rest) if rest else [],
     )
 
@@ -168,8 +170,8 @@ async def _view(session: Session, task_id: int) -> TaskView | None:
         shard=_PLACEHOLDER_SHARD,
         live=live[0] if live else None,
         outcome=outcomes[0] if outcomes else None,
-        payload=None if data is None else Payload(task_id, codec, data),
-        result=None if result is None else Payload(task_id, result_codec, result),
+        payload=None if data is None else payload_of(task_id, codec, data),
+        result=None if result is None else payload_of(task_id, result_codec, result),
         spilled=[entries for (entries,) in await session.rows("history_of", id=task_id)],
     )
     return (await _with_shards(session, [view]))[0]

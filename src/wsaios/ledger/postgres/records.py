@@ -8,6 +8,7 @@ import msgspec
 from wsaios.kernel.ports.ledger import IdempotencyRow, Payload
 from wsaios.kernel.run import Run, StepRow
 from wsaios.kernel.task import Batch, Body, Failure, Outcome, Shard, Task
+from wsaios.ledger.prepared import payload_of
 
 _BODIES: Final = msgspec.json.Decoder(list[Body])
 _FAILURES: Final = msgspec.json.Decoder(list[Failure | None])
@@ -94,7 +95,7 @@ def shards_of(rows: Rows) -> list[Shard]:
 
 def payloads_of(rows: Rows) -> dict[int, Payload]:
     """Decode rows into arguments, results or checkpoints, keyed by task id."""
-    return {row[0]: Payload(*row) for row in rows}
+    return {row[0]: payload_of(*row) for row in rows}
 
 
 def keys_of(rows: Rows) -> list[IdempotencyRow]:

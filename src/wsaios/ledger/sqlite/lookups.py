@@ -42,7 +42,7 @@ from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, StepRow, StoredDefinition
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
-from wsaios.ledger.prepared import as_json, entries_of
+from wsaios.ledger.prepared import as_json, entries_of, payload_of
 
 _TASKS: Final = msgspec.json.Decoder(list[Task])
 _OUTCOMES: Final = msgspec.json.Decoder(list[Outcome])
@@ -88,7 +88,7 @@ class SqliteLookups:
         for sizes, data in in_parts(lambda some: self._cursor.execute(sql, {"ids": as_json(some)}).get, ids):
             offset = 0
             for task, codec, size in _SIZES.decode(sizes):
-                payloads[task] = Payload(task, codec, data[offset : offset + size])
+                payloads[task] = payload_of(task, codec, data[offset : offset + size])
                 offset += size
         return payloads
 

@@ -10,6 +10,7 @@ import apsw
 import msgspec
 from msgspec.structs import asdict
 
+from wsaios.kernel.codec.vectors import MARK, unpacked
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import (
@@ -26,7 +27,7 @@ from wsaios.kernel.ports.ledger import (
 )
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
-from wsaios.ledger.prepared import as_json
+from wsaios.ledger.prepared import as_json, payload_of
 from wsaios.ledger.sqlite.connection import translated
 from wsaios.ledger.sqlite.lookups import SqliteLookups, in_parts
 
@@ -71,8 +72,8 @@ class SqliteReads:
                 shard=_PLACEHOLDER_SHARD,
                 live=None if live is None else _TASK.decode(live),
                 outcome=None if outcome is None else _OUTCOME.decode(outcome),
-                payload=None if data is None else Payload(task_id, codec, data),
-                result=None if result is None else Payload(task_id, result_codec, result),
+                payload=None if data is None else payload_of(task_id, codec, data),
+                result=None if result is None else payload_of(task_id, result_codec, result),
                 spilled=_TEXTS.decode(spilled),
             )
             return self._with_shards(connection, [view])[0] if view.live or view.outcome else None
@@ -237,4 +238,5 @@ def _with_results(outcomes: list[Outcome], data: bytes) -> list[tuple[Outcome, b
     for outcome in outcomes:
         pairs.append((outcome, data[place : place + outcome.size] if outcome.size else b""))
         place += outcome.size
-    return pairs
+    has_vectors = place > 0 and MARK in data
+    return [(outcome, unpacked(result)) for outcome, result in pairs] if has_vectors else pairs
