@@ -98,7 +98,7 @@ class EitherReading(Instance):
         if self._chosen is not None:
             return await call(self._chosen)
         outcome = await self._try(self._implied, call)
-        if self._chosen is not self._implied and self._is_lacking(outcome):
+        if self._is_lacking(outcome):
             second = await self._try(self._as_written, call)
             # If the server has neither, the error about the usual reading is the one that helps.
             if not _lacks_route_or_model(_error_in(second)):
@@ -119,6 +119,9 @@ class EitherReading(Instance):
         return answers
 
     def _is_lacking(self, outcome: Sequence[Answer] | Exception) -> bool:
+        """Return whether the server seems to lack the implied reading, which no other call has found to work."""
+        if self._chosen is self._implied:
+            return False
         error = _error_in(outcome)
         if isinstance(error, ApiError) and error.status_code in KEY_REFUSALS and self._may_lack_key():
             return True

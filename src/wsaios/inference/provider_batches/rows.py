@@ -19,7 +19,15 @@ from wsaios.inference.formats.model_rules import apply_rules
 from wsaios.inference.formats.requests import INPUT_FIELDS, RESPONSES, plain_request
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.openai.adapter import Adapter, explained, outline_of
-from wsaios.inference.openai.answers import piece_of, rejected_answer, vectors_of, whole_response
+from wsaios.inference.openai.answers import (
+    is_void,
+    piece_of,
+    rejected_answer,
+    summary_of,
+    vectors_of,
+    void_answer,
+    whole_response,
+)
 from wsaios.inference.openai.api_key import hide_credentials
 from wsaios.inference.openai.errors import ApiError, UnsupportedAttachment
 from wsaios.inference.openai.failover import answered_by
@@ -202,6 +210,8 @@ class AnswerReader:
                 return self._failed(row, reading, error)
         if response is None:
             return Outcome([Returned(*row.ref)])
+        if _is_void(response):
+            return self._failed(row, reading, void_answer(self._api.server.label))
         self._answered = True
         self._charges = []
         given = _input_of(reading)
@@ -269,6 +279,13 @@ class AnswerReader:
 def attempt_of(ref: Ref) -> Attempt:
     """Return an attempt that has only its identity, to build its outcome."""
     return Attempt(*ref, 0, 0, b"", "")
+
+
+def _is_void(response: dict[str, Any]) -> bool:
+    try:
+        return is_void(summary_of(response))
+    except UnusableAnswer:
+        return False
 
 
 def _is_about_the_rest(error: ApiError, reading: Reading) -> bool:
