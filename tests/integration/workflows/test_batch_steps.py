@@ -15,6 +15,7 @@ from wsaios import Scheduler, errors
 from wsaios.definitions.batch_options import OPTIONS
 from wsaios.definitions.workflow import batches
 from wsaios.sdk.workflows import plan_in
+from wsaios.tables.table import Table
 
 # ruff: noqa: F811
 
@@ -194,7 +195,7 @@ def test_the_manuals_workflow_extracts_labels_and_reports_under_one_cap(tmp_path
     def answer(request):
         text = request.body["messages"][-1]["content"]
         if text.startswith("Name the product"):
-            return chat(json.dumps({"product": "kettle", "complaint": text[-6:]}))
+            return chat(json.dumps({"product": "kettle", "complaint": "late" if "late" in text else "leak"}))
         if text.startswith("Which team"):
             schema = request.body["response_format"]["json_schema"]["schema"]
             return chat(json.dumps(dict.fromkeys(schema["properties"], "quality")))
@@ -202,10 +203,10 @@ def test_the_manuals_workflow_extracts_labels_and_reports_under_one_cap(tmp_path
 
     service.script = answer
     for block in blocks(DOCS / "how-to" / "run-a-workflow.md"):
-        if block.file in {"complaints.yaml", "wsaios.toml"}:
+        if block.file in {"complaints.yaml", "reviews.csv", "wsaios.toml"}:
             (tmp_path / block.file).write_text(block.text, encoding="utf-8")
     command = [sys.executable, "-m", "wsaios", "workflow", "run", "complaints.yaml", "--json"]
-    command += ["--input", 'reviews=[{"text": "It leaks."}, {"text": "It broke."}]', "--max-cost"]
+    command += ["--input-file", "reviews=reviews.csv", "--out", "complaints.xlsx", "--max-cost"]
     paused, done = (
         subprocess.run(
             [*command, cap],
@@ -218,5 +219,9 @@ def test_the_manuals_workflow_extracts_labels_and_reports_under_one_cap(tmp_path
         for cap in ("0.000004", "0.5")
     )
     assert (paused.returncode, done.returncode) == (75, 0), (paused.stderr, done.stderr)
-    assert json.loads(done.stdout)["result"] == {"teams": ["quality"] * 2, "report": "A report."}
+    assert json.loads(done.stdout)["result"]["report"] == "A report."
+    assert [list(row.values.items()) for row in Table(tmp_path / "complaints.xlsx", "complaints.xlsx").rows()] == [
+        [("order", order), ("text", text), ("product", "kettle"), ("complaint", complaint), ("team", "quality")]
+        for order, text, complaint in (("1041", "The kettle leaks.", "leak"), ("1042", "My lamp came late.", "late"))
+    ]
     assert len(service.requests) == 5

@@ -15,6 +15,7 @@ from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import OK, SOME_FAILED, TRY_AGAIN
 from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.cli.workflow.files.output import OutputFile
 from wsaios.cli.workflow.views import element_advice, path_lines, run_fields, run_json, step_json, step_lines
 from wsaios.kernel.errors import LedgerUnavailable, NoOwner
 from wsaios.kernel.reuse import mixed_models, mixed_models_warning
@@ -28,6 +29,7 @@ from wsaios.sdk.workflow_command.host import WorkflowCommand, WorkflowHost
 T = TypeVar("T")
 _FRAME_S: Final = 0.25
 _PAUSE_FACTOR: Final = 10
+_LONGEST_PAUSE_S: Final = 5.0
 _LIVE_STEPS: Final = 30
 _RECENT_BATCHES: Final = 100
 
@@ -37,11 +39,19 @@ Report = tuple[RunView, list[str], dict[str, Any]]
 
 
 def run_and_follow(
-    ledger: str | None, command: WorkflowCommand, begin: Begin, *, limit: int, as_json: bool
+    ledger: str | None,
+    command: WorkflowCommand,
+    begin: Begin,
+    *,
+    limit: int,
+    as_json: bool,
+    output: OutputFile | None = None,
 ) -> NoReturn:
     """Start a run, follow it until it finishes, and exit. If the ledger is free, this process schedules meanwhile."""
     with reporting_errors(as_json=as_json), only_json() if as_json else nullcontext(), as_parent():
         view, lines, shown = run_loop(_run_and_follow(ledger, command, begin, limit, quiet=as_json))
+        if output is not None:
+            output.deliver(view, lines, shown, as_json=as_json)
     if as_json:
         print_json(shown)
     else:
@@ -201,12 +211,16 @@ async def _mixed_warnings(operations: Operations, view: RunView) -> list[str]:
 async def _end_or_stop(operations: Operations, run_id: str, gives_up: Callable[[], bool]) -> RunView:
     """Wait until a run has finished or has paused at a cap or, if it `gives_up`, until the scheduler holds it back."""
     end = asyncio.ensure_future(operations.run_end(run_id))
+    pause_s = _FRAME_S
     try:
-        while not (await asyncio.wait((end,), timeout=_FRAME_S))[0]:
+        while not (await asyncio.wait((end,), timeout=pause_s))[0]:
+            began = time.monotonic()
             with suppress(LedgerUnavailable):
                 view = await operations.run_status(run_id)
                 if view.stopped or (view.waits and gives_up()):
                     return view
+                # The status includes the input, which may be a whole file.
+                pause_s = min(max(_FRAME_S, _PAUSE_FACTOR * (time.monotonic() - began)), _LONGEST_PAUSE_S)
         return await end
     finally:
         end.cancel()

@@ -7,7 +7,6 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
-import msgspec
 import typer
 
 from wsaios.cli.connect import open_client, warn_if_unowned
@@ -16,8 +15,10 @@ from wsaios.cli.options import RUN_ID, ConfigOption, JsonOption, LedgerOption, L
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.cli.workflow.files.options import FileOptions, OutOption, OverwriteOption
 
 if TYPE_CHECKING:
+    from wsaios.cli.workflow.files.run_files import RunFiles
     from wsaios.cli.workflow.follow import Begin
     from wsaios.definitions.workflow.plan import WorkflowPlan
     from wsaios.sdk.workflow_command.host import WorkflowCommand, WorkflowHost
@@ -36,14 +37,12 @@ runs = typer.Typer()
 """Commands that `wsaios.cli.workflow.commands` adds to the ``workflow`` group."""
 
 
-class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
+class RunOptions(FileOptions, frozen=True, kw_only=True):
     """The options of ``wsaios workflow run``, one field each."""
 
     file: Annotated[
         str,
-        typer.Argument(
-            metavar="FILE", help="A definition file, the name of a published workflow, or the id of an unfinished run."
-        ),
+        typer.Argument(metavar="FILE", help="A definition file, the name of a published workflow, or the id of a run."),
     ]
     given: Annotated[
         list[str] | None,
@@ -74,19 +73,22 @@ def _run(request: RunOptions) -> None:
     Exit status: 0 (success), 1 (the run failed or was cancelled), 2 (bad usage or input), 75 (paused at a cap),
     130 (stopped by SIGINT).
     """
+    from wsaios.cli.workflow.files.run_files import RunFiles
     from wsaios.cli.workflow.follow import run_and_follow
     from wsaios.cli.workflow.repeat import continue_run
     from wsaios.sdk.workflow_command.earlier_runs import plans_of_run
 
     with reporting_errors(as_json=request.as_json), only_json() if request.as_json else nullcontext():
         begin: Begin
+        files = RunFiles(request, request.ledger, detach=request.detach)
         if RUN_ID.fullmatch(request.file):
+            files.for_earlier_run()
             plans = partial(plans_of_run, run_id=request.file)
             command = _stored_command(plans, request.ledger, request.config, detach=request.detach)
             begin = partial(continue_run, request.file, request.max_cost)
         else:
-            command, begin = _starter(request)
-    run_and_follow(request.ledger, command, begin, limit=_SHOWN, as_json=request.as_json)
+            command, begin = _starter(request, files)
+    run_and_follow(request.ledger, command, begin, limit=_SHOWN, as_json=request.as_json, output=files.output)
 
 
 runs.command("run")(command_of(_run, RunOptions, "run"))
@@ -197,14 +199,19 @@ def retry(
     ] = False,
     detach: Annotated[bool, typer.Option("--detach", help="Exit immediately; a scheduler executes the run.")] = False,
     config: ConfigOption = None,
+    out: OutOption = None,
+    overwrite: OverwriteOption = False,
     as_json: JsonOption = False,
 ) -> None:
     """Rerun the failed steps of a finished run, and the steps that depend on them. Other results are kept."""
+    from wsaios.cli.workflow.files.run_files import RunFiles
     from wsaios.cli.workflow.follow import run_and_follow
     from wsaios.cli.workflow.views import kept_line
     from wsaios.sdk.workflow_command.earlier_runs import plans_of_run
 
     with reporting_errors(as_json=as_json):
+        files = RunFiles(FileOptions(out=out, overwrite=overwrite), ledger, detach=detach)
+        files.for_earlier_run()
         plans = partial(plans_of_run, run_id=run_id, retrying=True, latest=latest)
         command = _stored_command(plans, ledger, config, detach=detach)
 
@@ -216,7 +223,7 @@ def retry(
             print_stderr(kept_line(await host.run_steps(run_id), before))
         return run_id
 
-    run_and_follow(ledger, command, begin, limit=limit, as_json=as_json)
+    run_and_follow(ledger, command, begin, limit=limit, as_json=as_json, output=files.output)
 
 
 @runs.command()
@@ -289,7 +296,7 @@ def _stored_command(
     return WorkflowCommand(origin, file, plans, detach=detach)
 
 
-def _starter(request: RunOptions) -> "tuple[WorkflowCommand, Begin]":
+def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, Begin]":
     """Check the definition and the input of a command that names no run, and return how it starts."""
     from wsaios.cli.workflow.repeat import RunRequest, continue_or_start
     from wsaios.registry.registry import look_up
@@ -309,8 +316,9 @@ def _starter(request: RunOptions) -> "tuple[WorkflowCommand, Begin]":
         here = _may_run_here(ledger_from(origin, request.ledger), detach=request.detach)
         plan = from_file = read_plan(request.file, find=partial(look_up, models=models) if here else None)
         command = WorkflowCommand(origin, config, lambda: [from_file], detach=request.detach)
-    declared = plan or (_published(request) if request.given else None)
-    values = dict(parse_input(declared, text) for text in request.given or ())
+    declared = plan or (_published(request) if request.given or request.input_files else None)
+    given = dict(parse_input(declared, text) for text in request.given or ())
+    values = files.for_new_run(request.file, declared, given)
     options = {name: getattr(request, name) for name in ("priority", "tenant", "callback", "max_cost")}
     run = RunRequest(plan or request.file, values, options, request.fresh, request.ledger)
     return command._replace(has_callback=request.callback is not None), partial(continue_or_start, run)

@@ -12,6 +12,7 @@ from wsaios.cli.workflow.files.output import OutputFile
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.registry.working_dir import ledger_from
 from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.workflow_loader import name_in
 
@@ -19,16 +20,18 @@ from wsaios.sdk.workflow_loader import name_in
 class RunFiles:
     """Call `for_new_run` or `for_earlier_run` before anything starts. `output` is None without ``--out``."""
 
-    def __init__(self, options: FileOptions, ledger: str, *, detach: bool) -> None:
+    def __init__(self, options: FileOptions, ledger: str | None, *, detach: bool) -> None:
         """Raise `InvalidInput` if an option is invalid or can have no effect."""
         if options.out is None and options.overwrite:
             raise InvalidInput(option("overwrite"), "applies only to " + option("out"))
         if options.out is not None and detach:
             later = "when the run has finished, write its output with: wsaios workflow run RUN --out FILE"
             raise InvalidInput(option("out"), "cannot be used with " + option("detach") + "; " + later)
-        self._ledger = ledger
+        self._ledger = ledger_from(Path.cwd(), ledger)
         self._detach = detach
-        self.output = None if options.out is None else OutputFile(options.out, ledger, overwrite=options.overwrite)
+        self.output = (
+            None if options.out is None else OutputFile(options.out, self._ledger, overwrite=options.overwrite)
+        )
         self._inputs = InputFiles(options, () if self.output is None else (self.output.path,))
 
     def for_new_run(self, workflow: str, plan: WorkflowPlan | None, given: Mapping[str, Any]) -> dict[str, Any]:
