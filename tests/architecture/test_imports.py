@@ -14,7 +14,15 @@ from tests.selection import runs_all
 
 PROBE = Path(__file__).with_name("import_probe.py")
 # Their own imports read system files or set variables; only adapters that need them import them.
-LIBRARIES = ("openpyxl", "celery.worker.consumer", "psutil", "ray", "prometheus_client", "sklearn.linear_model")
+LIBRARIES = (
+    "django_tasks",
+    "openpyxl",
+    "celery.worker.consumer",
+    "psutil",
+    "ray",
+    "prometheus_client",
+    "sklearn.linear_model",
+)
 # `make test-all` imports every module into a fresh package.
 PROBE_TIMEOUT_S = 1800 if runs_all() else 380
 

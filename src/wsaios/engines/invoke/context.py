@@ -423,6 +423,9 @@ class Context:
         """Record a request to a model for one row. Only for coroutine handlers, whose call is an `Execution`."""
         cast("Any", self._call).add_charge(self._attempts[row].task, charge)
 
+    def _is_last_attempt(self) -> bool:
+        return self._attempts[0].last
+
     def _is_cancelled(self, row: int) -> bool:
         """Return whether one row was cancelled. Its call goes on for the other rows."""
         attempt = self._attempts[row]

@@ -20,6 +20,7 @@ _BODY_CHARS: Final = 1_000
 _RESPONSE_BYTES: Final = 16_000
 _RETRY_HEADERS: Final = ("retry-after", "retry-after-ms", "x-should-retry")
 _HEADER_CHARS: Final = 64
+_KIND_ATTRIBUTE: Final = "_wsaios_kind"
 
 _OWN: Final = tuple(str(Path(__file__).parents[1] / package) for package in ("invoke", "local"))
 
@@ -38,7 +39,17 @@ def failure_of(error: BaseException, source: BaseException | None = None) -> Fai
     if answer:
         message = shortened(f"{message}\nResponse body: {without_secrets(answer)}", MAX_MESSAGE_CHARS)
     trace = _response(error) if issubclass(type(error), ErrorResponse) else _traceback(error)
-    return Failure(_kind(error), message, trace)
+    return Failure(_stored_kind(error), message, trace)
+
+
+def store_kind_as(error: BaseException, kind: str) -> None:
+    """Have the failure of this exception stored with `kind`, and not with the name of its class."""
+    vars(error)[_KIND_ATTRIBUTE] = kind
+
+
+def _stored_kind(error: BaseException) -> str:
+    # A class may override `__getattribute__`.
+    return str(BaseException.__dict__["__dict__"].__get__(error).get(_KIND_ATTRIBUTE) or _kind(error))
 
 
 def response_body_of(error: BaseException) -> str:

@@ -1,0 +1,100 @@
+"""Point an application's `Scheduler` at a temporary ledger, for a test.
+
+The object itself must change, because the application's handlers refer to it.
+"""
+
+# ruff: noqa: SLF001  # this module builds a scheduler anew from its private parts
+
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Final
+
+from msgspec.structs import replace
+
+from wsaios.config.file import Config, parse_config
+from wsaios.config.lanes import remote_lanes
+from wsaios.config.models import ModelConfig
+from wsaios.config.prices import Price
+from wsaios.inference.serving.registry import completed, declaration, is_served
+from wsaios.kernel.errors import InvalidInput, NotPossible
+from wsaios.kernel.task import MODEL
+from wsaios.sdk.embedded.scheduler import Scheduler
+
+_LEFT_OUT: Final = ("alerts", "anomalies", "celery", "cluster", "traces")
+_SLOTS: Final = 16
+"""Of a local lane that takes the place of a remote one."""
+
+
+@contextmanager
+def on_temporary_ledger(scheduler: Scheduler, url: str, fakes: Mapping[str, object]) -> Iterator[None]:
+    """During the block, have a scheduler use the ledger at `url`, and the `fakes` in place of the models they name.
+
+    It keeps its settings, handlers, models and triggers. Afterwards it is as it was before.
+
+    Raises:
+        NotPossible: the scheduler is running.
+        UnknownModel, InvalidInput: a fake names no model of the scheduler, or is not a model.
+    """
+    if scheduler.home.is_bound():
+        raise NotPossible("test", "this scheduler", "running", "stop it first, or leave the enclosing run_app block")
+    original = dict(vars(scheduler))
+    settings, config = scheduler._given
+    added = scheduler._added
+    triggers = scheduler._declarations.specs()
+    counted = scheduler._counting
+    declared = config.models | added.models
+    faked = {name: _faked(name, fake, declared, config) for name, fake in fakes.items()}
+    try:
+        scheduler._assemble(url, replace(settings, serves=True), _for_test(config, faked), standby=False)
+        registry = scheduler._registry
+        # Plugins and the configuration have registered theirs again.
+        for name, (function, options) in added.functions.items():
+            if name not in registry.handlers:
+                registry.add_with_options(name, function, options)
+        for name, model in added.models.items():
+            if MODEL + name not in registry.handlers:
+                registry.add_model(name, model, added.sources[name])
+        for name, model in faked.items():
+            registry.put_model(registry.models.build(name, model, fakes[name]), 0.0)
+        registry.add_listed_handlers(config.folder)
+        for trigger in triggers:
+            if trigger not in scheduler._declarations.specs():
+                scheduler._declarations.add(trigger)
+        scheduler._counting |= counted
+        yield
+    finally:
+        vars(scheduler).clear()
+        vars(scheduler).update(original)
+
+
+def _for_test(config: Config, faked: Collection[str]) -> Config:
+    """Return a configuration without the faked models, and without what would reach workers or other services."""
+    document = {name: table for name, table in config.document.items() if name not in _LEFT_OUT}
+    document["models"] = {name: table for name, table in document.get("models", {}).items() if name not in faked}
+    remote = remote_lanes(config.lanes)
+    document["lanes"] = {
+        name: {"slots": _SLOTS, "handlers": list(remote[name].handlers)} if name in remote else table
+        for name, table in document.get("lanes", {}).items()
+    }
+    # Under its own name, the file would be read again and bring the real models back.
+    return parse_config(document, config.file_name, config.folder, f"{config.file_name} (replaced in this test)")
+
+
+def _faked(name: str, fake: object, declared: Mapping[str, ModelConfig], config: Config) -> ModelConfig:
+    """Return the settings of a fake. It keeps those of the real model that decide what is asked and what it costs."""
+    # With a misspelled name, the test would call the real model.
+    is_served(name, declared)
+    if fake is None or isinstance(fake, str):
+        raise InvalidInput(f"models[{name!r}]", "must be a fake model, such as wsaios.testing.FakeModel('yes')")
+    real = completed(name, declared.get(name, ModelConfig()), config)
+    settings, _ = declaration(name, fake, {})
+    return replace(
+        settings,
+        system=real.system,
+        params=real.params,
+        schema=real.schema,
+        schema_retries=real.schema_retries,
+        cache=real.cache,
+        # A cap on cost needs a price, and a fake has no published one.
+        price=real.price or Price(0.0),
+    )

@@ -1,0 +1,107 @@
+"""Run an application's tasks in a test: on a temporary ledger, and with fakes in place of its models."""
+
+import threading
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.sdk.embedded.scheduler import Scheduler
+from wsaios.sdk.embedded.temporary import on_temporary_ledger
+from wsaios.sdk.remote.blocking import LoopThread
+from wsaios.sdk.remote.client import Client
+from wsaios.sdk.remote.redirection import clients_redirected
+
+__all__ = ["AppClient", "FakeModel", "run_app"]
+
+_ACTIVE_STATES: Final = ("ready", "running", "retrying")
+_POLL_S: Final = 0.01
+
+
+class FakeModel:
+    """A chat model that gives these answers in turn, and then repeats the last one.
+
+    An answer is a text, a `ModelOutput`, or a dict or list, which is sent as JSON. If it is an exception, the call
+    fails with it. If it is a function, it gets the prompt and returns the answer.
+
+    Attributes:
+        prompts: The text of each request so far, which begins with the system text if there is one.
+    """
+
+    def __init__(self, *answers: object) -> None:
+        if not answers:
+            raise InvalidInput("answers", "give at least one, such as FakeModel('yes')")
+        self.prompts: list[str] = []
+        self._answers = answers
+        self._lock = threading.Lock()
+
+    def generate(self, inputs: Sequence[ModelInput]) -> list[Any]:
+        """Return an answer for each input. The scheduler calls this."""
+        return [self._answer(model_input.text) for model_input in inputs]
+
+    def _answer(self, prompt: str) -> object:
+        with self._lock:
+            answer = self._answers[min(len(self.prompts), len(self._answers) - 1)]
+            self.prompts.append(prompt)
+        if callable(answer):
+            answer = answer(prompt)
+        return answer if isinstance(answer, str | ModelOutput | Exception) else msgspec.json.encode(answer).decode()
+
+
+class AppClient(Client):
+    """The `Client` that `run_app` yields."""
+
+    def wait_until_idle(self, timeout_s: float = 30.0) -> None:
+        """Wait until no task is ready, running or about to be retried.
+
+        Tasks that wait for a later time or for an event do not count. Failed tasks raise nothing here; find them with
+        ``tasks(["failed"])``.
+
+        Raises:
+            TimeoutError: `timeout_s` passed. The message says what one of the remaining tasks waits for.
+        """
+        deadline_s = time.monotonic() + timeout_s
+        while active := self.tasks(_ACTIVE_STATES, limit=1):
+            if time.monotonic() >= deadline_s:
+                task = active[0]
+                reason = f"{task.id} of {task.handler} is {task.state}: {self.why(task.id).detail}"
+                raise TimeoutError(f"tasks have not finished within {timeout_s:g} s; {reason}")
+            time.sleep(_POLL_S)
+
+
+@contextmanager
+def run_app(scheduler: Scheduler, *, models: Mapping[str, object] | None = None) -> Iterator[AppClient]:
+    """Run an application's scheduler in a background thread, on an empty ledger that is deleted after the block.
+
+    During the block, the scheduler and every `Client` and `AsyncClient` of this process use that ledger, whichever one
+    they name. Remote lanes run locally. The configuration's cluster, Celery apps, alerts and traces are left out.
+
+    The scheduler keeps its handlers, models and triggers. Its state, relations, goals and rules start empty.
+
+    Args:
+        scheduler: the application's scheduler, which must not be running.
+        models: fakes by the name of the model that they replace: a `FakeModel`, or any class or instance that
+            `Scheduler.add_model` accepts. A fake keeps the model's `system`, `params`, `schema`, `cache` and `price`.
+            Other models stay real.
+
+    Raises:
+        UnknownModel: a name in `models` is neither declared nor a short form such as ``openai:NAME``.
+        NotPossible: the scheduler is running.
+    """
+    if not isinstance(scheduler, Scheduler):
+        raise InvalidInput("scheduler", f"must be a wsaios.Scheduler, not {type(scheduler).__name__}")
+    with ExitStack() as stack:
+        folder = stack.enter_context(TemporaryDirectory(prefix="wsaios-", ignore_cleanup_errors=True))
+        url = f"sqlite:///{Path(folder, 'test.db')}"
+        stack.enter_context(on_temporary_ledger(scheduler, url, models or {}))
+        stack.enter_context(clients_redirected(url))
+        loop_thread = LoopThread()
+        stack.callback(loop_thread.stop, scheduler.stop)
+        loop_thread.run(scheduler.start())
+        yield stack.enter_context(AppClient(url))

@@ -1,0 +1,67 @@
+"""The backend for ``django.tasks``. Its cases run in a project of their own, with Django's test runner."""
+
+import json
+import os
+import subprocess
+import sys
+import uuid
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import psycopg
+import pytest
+
+pytestmark = pytest.mark.slow
+PROJECT = Path(__file__).with_name("django_project")
+
+
+@pytest.fixture
+def postgres_database(postgres):
+    """Django's settings for a new database."""
+    name = f"shop_{uuid.uuid4().hex}"
+    with psycopg.connect(postgres.url(), autocommit=True) as admin:
+        admin.execute(f"CREATE DATABASE {name}")
+    address = urlsplit(postgres.url())
+    where = {"NAME": name, "USER": address.username, "HOST": address.hostname, "PORT": address.port}
+    options = {"connect_timeout": 30, "server_side_binding": True, "assume_role": address.username}
+    return {"ENGINE": "django.db.backends.postgresql", **where, "OPTIONS": options}
+
+
+def run(arguments, database, folder):
+    variables = {"DJANGO_SETTINGS_MODULE": "settings", "DATABASE": json.dumps(database), "BASE_DIR": str(folder)}
+    done = subprocess.run(
+        [sys.executable, *arguments],
+        cwd=PROJECT,
+        env=os.environ | variables,
+        capture_output=True,
+        text=True,
+        timeout=110,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    return done
+
+
+def run_cases(database, folder):
+    done = run(["-m", "django", "test", "backend_cases"], database, folder)
+    assert "Ran 12 tests" in done.stderr
+    assert list(folder.iterdir()) == []
+
+
+def test_a_test_run_on_sqlite_passes_and_creates_no_ledger(tmp_path):
+    run_cases({"ENGINE": "django.db.backends.sqlite3", "NAME": str(tmp_path / "shop.db")}, tmp_path)
+
+
+def test_a_test_run_on_postgres_passes_and_creates_no_ledger(postgres, postgres_database, tmp_path):
+    run_cases(postgres_database, tmp_path)
+    with psycopg.connect(postgres.url(postgres_database["NAME"])) as connection:
+        assert connection.execute("SELECT to_regnamespace('wsaios')").fetchone() == (None,)
+
+
+def test_a_task_is_part_of_the_transaction_that_enqueues_it(postgres_database, tmp_path):
+    assert run(["in_transactions.py"], postgres_database, tmp_path).stdout.splitlines() == [
+        "connection: no transaction is open on it",
+        "[['committed'], {}]",
+        "[['at once'], {}]",
+        "['django.task', 'django.task', 'other']",
+    ]

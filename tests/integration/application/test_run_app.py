@@ -1,0 +1,124 @@
+"""`wsaios.testing` runs an application on a temporary ledger."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+from fastapi import FastAPI
+from fastapi.testclient import TestClient
+
+import wsaios
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownModel
+from wsaios.testing import FakeModel, run_app
+
+CONFIG = """
+[models.chat]
+model = "gpt-6-luna"
+base_url = "http://127.0.0.1:9/v1"
+system = "Be brief."
+
+[lanes.far]
+engine = "celery"
+broker = "redis://127.0.0.1:9"
+"""
+
+
+@pytest.fixture
+def app(tmp_path):
+    """An application whose real ledger, in the folder ``real``, must never be created."""
+    (tmp_path / "real").mkdir()
+    (tmp_path / "wsaios.toml").write_text(CONFIG)
+    scheduler = wsaios.Scheduler(f"sqlite:///{tmp_path}/real/work.db", config=tmp_path / "wsaios.toml")
+    schema = {"type": "object", "required": ["urgent"]}
+    scheduler.add_model("judge", model="gpt-6-luna", base_url="http://127.0.0.1:9/v1", schema=schema)
+
+    @scheduler.handler(lane="far")
+    def store(answer: str) -> None:
+        scheduler.state.set("answer", answer)
+
+    @scheduler.handler()
+    def ask(context: wsaios.Context, text: str) -> None:
+        scheduler.blocking.enqueue(store, context.blocking.call("ask", "model/chat", {"prompt": text}))
+
+    @scheduler.cron("0 0 29 2 *")
+    def tidy() -> None:
+        scheduler.state.set("tidied", value=True)
+
+    yield scheduler
+    assert list((tmp_path / "real").iterdir()) == []
+
+
+def test_each_block_has_an_empty_ledger_and_its_own_fake(app):
+    real_url = app.url
+    for answer in ("yes", "no"):
+        model = FakeModel(wsaios.RetryAfter(0), answer)
+        with run_app(app, models={"chat": model}) as client:
+            assert client.tasks() == []
+            client.submit("ask", {"text": "Urgent?"}, max_cost=1)
+            client.wait_until_idle()
+            assert client.state.get("answer") == answer
+        assert model.prompts == ["Be brief.\n\nUrgent?"] * 2
+    assert app.url == real_url
+
+
+def test_a_fake_keeps_the_schema_of_a_model_that_is_declared_in_code(app):
+    model = FakeModel({"wrong": 1}, lambda prompt: {"urgent": "down" in prompt})
+    with run_app(app, models={"judge": model, "openai:gpt-6-luna": FakeModel("short")}) as client:
+        assert client.submit("model/judge", {"prompt": "Site down"}).result(timeout_s=60) == {"urgent": True}
+        assert client.submit("model/openai:gpt-6-luna", {"prompt": "Hi"}).result(timeout_s=60) == "short"
+    assert len(model.prompts) == 2
+
+
+def test_a_periodic_job_can_be_fired(app):
+    with run_app(app) as client:
+        client.triggers.fire("tidy")
+        client.wait_until_idle()
+        assert client.state.get("tidied") is True
+
+
+def test_a_client_that_is_already_connected_follows_the_block_and_then_returns(app, tmp_path):
+    with wsaios.Client(f"sqlite:///{tmp_path}/other.db") as own_client:
+        before = own_client.submit("report").id
+        for _ in range(2):
+            with run_app(app) as client:
+                task = own_client.submit("store", {"answer": "a"})
+                task.result(timeout_s=60)
+                assert [status.id for status in client.tasks()] == [task.id]
+        assert [status.id for status in own_client.tasks()] == [before]
+
+
+@pytest.mark.parametrize("submitter", ["client", "scheduler"])
+def test_a_web_app_opens_its_client_or_its_scheduler_in_each_test(app, submitter):
+    opened = wsaios.AsyncClient(app.url) if submitter == "client" else app
+
+    @asynccontextmanager
+    async def lifespan(_):
+        async with opened:
+            yield
+
+    web = FastAPI(lifespan=lifespan)
+
+    @web.post("/")
+    async def submit():
+        return (await opened.submit("ask", {"text": "Urgent?"})).id
+
+    for _ in range(2):
+        with run_app(app, models={"chat": FakeModel("yes")}) as client, TestClient(web) as browser:
+            assert client.result(browser.post("/").json(), timeout_s=60) is None
+
+
+def test_waiting_ignores_later_tasks_and_names_one_that_cannot_finish(app):
+    with run_app(app) as client:
+        client.submit("store", {"answer": "a"}, delay_s=3600)
+        client.wait_until_idle()
+        client.submit("missing")
+        with pytest.raises(TimeoutError, match="of missing is ready"):
+            client.wait_until_idle(0)
+
+
+def test_mistakes_are_refused_before_anything_runs(app):
+    with pytest.raises(UnknownModel, match="chta"), run_app(app, models={"chta": FakeModel("yes")}):
+        pass
+    with pytest.raises(InvalidInput, match="must be a fake model"), run_app(app, models={"chat": "yes"}):
+        pass
+    with run_app(app), pytest.raises(NotPossible, match="running"), run_app(app):
+        pass
