@@ -50,6 +50,7 @@ _BY_REASON = {
         "integration/cluster/test_faults.py",
         "integration/cluster/test_rabbitmq.py",
         "test_prefetched_calls_are_returned_on_request[local-process]",
+        "integration/application/",
         "integration/handler_features/test_local.py",
         "integration/processes/",
         "test_a_wrong_key_stops_the_run_and_the_same_command_resumes[process]",

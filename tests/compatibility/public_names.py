@@ -15,6 +15,8 @@ from tests.compatibility import facts
 LIST = Path(__file__).with_name("public_names.txt")
 # Imports that the manual and the demo show, although `wsaios.__all__` does not have them.
 DOCUMENTED = (
+    "django.Backend",
+    "django.create_scheduler",
     "inference.models.resolve",
     "inference.weights.minilm_folder",
     "rpc.v1.workflow_pb2.GetRequest",
@@ -26,6 +28,9 @@ DOCUMENTED = (
     "sdk.pydantic_ai.durable",
     "search.standalone.Search",
     "server.app.Server",
+    "testing.AppClient",
+    "testing.FakeModel",
+    "testing.run_app",
 )
 # Submodules that `wsaios` exports whole.
 MODULES = ("errors", "policies")
