@@ -6,7 +6,13 @@ from typing import Final
 from wsaios.kernel.message import ANY_VALUE, Option
 from wsaios.system import shell
 
-_FLAGS: Final = {"id_column": "--id", "mapping": "--map", "params": "--param", "resources": "--resource"}
+_FLAGS: Final = {
+    "fields": "--field",
+    "id_column": "--id",
+    "mapping": "--map",
+    "params": "--param",
+    "resources": "--resource",
+}
 
 
 def flag_spelling(named: Option, given_as: Mapping[str, str] | None = None) -> str:

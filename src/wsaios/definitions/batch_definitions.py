@@ -105,10 +105,10 @@ def _check_model_options(options: Mapping[str, Any], handler: str, spec: Handler
         raise InvalidInput(option("labels"), reason, code="conflict")
     if "labels" in options and "response_format" in options.get("params", {}):
         raise InvalidInput(option("labels"), "cannot be combined with the parameter response_format", code="conflict")
-    for name in ("prompt", "system", "schema", "labels", "params"):
+    for name in ("prompt", "system", "fields", "schema", "labels", "params"):
         if options.get(name, False) is not False and not handler.startswith(MODEL):
             raise no_effect(name, f"applies only to a model, and {handler} is not one")
-        if name in options and name in {"system", "schema", "labels"} and model is not None and model.embeds:
+        if name in options and name in {"system", "fields", "schema", "labels"} and model is not None and model.embeds:
             raise no_effect(name, f"does not apply to {handler}, which is an embedding model")
     unsupported = {} if model is None else model.unsupported
     for name, value in options.get("params", {}).items():

@@ -9,6 +9,7 @@ import msgspec
 from wsaios.definitions.calls import ATTEMPT_CHECKS, check_integer, seconds
 from wsaios.definitions.cascade_options import model_name, share, shares_by_label
 from wsaios.definitions.credentials import HIDDEN, has_hidden
+from wsaios.definitions.fields import check_fields, schema_of_fields
 from wsaios.definitions.json_schema import check_schema
 from wsaios.definitions.labels import check_labels
 from wsaios.definitions.model_inputs import check_params, check_text
@@ -117,6 +118,7 @@ class BatchOptions(msgspec.Struct, frozen=True, kw_only=True):
     prompt: Annotated[str | None, Rule(_template, identity=True)] = None
     system: Annotated[str | None, Rule(text, identity=True)] = None
     schema: Annotated[dict[str, Any] | None, Rule(_schema, identity=True)] = None
+    fields: Annotated[list[str] | None, Rule(check_fields, identity=True)] = None
     labels: Annotated[list[str] | dict[str, str | None] | None, Rule(check_labels, identity=True)] = None
     multi_label: Annotated[bool | None, Rule(_boolean, identity=True)] = None
     params: Annotated[dict[str, Any] | None, Rule(_params, identity=True)] = None
@@ -157,14 +159,30 @@ _DEFAULT: Final = BatchDefinition()
 def check_options(given: Mapping[str, Any], kind: type[msgspec.Struct] = BatchOptions) -> dict[str, Any]:
     """Return the validated values of the options that `kind` declares, without those that are None.
 
+    With `fields`, they also have the `schema` that those stand for.
+
     Raises:
         InvalidInput: a value is invalid.
     """
-    return {
+    options: dict[str, Any] = {
         name: _check(option(name), given[name], declaration)
         for name, declaration in declared(kind).items()
         if given.get(name) is not None
     }
+    if "fields" in options:
+        options["schema"] = _fields_schema(options)
+    return options
+
+
+def _fields_schema(options: Mapping[str, Any]) -> dict[str, Any]:
+    schema = check_schema(option("fields"), schema_of_fields(options["fields"]))
+    # Options that a client has validated are validated again by its scheduler, and then have this very schema.
+    if options.get("schema", schema) != schema:
+        raise InvalidInput(option("fields"), "cannot be combined with " + option("schema"), code="conflict")
+    if "labels" in options:
+        reason = "cannot be combined with " + option("labels") + "; for a label among other fields, give "
+        raise InvalidInput(option("fields"), reason + option("schema") + " an enum", code="conflict")
+    return schema
 
 
 def _check(field: str, value: object, how: Declared) -> object:

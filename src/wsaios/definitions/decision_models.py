@@ -36,7 +36,9 @@ def check_decision_options(
         if not (most := max_labels_of(specs(name))):
             continue
         if "schema" in options:
-            raise refusal(option("schema"), name, "takes no schema; give " + option("labels"))
+            raise refusal(
+                option("fields" if "fields" in options else "schema"), name, "takes no schema; give " + option("labels")
+            )
         if options.get("multi_label"):
             raise refusal(option("multi_label"), name, "chooses exactly one label")
         _check_labels(option("labels"), name, options.get("labels"), most)

@@ -10,6 +10,7 @@ from typing import Any, Final, NoReturn
 import msgspec
 
 from wsaios.definitions.answer_text import Found, json_values
+from wsaios.definitions.fields import listed_fields, missing_fields
 from wsaios.definitions.labels import find_label, find_labels, is_multi_label, label_instruction, labels_in
 from wsaios.definitions.schema_cost import MAX_PARTS, SchemaCost, cost_of, pointed_at
 from wsaios.definitions.schema_types import foreign_object, type_of
@@ -17,7 +18,7 @@ from wsaios.definitions.template import decoded
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput, MissingExtra
-from wsaios.kernel.value_type import ValueType
+from wsaios.kernel.value_type import FieldPath, ValueType
 
 WRAPPER_KEY: Final = "json_answer"
 """The only key of the object in which a server is asked for an answer that is no object itself."""
@@ -164,10 +165,11 @@ def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool, explain: b
     encoded = msgspec.json.encode(schema)
     validator = _validator(encoded)
     expected = _type(encoded)
+    names = listed_fields(schema)
     wrong: list[Any] = []
     doubtful: list[Any] = []
     for value, may_be_prose in _candidates(text, schema, cut_off=cut_off):
-        if not validator.is_valid(value) or foreign_object(value, expected) is not None:
+        if not validator.is_valid(value) or foreign_object(value, expected) is not None or missing_fields(value, names):
             wrong = wrong or [value]
         elif doubtful and value != doubtful[0]:
             raise Mismatch("it contains several JSON values, and does not show which one is the answer")
@@ -179,11 +181,13 @@ def parse_answer(text: str, schema: dict[str, Any], *, cut_off: bool, explain: b
         return doubtful[0]
     if not wrong:
         raise Mismatch("it contains no complete JSON value")
-    raise Mismatch(_fault(wrong[0], validator, expected, explain=explain))
+    raise Mismatch(_fault(wrong[0], validator, expected, names, explain=explain))
 
 
-def _fault(value: Any, validator: Any, expected: ValueType, *, explain: bool) -> str:
-    """Return why a value does not fit."""
+def _fault(value: Any, validator: Any, expected: ValueType, names: tuple[str, ...], *, explain: bool) -> str:
+    """Return why a value does not fit. `names` are the schema's `listed_fields`."""
+    if missing := missing_fields(value, names):
+        return f"it must be an object with the fields {listed(names)}, but lacks {listed(missing)}"
     if (missed := foreign_object(value, expected)) is not None and validator.is_valid(value):
         return f"an object has none of its fields, which are {listed(missed.fields)}"
     if not explain:
@@ -264,9 +268,9 @@ def _first_line(error: Exception) -> str:
 def schema_fields(schema: object) -> tuple[str, ...]:
     """Return the names of the schema's properties, in order; none if it is no schema of an object.
 
-    Local references are followed, and the properties of all alternatives count.
+    Local references are followed, and the properties of all alternatives count. So do its `listed_fields`.
     """
-    names: dict[str, None] = {}
+    names = dict.fromkeys(listed_fields(schema))
     seen: set[int] = set()
     pending = [schema]
     while pending:
@@ -280,17 +284,29 @@ def schema_fields(schema: object) -> tuple[str, ...]:
     return tuple(names)
 
 
-def schema_choices(schema: object, field: str | None) -> tuple[tuple[str, ...], bool]:
-    """Return the values of the ``enum`` that an answer or its `field` has, and whether it is a list of them.
+def _part(schema: object, path: FieldPath) -> dict[str, Any]:
+    """Return the schema of a field, or an empty one if that is not clear. The path may lead through lists."""
+    part = _only_choice(schema, schema)
+    for name in path:
+        if "properties" not in part:
+            part = _only_choice(part.get("items"), schema)
+        part = _only_choice(part.get("properties", {}).get(name), schema)
+    return part
+
+
+def value_schema(schema: object, path: FieldPath) -> dict[str, Any]:
+    """Return the schema of a field, or for a list that of its items."""
+    part = _part(schema, path)
+    return _only_choice(part["items"], schema) if "items" in part else part
+
+
+def schema_choices(schema: object, path: FieldPath) -> tuple[tuple[str, ...], bool]:
+    """Return the values of the ``enum`` that an answer or one of its fields has, and whether it is a list of them.
 
     There are none unless all are text or whole numbers. Null may be allowed too.
     """
-    part = _only_choice(schema, schema)
-    if field is not None:
-        part = _only_choice(part.get("properties", {}).get(field), schema)
-    several = "items" in part
-    values = (_only_choice(part["items"], schema) if several else part).get("enum", ())
-    values = [value for value in values if value is not None]
+    several = "items" in _part(schema, path)
+    values = [value for value in value_schema(schema, path).get("enum", ()) if value is not None]
     is_plain = bool(values) and all(type(value) in {str, int} for value in values)
     return (tuple(dict.fromkeys(map(str, values))), several) if is_plain else ((), False)
 

@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from wsaios.definitions.labels import is_multi_label
 from wsaios.definitions.schema_cost import pointed_at
 from wsaios.kernel.value_type import ANY, JSON, ValueType
@@ -14,11 +16,17 @@ _NULL: Final = ValueType("null")
 _FREE_KEYS: Final = ("patternProperties", "propertyNames", "dependentSchemas", "if")
 
 
-def type_of(schema: object) -> ValueType:
-    """Return the type that holds every value which fits the schema. Null fits every type."""
+def type_of(schema: object, *, from_fields: bool = False) -> ValueType:
+    """Return the type that holds every value which fits the schema. Null fits every type.
+
+    `from_fields` says that the schema was made from the option `fields`.
+    """
     if is_multi_label(schema):
         return ValueType("array", items=ValueType("string"), is_labels=True)
-    return _Reader(schema).read(schema, ())
+    answer = _Reader(schema).read(schema, ())
+    if not from_fields:
+        return answer
+    return replace(answer, fields={name: replace(field, from_fields=True) for name, field in answer.fields.items()})
 
 
 class _Reader:
@@ -55,8 +63,10 @@ class _Reader:
             elif kind == "array":
                 is_tuple = "prefixItems" in part or isinstance(part.get("items"), list)
                 yield JSON if is_tuple else ValueType(kind, items=self.read(part.get("items"), inside))
+            elif kind == "string" and part.get("format") == "date":
+                yield ValueType("date")
             else:
-                yield ValueType("date" if (kind, part.get("format")) == ("string", "date") else kind)
+                yield ValueType(kind, is_decimal=kind == "string" and part.get("format") == "decimal")
 
     def _object(self, part: dict[str, Any], inside: tuple[int, ...]) -> ValueType:
         fields = {name: self.read(subschema, inside) for name, subschema in part.get("properties", {}).items()}
@@ -76,7 +86,7 @@ def _implied_kind(part: dict[str, Any]) -> str | None:
     return "array" if "items" in part else None
 
 
-def _either(types: Sequence[ValueType]) -> ValueType:
+def _either(types: Sequence[ValueType]) -> ValueType:  # noqa: PLR0911  # one for each combination
     """Return the type of a value that has any one of these types."""
     present = [option for option in types if option != _NULL]
     kinds = {option.kind for option in present}
@@ -91,7 +101,10 @@ def _either(types: Sequence[ValueType]) -> ValueType:
         return ValueType("array", items=_either([option.items or ANY for option in present]))
     if kinds == {"integer", "number"}:
         return ValueType("number")
-    return ValueType("string") if kinds == {"date", "string"} else JSON
+    if kinds <= {"date", "string"}:
+        return ValueType("string")
+    # pydantic describes a `Decimal` as a number or a string.
+    return replace(JSON, is_decimal=True) if kinds == {"number", "string"} else JSON
 
 
 def _both(types: Sequence[ValueType]) -> ValueType:

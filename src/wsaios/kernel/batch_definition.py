@@ -48,6 +48,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
         max_cost, token_budget: The cost and the tokens after which no more calls start. A cap always pauses the batch.
         prompt: The template from which each row gets its prompt; None if the rows have their own.
         system, schema, params: The first model's system text, JSON Schema and parameters, for all rows.
+        fields: The fields from which `schema` was made, each as ``NAME [TYPE][: DESCRIPTION]``.
         labels: The labels among which the first model chooses, each with its description or an empty text.
         multi_label: Whether an answer is a list with any number of the labels, and not exactly one.
         then_prompts: The templates of later stages, by handler. They see the row and the previous answer.
@@ -87,6 +88,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     labels: dict[str, str] | None = None
     multi_label: bool = False
     recall: dict[str, float] | None = None
+    fields: list[str] | None = None
 
     @property
     def cheap_handler(self) -> str | None:

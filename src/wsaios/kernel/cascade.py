@@ -275,7 +275,8 @@ def rare_label_warnings(view: CascadeView | None) -> Iterator[str]:
         which = "rare labels" if named[1:] else "rare label"
         loss = f"an agreement of {view.agreement * 100:g}% allows up to {named[0].missing:,} rows to be missing"
         fix = joined(" or ", (option("recall", _SUGGESTED_RECALL, key=rare_label.label) for rare_label in named))
-        yield f"{loss} from the {which} {counts}; to prevent that, add " + fix + " (answers are reused)"
+        cost = "answers are reused, but the promise needs more calls, which can cost nearly all of the saving"
+        yield f"{loss} from the {which} {counts}; to prevent that, add " + fix + f" ({cost})"
 
 
 def _saving(view: CascadeView) -> str:

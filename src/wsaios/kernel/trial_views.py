@@ -43,10 +43,24 @@ class ModelRows(msgspec.Struct, frozen=True):
     correct: int
 
 
+class ItemFigures(msgspec.Struct, frozen=True):
+    """The items of graded lists: how many were `expected`, how many were `given`, and how many are in both.
+
+    `precision` is None if none were given, and `recall` if none were expected.
+    """
+
+    expected: int
+    given: int
+    correct: int
+    precision: float | None
+    recall: float | None
+
+
 class Accuracy(msgspec.Struct, frozen=True):
     """The share of `correct` answers among the `rows` that have an expected one, and its 95% interval.
 
-    The fields from `labels` to `table` are empty unless the answers are labels.
+    If several fields are graded, a row is correct if all of its graded fields are, and `fields` has their own figures.
+    The attributes from `labels` to `table` are empty unless the answers are labels.
 
     Attributes:
         confusions: The most frequent wrong answers.
@@ -58,6 +72,8 @@ class Accuracy(msgspec.Struct, frozen=True):
         ungraded: The finished rows without an expected answer. The figures do not describe them.
         models: In a batch with a cheap model, who answered the rows.
         without_field: The rows that count as wrong because their result is an object without the expected field.
+        field: The name of the field that the figures describe; None if they describe whole results.
+        items: The precision and the recall of the items, if the answers are lists.
     """
 
     rows: int
@@ -75,6 +91,9 @@ class Accuracy(msgspec.Struct, frozen=True):
     ungraded: int = 0
     models: tuple[ModelRows, ...] = ()
     without_field: int = 0
+    field: str | None = None
+    items: ItemFigures | None = None
+    fields: tuple["Accuracy", ...] = ()
 
 
 class Projection(msgspec.Struct, frozen=True):

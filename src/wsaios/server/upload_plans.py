@@ -69,7 +69,7 @@ class UploadPlan:
         stores = bool(plan.table.findings.failed_rows) or plan.request.store_columns
         if stores is None and not self.definition:
             lacking = (entry.columns.keys() != entry.arguments.keys() for entry in self._entries())
-            stores = form.expect is not None or any(lacking)
+            stores = bool(form.expect) or any(lacking)
         self.definition |= {"store_columns": True} if stores or plan.table.findings.failed_rows else {}
 
     @property
@@ -144,7 +144,7 @@ def _request(form: UploadForm, registry: Registry) -> BatchRequest:
     options = {name: form.options.get(name) for name in OPTIONS}
     if not is_model and (unused := [name for name in PROMPT_OPTIONS if options[name] is not None]):
         raise no_effect(min(unused), "applies only to a model")
-    if form.expect is not None and options["store_columns"] is False:
+    if form.expect and options["store_columns"] is False:
         reason = "the rows are graded from their stored columns; leave out " + option("store_columns")
         raise InvalidInput(option("expect"), reason, code="conflict")
     options |= {"model": name} if is_model else {"handler": form.handler}

@@ -9,7 +9,7 @@ from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.table import Table
 
 Take = Callable[[Sequence[int]], dict[str, Any]]
-"""Returns each column's values in the rows with these numbers, as an Arrow array or a list. The numbers only rise."""
+"""Returns each column's values in the rows with these numbers, as an Arrow array or a list. The numbers never fall."""
 
 
 class Originals:

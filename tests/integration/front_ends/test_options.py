@@ -17,6 +17,7 @@ from wsaios.batches.hosts.driver import BatchDriver
 from wsaios.cli.application import build_app
 from wsaios.cli.flags import flag_spelling
 from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS
+from wsaios.definitions.fields import schema_of_fields
 from wsaios.kernel.batch_definition import BatchDefinition, Stop
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import decode
@@ -58,6 +59,10 @@ CASES = [
     ({"labels": ["good", "bad"], "cheap_model": "unpriced", "recall": ["ugly=0.9"]}, ("invalid_input", "recall")),
     ({"labels": ["good", "Good."]}, ("invalid_input", "labels")),
     ({"labels": ["good", "bad"], "schema": SCHEMA}, ("conflict", "labels")),
+    ({"fields": ["total number: With tax."]}, {"schema": schema_of_fields(["total number: With tax."])}),
+    ({"fields": ["total money"]}, ("invalid_input", "fields")),
+    ({"fields": ["total"], "schema": SCHEMA}, ("conflict", "fields")),
+    ({"fields": ["total"], "labels": ["good", "bad"]}, ("conflict", "fields")),
     ({"max_cost": 0.0}, ("invalid_input", "max_cost")),
     ({"token_budget": 0}, ("invalid_input", "token_budget")),
     ({"prompt": "No placeholder"}, ("invalid_input", "prompt")),

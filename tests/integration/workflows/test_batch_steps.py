@@ -59,6 +59,13 @@ async def test_the_elements_are_the_rows_of_one_batch_below_the_run(scheduler, s
     assert run.usage.cost == len([each for each in expected if each])
 
 
+async def test_a_step_extracts_fields(scheduler, service):
+    definition = flow(prompt="on {item}", fields=["title", {"topic": "One word."}])
+    (answer,) = await result(scheduler, definition, ["a"])
+    assert list(answer) == ["title", "topic"]
+    assert "One word." in service.prompts[0]
+
+
 @pytest.mark.parametrize("reuse, calls", [(None, 4), (True, 2)])
 async def test_answers_are_reused_only_on_request(scheduler, service, reuse, calls):
     definition = flow(prompt="on {item}", **({"reuse": True} if reuse else {}))
@@ -70,6 +77,7 @@ async def test_answers_are_reused_only_on_request(scheduler, service, reuse, cal
     "fields, message",
     [
         ({"labels": ["a", "b"], "schema": {"type": "string"}}, "cannot be combined"),
+        ({"fields": ["total money"]}, "unknown type 'money'"),
         ({"max_cost": "much"}, "max_cost"),
         ({"prompt": "constant"}, "no {column} placeholder"),
         ({"prompt": "{${input.topic}} {a}"}, "belongs to no"),

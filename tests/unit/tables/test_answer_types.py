@@ -6,6 +6,7 @@ import random
 import re
 import threading
 from datetime import date, datetime
+from functools import reduce
 from typing import Literal
 
 import pandas as pd
@@ -24,6 +25,7 @@ from wsaios.inference.answer_schema import answer_schema
 from wsaios.tables.output.formats import writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.layout import ResultLayout
+from wsaios.tables.output.nested import nested_parts
 
 SCALARS = {
     str: ["tea", "007", "=1+1", "null", '{"a": 1}', "茶\n🍵", "2026-03-10"],
@@ -104,7 +106,7 @@ def expected_columns(schema, results):
 def write(schema, results, path):
     lines = io.BytesIO(b"".join(json.dumps({"id": 1, "result": each}).encode() + b"\n" for each in results))
     writer = writer_for(path)
-    table = layout_of(schema).table(lines, threading.Event(), any_truncated=False, as_lines=writer is None)
+    table = layout_of(schema).table(lines, threading.Event(), path, any_truncated=False)
     (writer or write_jsonl)(table, path)
     return path
 
@@ -120,8 +122,10 @@ def frame_with(kind, schema, results):
 @pytest.mark.parametrize("seed", range(12))
 def test_every_value_in_a_file_is_right_or_failed(seed, tmp_path):
     schema, results = checked_answers(seed)
-    expected = expected_columns(schema, results)
     for name in ("r.jsonl", "r.csv", "r.xlsx", "r.parquet"):
+        expected = expected_columns(schema, results)
+        for part in nested_parts(type_of(schema)) if name in {"r.csv", "r.xlsx"} else ():
+            expected[part.name] = [reduce(lambda value, key: value and value[key], part.path, row) for row in results]
         header, *rows = read_back(write(schema, results, tmp_path / name))
         assert header[1:] == (["result"] if name == "r.jsonl" else list(expected))
         for column, cells in list(zip(header, zip(*rows, strict=True), strict=True))[1:]:

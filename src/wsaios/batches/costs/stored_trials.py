@@ -4,8 +4,7 @@ from typing import Final
 
 from wsaios.batches.costs.projection import project_stored
 from wsaios.batches.results.reader import Ask, ResultReader
-from wsaios.batches.trial.grading import as_text
-from wsaios.batches.trial.report import input_text
+from wsaios.batches.trial.report import WRONG_FIELDS, input_text
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode
 from wsaios.kernel.trial_views import BatchSummary, WrongRow
@@ -51,8 +50,8 @@ async def wrong_rows(ask: Ask, batch: BatchView, after: int, limit: int) -> tupl
     async for page in reader.pages(inputs=True, after=after):
         for row in page:
             if row.correct is False:
-                expected = as_text(trial.expected(row.number, row.inputs))
-                answer = None if row.error else trial.answer_text(row.value)
+                expected, given = trial.mistake(row.number, row.value, row.inputs, row.flags[WRONG_FIELDS])
+                answer = None if row.error else given
                 text = input_text(row.inputs, columns)
                 wrong.append(WrongRow(row.number, row.outcome.id, row.input_id, text, expected, answer, row.error))
                 size_bytes += len(text) + len(row.outcome.result)

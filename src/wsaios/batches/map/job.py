@@ -22,7 +22,8 @@ from wsaios.batches.progress.notebook import NotebookProgress, notebook_progress
 from wsaios.batches.results.error_counts import one_line
 from wsaios.batches.results.kept_columns import typed_rows
 from wsaios.batches.results.tally import label_lines, too_long_lines, warning_lines
-from wsaios.batches.trial.report import trial_lines
+from wsaios.batches.results.verbatim import NOT_IN_SOURCE, source_lines
+from wsaios.batches.trial.report import WRONG_FIELDS, trial_lines
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
 from wsaios.kernel.codec.text import listed
@@ -73,7 +74,7 @@ class MapJob:
         self._is_path = is_path
         self._folder = Path.cwd()
         self.listener = SilentProgress() if self.call.run.quiet else notebook_progress() or progress_for(quiet=False)
-        self._results = Results()
+        self._results = Results(self.call.answer_class)
         self._driver: BatchDriver | None = None
 
     @contextmanager
@@ -120,6 +121,8 @@ class MapJob:
         elif plan.table.only is not None:
             self._frame = self._frame.take([number - 1 for number in plan.numbers])
         self._check_result_column()
+        for warning in call.warnings():
+            self._warn(warning)
         return plan
 
     def _check_result_column(self) -> None:
@@ -131,7 +134,7 @@ class MapJob:
         elif into in names and into in self.plan.table.wanted:
             reason = f"the rows are read from the column {into!r}, so a second call would be given its own results"
             raise InvalidInput(option("into"), f"{reason}; name another column", code="conflict")
-        elif into is not None and folded(into) == folded(self.call.request.expect or ""):
+        elif into is not None and folded(into) in map(folded, self.call.request.expect):
             reason = f"it would replace the right answers in {into!r}; name another column"
             raise InvalidInput(option("into"), reason, code="conflict")
         elif into is not None:
@@ -148,7 +151,7 @@ class MapJob:
         if into in names and (is_repeated or into == "result"):
             results = (row.get(into) for row in self._frame.records([into]))
             keys = {key for result in results if isinstance(result, dict) for key in result}
-            earlier = {f"{into}_{key}" for key in (*keys, "correct")}
+            earlier = {f"{into}_{key}" for key in (*keys, "correct", WRONG_FIELDS, NOT_IN_SOURCE)}
             if into == "result":
                 earlier |= {"error", *keys}  # a call without `into` gives its columns no prefix
             if stale := [name for name in names if name in earlier and name not in replaced]:
@@ -197,7 +200,7 @@ class MapJob:
         if driver is None or driver.batch is None:
             return rows
         name = encode(driver.batch.id, "batch")
-        done = self._results.errors.count(None)
+        done = self._results.errors.count(None) + len(self._results.rejected)
         if (stop := driver.stopped) is not None:
             without = self.plan.request.rerun_suffix(accepted=True)
             how = f"{_BEFORE_RESUMING.get(stop.reason, '')}call map again{without} to resume"
@@ -209,6 +212,8 @@ class MapJob:
             in_notebook = isinstance(self.listener, NotebookProgress)
             for line in trial_lines(tuple(trial.examples), trial.accuracy, self.projection, whole=in_notebook):
                 self.listener.note(line)
+        for line in source_lines(self._results.not_in_source):
+            self.listener.note(line)
         for line in (*warning_lines(self._results.tally.warnings), *rare_label_warnings(driver.cascade.view)):
             self._warn(line)
         if mixed := mixed_models(driver.batch.meta):
@@ -230,8 +235,13 @@ class MapJob:
         if results.truncated:
             count = amount(len(results.truncated), "result")
             yield f"truncated: {count} may be incomplete (token limit or unknown finish reason)"
+        if results.rejected:
+            first = one_line(results.errors[min(results.rejected)] or "")
+            count = amount(len(results.rejected), "answer")
+            yield f"rejected by the class: {count}, kept in the results with an error; the first: {first}"
         if succeeded < rows:
-            yield f"first error: {one_line(next(filter(None, results.errors)))}"
+            errors = (error for at, error in enumerate(results.errors) if error and at not in results.rejected)
+            yield f"first error: {one_line(next(errors))}"
         yield from too_long_lines(results.tally.too_long)
         if rows - succeeded > len(self.plan.table.findings.failed_rows) + results.tally.too_long:
             yield "to run the failed rows again, add retry_failed=True"

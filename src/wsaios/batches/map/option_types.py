@@ -33,6 +33,8 @@ class MapOptions(TypedDict, total=False):
     prompt_file: FilePath | None
     system: str | None
     schema: type | Mapping[str, Any] | FilePath | None
+    fields: str | Sequence[str] | None
+    validate: bool | None
     labels: object  # a list, a dict of descriptions, an `Enum`, or a `Literal`, for which there is no narrower type
     labels_file: FilePath | None
     multi_label: bool | None
@@ -43,7 +45,9 @@ class MapOptions(TypedDict, total=False):
     id_column: str | int | None
     limit: int | None
     sample: int | None
-    expect: str | int | None
+    expect: str | int | Sequence[str | int] | None
+    expect_file: FilePath | None
+    verbatim: str | Sequence[str] | None
     store_columns: bool | None
     into: str | None
 
@@ -102,6 +106,7 @@ class MapOptions(TypedDict, total=False):
     skip: str | None
 
     # The names of the command's flags, where they differ from those above.
+    field: str | Sequence[str] | None
     id: str | int | None
     map: Mapping[str, str | int] | Sequence[str] | None
     param: Mapping[str, Any] | Sequence[str] | None

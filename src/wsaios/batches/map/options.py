@@ -1,7 +1,7 @@
 """Turn the keyword arguments of `map` into a `BatchRequest`."""
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
@@ -12,19 +12,22 @@ import msgspec
 from wsaios.batches.map.option_types import MapOptions
 from wsaios.batches.plan.request import BatchRequest, request_of
 from wsaios.batches.plan.text_forms import parse_params, parse_price
+from wsaios.batches.results.answer_class import AnswerClass, is_pydantic_class
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.config.models import ModelConfig
+from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.batch_options import Rule, check_options, refuse_max_tokens, text
 from wsaios.definitions.credentials import CONNECTION_ADVICE, KEY_ADVICE, is_credential_name
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.inference.openai.api_key import GivenKey
+from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.tables.formats.mapping import ColumnMapping
 
 NAMES: Final = frozenset({*MapOptions.__annotations__, "dry_run"})
-ALIASES: Final = {"id": "id_column", "map": "mapping", "param": "params"} | {
+ALIASES: Final = {"field": "fields", "id": "id_column", "map": "mapping", "param": "params"} | {
     name.removesuffix("_s"): name for name in NAMES if name.endswith("_s")
 }
 """The flags whose options have another name. `map` takes both."""
@@ -32,6 +35,7 @@ REFUSED: Final = {
     "out": "map returns the rows; write them yourself, or use `wsaios batch run`",
     "keep_columns": "map always returns the input's columns",
     "keep_failed": "map always returns failed rows, with the cause in the column error",
+    "explode": "map returns one row for each row of the input; use your frame's explode, or `wsaios batch run`",
     "overwrite": "map writes no file; to replace a column, name it with into",
     "json": "map returns the rows, and prints no JSON",
 }
@@ -45,6 +49,7 @@ class RunOptions(msgspec.Struct, frozen=True, kw_only=True):
     grace_s: float = GRACE_S
     quiet: bool = False
     dry_run: bool = False
+    validate: bool | None = None
     into: Annotated[str | None, Rule(text)] = None
 
 
@@ -54,12 +59,20 @@ class MapCall(msgspec.Struct, frozen=True):
     Attributes:
         functions: The functions among the handlers, by the names that they got.
         given: The name under which each option was given, by its standard name.
+        answer_class: The pydantic class that is applied to the results, if `schema` is one and describes them.
     """
 
     request: BatchRequest
     run: RunOptions
     functions: dict[str, Callable[..., Any]]
     given: dict[str, str]
+    answer_class: AnswerClass | None = None
+
+    def warnings(self) -> Iterator[str]:
+        """Yield a warning if the class has validators, and the call does not say whether to run them."""
+        if self.answer_class is not None and self.answer_class.validators and self.run.validate is None:
+            validators = f"the validators of {self.answer_class.name} ({listed(self.answer_class.validators)})"
+            yield f"warning: {validators} do not run; to give the rows that they reject an error, add validate=True"
 
 
 def parse(source: str | tuple[str, ...], options: Mapping[str, Any]) -> MapCall:
@@ -85,7 +98,19 @@ def parse(source: str | tuple[str, ...], options: Mapping[str, Any]) -> MapCall:
         given[name] = spelled
     if ("handler" in given) == ("model" in given):
         raise InvalidInput(option("model"), "give either model=NAME or handler=FUNCTION", code="conflict")
-    return MapCall(request_of(values, Path.cwd()), RunOptions(**check_options(values, RunOptions)), functions, given)
+    request = request_of(values, Path.cwd())
+    run = RunOptions(**check_options(values, RunOptions))
+    return MapCall(request, run, functions, given, _answer_class(options.get("schema"), request, run))
+
+
+def _answer_class(schema: object, request: BatchRequest, run: RunOptions) -> AnswerClass | None:
+    if is_pydantic_class(schema) and not request.then:
+        return AnswerClass(schema, validate=bool(run.validate))
+    if run.validate and request.then:
+        raise no_effect("validate", "a later stage replaces the answers that the class describes; validate them there")
+    if run.validate:
+        raise no_effect("validate", "applies only if " + option("schema") + " is a class of pydantic 2")
+    return None
 
 
 def _refuse(name: str) -> NoReturn:
@@ -122,8 +147,10 @@ def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) ->
             value = _columns_by_argument(value)
         case "price" | "cheap_price":
             value = parse_price(option(name), value if isinstance(value, str) else _as_list(value))
-        case "id_column" | "expect" if type(value) is int:
-            value = str(value)  # the columns of a frame may be numbered
+        case "id_column":
+            value = _column_name(value)
+        case "expect":
+            value = list(map(_column_name, _as_list(value)))
     return value
 
 
@@ -134,6 +161,11 @@ def _plain(value: Any) -> Any:
     if type(value).__module__ == "numpy":
         value = value.tolist()
     return list(value) if isinstance(value, set | frozenset) else value
+
+
+def _column_name(column: Any) -> Any:
+    """Return a column's name as text if it is a number, as those of a frame may be."""
+    return str(column) if type(column) is int else column
 
 
 def _as_list(value: Any) -> list[Any]:

@@ -1,17 +1,19 @@
 """Lay the rows of a batch out as the columns that `map` adds."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from wsaios.batches.hosts.driver import BatchListener
 from wsaios.batches.map.frames import Columns, Frame
 from wsaios.batches.plan.planner import BatchPlan
-from wsaios.batches.results.reader import Ask
+from wsaios.batches.results.answer_class import AnswerClass
+from wsaios.batches.results.reader import SUCCEEDED, Ask
 from wsaios.batches.results.tally import Tally
+from wsaios.batches.results.verbatim import SourceFigures
 from wsaios.batches.trial.report import TrialResults
 from wsaios.kernel.value_type import ValueType
 from wsaios.tables.output.column_types import declared_types
-from wsaios.tables.output.layout import ResultLayout, free_name, free_names
+from wsaios.tables.output.layout import FIELD_NAMES, ResultLayout, free_name, free_names
 from wsaios.tables.output.table import field_values
 
 _PREFIX: Final = "result_"
@@ -21,10 +23,12 @@ _OPTIONAL: Final = ("truncated", "prompt_warning", "thinking", "model")
 class Results:
     """The result and the error of each row that has been read, the positions of truncated results, and any thinking.
 
-    `warnings` says, by position, which prompts were blank or cut. `tally` and `trial` are those of the reader.
+    `warnings` says, by position, which prompts were blank or cut. `tally`, `trial` and `not_in_source` are the
+    reader's. `rejected` has the positions of the rows that have a result, and an error from the `answer_class`.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, answer_class: AnswerClass | None = None) -> None:
+        self._answer_class = answer_class
         self.values: list[Any] = []
         self.errors: list[str | None] = []
         self.truncated: set[int] = set()
@@ -32,13 +36,16 @@ class Results:
         self.warnings: dict[int, str] = {}
         self.models: list[str | None] = []
         self.correct: list[bool | None] = []
+        self.flags: dict[int, Mapping[str, Sequence[str]]] = {}
+        self.rejected: set[int] = set()
+        self.not_in_source: SourceFigures | None = None
         self.tally = Tally(None)
         self.trial: TrialResults | None = None
 
     async def read(self, plan: BatchPlan, ask: Ask, batch: int, listener: BatchListener, frame: Frame) -> None:
         """Read all rows of the plan's batch, finished or not, for this frame."""
         listener.phase("write", plan.checked.rows)
-        reader = plan.reader(ask, batch)
+        reader = plan.reader(ask, batch, self._answer_class)
         self.tally = reader.tally
         self.trial = reader.trial
         async for page in reader.pages():
@@ -50,14 +57,21 @@ class Results:
             self.warnings.update((at, row.warning) for at, row in placed if row.warning)
             self.models += [row.outcome.model or None for row in page]
             self.correct += [row.correct for row in page]
+            self.flags.update((at, row.flags) for at, row in placed if row.flags)
+            self.rejected.update(at for at, row in placed if row.outcome.failure and row.outcome.state == SUCCEEDED)
             listener.advance(len(self.values))
+        self.not_in_source = None if reader.verbatim is None else reader.verbatim.figures
+
+    def flagged(self, check: str) -> list[Sequence[str] | None]:
+        """Return for each row the fields that did not pass a check, or None if all did."""
+        return [self.flags.get(at, {}).get(check) for at in range(len(self.values))]
 
     def columns(
         self, taken: Collection[str], layout: ResultLayout, into: str | None = None
     ) -> tuple[Columns, dict[str, ValueType]]:
         """Return the columns to add, and the types that the schema declares for them.
 
-        They are ``result``, the layout's fields, ``correct`` and ``model`` if it has them, ``truncated``,
+        They are ``result``, the layout's fields, ``correct``, its flags and ``model`` if it has them, ``truncated``,
         ``prompt_warning`` and ``thinking`` if any row has them, and ``error``.
         A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
         With `into`, that is the name of the results and the prefix of all other names, so they replace earlier ones.
@@ -75,6 +89,8 @@ class Results:
         )
         if layout.model is not None:
             marker = {free_name("model", taken, _PREFIX): self.models, **marker}
+        flags = {free_name(check, taken, _PREFIX): self.flagged(check) for check in layout.flags}
+        marker = flags | marker
         if layout.correct is not None:
             marker = {free_name("correct", taken, _PREFIX): self.correct, **marker}
         for name, texts in (("prompt_warning", self.warnings), ("thinking", self.thinking)):
@@ -84,7 +100,7 @@ class Results:
         names = free_names(layout.fields, {*taken, result, *marker, error}, _PREFIX)
         values = {name: [answer.get(field) for answer in objects] for field, name in names.items()}
         types = declared_types(layout.answer, result, {name: field for field, name in names.items()})
-        return {result: self.values, **values, **marker, error: self.errors}, types
+        return {result: self.values, **values, **marker, error: self.errors}, types | dict.fromkeys(flags, FIELD_NAMES)
 
 
 def result_column(taken: Collection[str]) -> str:
@@ -95,4 +111,4 @@ def result_column(taken: Collection[str]) -> str:
 def replaced_beside(into: str, layout: ResultLayout) -> set[str]:
     """Return the other columns that a call with `into` writes or clears."""
     correct = () if layout.correct is None else ("correct",)
-    return {f"{into}_{name}" for name in (*layout.fields, *_OPTIONAL, *correct, "error")}
+    return {f"{into}_{name}" for name in (*layout.fields, *_OPTIONAL, *correct, *layout.flags, "error")}

@@ -34,12 +34,16 @@ from wsaios.batches.plan.on_workers import (
 from wsaios.batches.plan.openai_file import refuse_options, refuse_other_output, request_lines
 from wsaios.batches.plan.prompts import prompts_of
 from wsaios.batches.plan.request import BatchRequest, check_combination
+from wsaios.batches.plan.results import plan_layout, warn_of_listed_fields
 from wsaios.batches.plan.supplied import Supplied
 from wsaios.batches.plan.trial import plan_trial
+from wsaios.batches.plan.verbatim import plan_verbatim, source_texts
+from wsaios.batches.results.answer_class import AnswerClass
 from wsaios.batches.results.files import Paths, errors_beside
 from wsaios.batches.results.kept_columns import KeptColumns, result_schema
 from wsaios.batches.results.reader import Ask, ResultReader, RowId
 from wsaios.batches.results.tally import Tally
+from wsaios.batches.results.verbatim import VerbatimCheck
 from wsaios.batches.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.batches.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
 from wsaios.batches.rows.stored_rows import definition_options, stored_rows
@@ -52,8 +56,6 @@ from wsaios.definitions.batch_options import BatchOptions
 from wsaios.definitions.calls import stages_of
 from wsaios.definitions.chains import Chain
 from wsaios.definitions.credentials import without_credentials
-from wsaios.definitions.json_schema import schema_fields
-from wsaios.definitions.schema_types import type_of
 from wsaios.engines.invoke.annotations import arguments_taken, row_type
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.formats.batch_lines import ID_FIELD
@@ -72,9 +74,10 @@ from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
 from wsaios.tables.output.layout import ResultLayout
+from wsaios.tables.output.nested import Part
 from wsaios.tables.source import InputTable, Source
 
-PROMPT_OPTIONS: Final = ("prompt", "system", "params", "schema", "labels")
+PROMPT_OPTIONS: Final = ("prompt", "system", "params", "schema", "fields", "labels")
 TEXTS: Final = "texts"
 """Where a batch's metadata has `BatchPlan.texts_digest`."""
 
@@ -96,6 +99,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         shared_key: like `key`, but equal with and without a running scheduler, which does not tell a model's
             settings. None if the batch has no model.
         texts_digest: identifies the texts that were read from documents; None if the batch uses none.
+        verbatim: the fields whose values must occur in the row's text.
     """
 
     request: BatchRequest
@@ -115,6 +119,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     trial: Trial | None = None
     shared_key: str | None = None
     texts_digest: str | None = None
+    verbatim: tuple[Part, ...] = ()
 
     @property
     def numbers(self) -> Sequence[int]:
@@ -188,14 +193,26 @@ class BatchPlan(msgspec.Struct, frozen=True):
         """Return whether a handler is a running scheduler's, and the plan has only a stand-in for it."""
         return self.revisions.get(handler, "").startswith(DESCRIBED)
 
-    def reader(self, ask: Ask, batch: int) -> ResultReader:
+    def reader(self, ask: Ask, batch: int, answer_class: AnswerClass | None = None) -> ResultReader:
         """Return a reader for the results of the plan's batch."""
         prompts = self.intake.prompts
         warnings = self.table.findings.prompt_warnings
         # A later stage replaces the labels, so they are then not counted.
         tally = Tally(None if prompts is None or self.request.then else prompts.labels)
-        trial = self._trial_results()
-        return ResultReader(ask, batch, numbers=self.table.only, tally=tally, trial=trial, warnings=warnings)
+        verbatim = None
+        if self.verbatim:
+            texts = source_texts(self.request, self.table, self.intake, self.checked.rows)
+            verbatim = VerbatimCheck(self.verbatim, texts)
+        return ResultReader(
+            ask,
+            batch,
+            numbers=self.table.only,
+            tally=tally,
+            trial=self._trial_results(),
+            verbatim=verbatim,
+            answer_class=answer_class,
+            warnings=warnings,
+        )
 
     def _trial_results(self) -> TrialResults | None:
         """Return a new collector for the results of a trial. A sample shows its first rows as examples."""
@@ -264,7 +281,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     def definition(self) -> dict[str, Any]:
         """Return the options to submit with `rows`, which say what each row asks. None are needed for plain calls."""
         request = self.request
-        others = self.request.identity(BatchOptions)
+        others = request.identity(BatchOptions) | request.given(["fields"])
         if self.table.findings.failed_rows or not (self.file.can_reopen or self.openai_format):
             others["store_columns"] = True
         plain = self.openai_format or (request.model is None and not self.intake.then_prompts)
@@ -356,6 +373,7 @@ def prepare(
     prompt_columns = wanted_columns(columns, None, required, accepted, prompts)
     attachments = given.attachments or _attachments(request, file, table, folder, models, prompt_columns)
     schema = result_schema(request.stages, prompts, models.served)
+    warn_of_listed_fields(request, models, on_note)
     try:
         intake = RowSelection(
             file.name,
@@ -372,6 +390,7 @@ def prepare(
             attachments,
             None if request.model is None else models.config.payloads.model_bytes,
         )
+        verbatim = plan_verbatim(request, intake, schema)
         trial = plan_trial(request, file, table, intake, schema, on_note, given.sample) if file.size_bytes else None
         rows = check(lambda: table.rows(on_bytes), intake, table.findings) if file.size_bytes else 0
         checked = CheckedInput(rows, table.digest)
@@ -383,17 +402,7 @@ def prepare(
         if request.keep_columns or table.always_kept
         else None
     )
-    inputs = () if kept is None else kept.names
-    names_model = bool(request.cheap_handlers)
-    layout = ResultLayout.of(
-        inputs=inputs,
-        fields=schema_fields(schema),
-        keep_failed=request.keep_failed,
-        names_model=names_model,
-        graded=request.expect is not None,
-        answer=None if schema is None else type_of(schema),
-        originals=None if kept is None else kept.originals,
-    )
+    layout = plan_layout(request, schema, kept, trial)
     if paths is not None:
         paths.check_format(checked.rows, layout)
     of_rows = {"reading": table.reading(), "returned": paths is None or None, SAMPLE: table.only}
@@ -420,6 +429,7 @@ def prepare(
         trial,
         shared_key,
         table.texts_digest(table.only or range(1, checked.rows + 1)) if isinstance(table, DocumentTable) else None,
+        verbatim,
     )
 
 
@@ -478,9 +488,10 @@ def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:
 
 
 def source_of(request: BatchRequest) -> Source:
-    """Open the input that a request names, without its own output files. Raises as `open_source` does."""
+    """Open the input that a request names, without its output files and its answers. Raises as `open_source` does."""
     results = Path(os.path.realpath(request.out))
-    return open_source(request.source, request.reading, (results, errors_beside(results)) if results.name else ())
+    outputs = (results, errors_beside(results)) if results.name else ()
+    return open_source(request.source, request.reading, (*outputs, *request.answer_files))
 
 
 def _with_own_ids(request: BatchRequest, file: Source, wanted: tuple[str, ...]) -> tuple[BatchRequest, tuple[str, ...]]:
@@ -495,6 +506,8 @@ def _paths(request: BatchRequest, file: Source) -> Paths:
     paths = Paths.of(request.out)
     if file.path.resolve() in {paths.results, paths.errors}:
         raise InvalidInput(option("out"), f"{request.out} would overwrite the input; name another file")
+    if not {paths.results, paths.errors}.isdisjoint(request.answer_files):
+        raise InvalidInput(option("out"), f"{request.out} would overwrite the right answers; name another file")
     return paths
 
 
@@ -506,7 +519,8 @@ def with_request_lines(
     lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)
     if lines is None:
         return request, None
-    unfit = request.given(("system", "schema", "labels", "keep_failed", "attach", "then", "keep_columns", "expect"))
+    unfit = request.given(("system", "fields", "schema", "labels", "keep_failed", "attach", "then", "keep_columns"))
+    unfit |= request.given(("expect", "expect_file", "verbatim", "explode"))
     unfit["id_column"] = request.id_column not in {None, ID_FIELD}
     # The results of an upload are not written in that format, so they can have other ids and later stages.
     refuse_options(unfit | ({"then": False, "id_column": False} if is_upload else {}))

@@ -49,6 +49,7 @@ def prompts_of(
     for name, what in (
         ("system", "system text"),
         ("labels", "labels"),
+        ("fields", "fields"),
         ("schema", "schema"),
     ):
         if embeds and getattr(options, name) is not None:

@@ -1,5 +1,6 @@
 """What the command ``batch run`` or a call of `map` asks for: a batch's options, and how to read and run its rows."""
 
+import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -39,11 +40,12 @@ from wsaios.kernel.message import option
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL
 from wsaios.tables.files.documents import PATH_COLUMN
+from wsaios.tables.input_file import STANDARD_INPUT
 from wsaios.tables.options import TableOptions
 
 _MAX_RATE: Final = 1e10
 _SHAPE_ROWS: Final = frozenset(
-    {"prompt", "system", "schema", "labels", "multi_label", "params", "then_prompt", "id_column", "attach"}
+    {"prompt", "system", "schema", "fields", "labels", "multi_label", "params", "then_prompt", "id_column", "attach"}
 )
 """The options that reach the batch's definition and key through its `RowSelection`."""
 _OWN_PLACE_IN_KEY: Final = frozenset({"handler", "model", "mapping", "limit", "then", "buffer", "overflow"})
@@ -99,7 +101,10 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     cheap_price: Annotated[Price | None, Rule(setting=True)] = None
 
     sample: Annotated[int | None, Rule(integer(1, MAX_SAMPLE))] = None
-    expect: Annotated[str | None, Rule(text)] = None
+    expect: Annotated[tuple[str, ...], Rule(_names)] = ()
+    expect_file: Annotated[str | None, Rule(text)] = None
+    verbatim: Annotated[tuple[str, ...], Rule(_names)] = ()
+    explode: Annotated[str | None, Rule(text)] = None
 
     no_wait: bool = False
     keep_going: bool = False
@@ -121,6 +126,21 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
         if self.attach_scans:
             return "attach_scans"
         return "attach" if self.attach else ""
+
+    @property
+    def grades(self) -> bool:
+        """Whether the results are compared with right answers."""
+        return bool(self.expect) or self.expect_file is not None
+
+    @property
+    def answer_files(self) -> list[Path]:
+        """The real path of `expect_file`, if it is given. It is no part of the input, even if it is in that folder."""
+        return [] if self.expect_file is None else [Path(os.path.realpath(self.expect_file))]
+
+    @property
+    def results_have_fields(self) -> bool:
+        """Whether the option `fields` describes the results, and no later stage replaces them."""
+        return self.fields is not None and not self.then
 
     @property
     def overwrites(self) -> bool:
@@ -219,6 +239,8 @@ def check_combination(request: BatchRequest) -> None:
         raise InvalidInput(option("no_wait"), reason, code="no_effect")
     if request.cheap_price is not None and request.cheap_model is None:
         raise InvalidInput(option("cheap_price"), "applies only with " + option("cheap_model"), code="no_effect")
+    if request.expect_file == STANDARD_INPUT:
+        raise InvalidInput(option("expect_file"), "cannot be standard input; name a file")
     check_sample(request.sample, request.cheap_model)
     check_multi_label(request.given(OPTIONS))
     # What the models' settings rule out is checked once they are known.

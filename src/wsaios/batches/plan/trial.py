@@ -1,20 +1,27 @@
-"""Apply the options `sample` and `expect` to the input of a batch."""
+"""Apply the options `sample`, `expect` and `expect_file` to the input of a batch."""
 
 from array import array
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import islice
 
 from msgspec.structs import replace
 
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.rows.reader import RowSelection, wanted_columns
+from wsaios.batches.trial.answers_file import AnswersFile, InputIds
+from wsaios.batches.trial.expected import Expected, Note, check_unused, read_expected
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.report import input_text
-from wsaios.batches.trial.trial import Trial, check_unused, draw, read_expected
+from wsaios.batches.trial.trial import Trial, draw
+from wsaios.batches.trial.values import has_answer
 from wsaios.definitions.batch_definitions import no_effect
-from wsaios.definitions.json_schema import instruction_for
+from wsaios.definitions.json_schema import instruction_for, schema_fields
 from wsaios.definitions.model_inputs import estimate_text_tokens
-from wsaios.kernel.errors import InvalidInput
+from wsaios.definitions.schema_types import type_of
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import option
+from wsaios.tables.output.nested import WHOLE_ANSWER, parts_of
 from wsaios.tables.source import InputTable, Source
 
 
@@ -24,7 +31,7 @@ def plan_trial(
     table: InputTable,
     intake: RowSelection,
     schema: object,
-    note: Callable[[str], None],
+    note: Note,
     numbers: list[int] | None = None,
 ) -> Trial | None:
     """Return the trial, and restrict `table` to its sample. `schema` is that of the results. None without a trial.
@@ -34,29 +41,79 @@ def plan_trial(
     Raises:
         InvalidInput, InputError: the expected answers cannot be used.
     """
-    column = request.expect
-    prompts = intake.prompts
-    if column is None and request.sample is None:
+    if not request.grades and request.sample is None:
         return None
+    prompts = intake.prompts
+    if request.grades and request.model is not None and not request.then and (prompts is None or prompts.embeds):
+        raise no_effect("expect" if request.expect else "expect_file", "an embedding model gives no answers to compare")
     # The length of an attachment is not known without opening it.
     lengths = () if request.sample is None or request.attach else array("L", _prompt_lengths(table, intake))
-    if column is None:
-        rows = len(lengths) or sum(1 for _ in islice(table.rows(), request.limit))
-        trial = Trial(rows, draw(rows, request.sample))
+    if request.expect_file is not None:
+        trial = _with_joined_answers(request.expect_file, request, file, table, schema, note)
+    elif request.expect:
+        trial = _with_own_answers(request, file, table, intake, schema, note)
     else:
-        if request.model is not None and not request.then and (prompts is None or prompts.embeds):
-            raise no_effect("expect", "an embedding model gives no answers to compare")
-        mapping = intake.mapping
-        later = intake.then_prompts.values()
-        used = (*wanted_columns(mapping, None, intake.required, intake.accepted, prompts, later), *request.attach)
-        sends_by_name = prompts is not None and prompts.template is None and not mapping.pairs
-        check_unused(column, (*used, *prompts.accepted) if prompts is not None and sends_by_name else used)
-        grader = Grader.of(column, schema, decimal_comma=table.decimal_comma)
-        cells = islice(file.rows_with(column, table), request.limit)
-        rows, expected = read_expected(cells, column, grader, file.name, note)
-        trial = Trial(rows, draw(rows, request.sample, expected), expected, grader, column if file.is_whole else None)
-    table.only = numbers or trial.numbers
+        trial = Trial(len(lengths) or sum(1 for _ in islice(table.rows(), request.limit)))
+    table.only = numbers or draw(trial.rows, request.sample, trial.graded_rows)
     return replace(trial, numbers=table.only, lengths=lengths)
+
+
+def _with_own_answers(
+    request: BatchRequest, file: Source, table: InputTable, intake: RowSelection, schema: object, note: Note
+) -> Trial:
+    """Read the right answers from the input's own columns."""
+    prompts = intake.prompts
+    later = intake.then_prompts.values()
+    used = [*wanted_columns(intake.mapping, None, intake.required, intake.accepted, prompts, later), *request.attach]
+    if prompts is not None and prompts.template is None and not intake.mapping.pairs:
+        used += prompts.accepted  # these are sent by their names
+    rows = 0
+    expected = {}
+    for column in request.expect:
+        check_unused(column, used)
+        grader = Grader.of(column, schema, decimal_comma=table.decimal_comma, from_fields=request.results_have_fields)
+        cells = islice(file.rows_with(column, table), request.limit)
+        rows, expected[column] = read_expected(cells, column, grader, file.name, note)
+    return Trial(rows, expected=expected, is_in_rows=file.is_whole)
+
+
+def _with_joined_answers(
+    name: str, request: BatchRequest, file: Source, table: InputTable, schema: object, note: Note
+) -> Trial:
+    """Read the right answers from another table: its columns in `expect`, or else all that are named like fields."""
+    fields = [part.name for part in parts_of(type_of(schema), schema_fields(schema))]
+    answers = AnswersFile(name, request.id_column, request.expect or fields, note)
+    columns = _graded_columns(answers, request, fields)
+    ids = InputIds(file, table, request.id_column, request.limit)
+    rows = answers.joined(ids, columns, note)
+    if not request.expect:
+        # A table that is still being filled in has empty columns.
+        columns = [column for column in columns if any(has_answer(row.values[column]) for row in rows)] or columns
+        if unused := [column for column in answers.columns if column not in columns]:
+            note(f"{answers.name}: not graded, because they are empty or name no field: {listed(unused)}")
+    expected: dict[str, Expected] = {}
+    for column in columns:
+        grader = Grader.of(column, schema, decimal_comma=answers.decimal_comma, from_fields=request.results_have_fields)
+        _, expected[column] = read_expected(rows, column, grader, answers.name, note)
+    return Trial(ids.count, expected=expected)
+
+
+def _graded_columns(answers: AnswersFile, request: BatchRequest, fields: list[str]) -> list[str]:
+    """Return the columns of a table of answers that are compared. Raises `InputError` if that is not clear."""
+    columns = answers.columns
+    if request.expect:
+        if lacking := [column for column in request.expect if column not in columns]:
+            raise InputError(answers.name, "", f"no column {lacking[0]!r}; available columns: {listed(columns)}")
+        return list(request.expect)
+    if fields:
+        if named := [field for field in dict.fromkeys(fields) if field in columns]:
+            return named
+        reason = f"no column is named like one of the fields {listed(fields)}; available columns: {listed(columns)}"
+        raise InputError(answers.name, "", reason)
+    if len(columns) == 1 or WHOLE_ANSWER in columns:
+        return [WHOLE_ANSWER] if columns[1:] else columns
+    reason = f"the results have no fields, so choose among the columns {listed(columns)} with " + option("expect")
+    raise InputError(answers.name, "", reason)
 
 
 def _prompt_lengths(table: InputTable, intake: RowSelection) -> Iterator[int]:

@@ -22,7 +22,9 @@ from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.service.inspect import ID_COLUMN
 from wsaios.tables.output.formats import writer_for
+from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.layout import INPUT_PREFIX, ResultLayout, free_name, free_names
+from wsaios.tables.output.nested import list_to_explode
 
 _COLUMNS: Final = ("row", "id", "state", "result", "failure")
 _READABLE_COLUMNS: Final = ("row", "result")
@@ -63,6 +65,7 @@ class BatchExport:
         keep_columns: bool = False,
         keep_failed: bool = False,
         readable: bool = False,
+        explode: str | None = None,
         specs: Mapping[str, HandlerSpec] | None = None,
         original: OriginalInput | None = None,
     ) -> Self:
@@ -75,11 +78,13 @@ class BatchExport:
             keep_failed: add a column with each row's error as text.
             readable: write the layout for people: the input's columns first, and each row's error as text in place
                 of its task's id, state and failure.
+            explode: the list in the results whose items `write` gives a row each.
             specs: the scheduler's handlers. A model's schema applies to a batch that has none.
             original: the input file of a batch from ``batch run``.
 
         Raises:
             Forbidden: the caller may not read arguments.
+            InvalidInput: the results have no list named `explode`.
             NotPossible: the arguments are needed, but later stages have replaced them.
         """
         fields = await ask(requests.BatchFields(decode(batch.id, "batch")))
@@ -111,6 +116,8 @@ class BatchExport:
             graded=reader.trial is not None,
             answer=answer,
             originals=None if original is None else original.originals(names, "row"),
+            flags=() if reader.trial is None else reader.trial.flags,
+            explode=None if explode is None else list_to_explode(explode, answer, fields or ()),
         )
         if readable:
             layout = msgspec.structs.replace(layout, leading=(*own[: own.index("row")], *layout.inputs))
@@ -135,7 +142,7 @@ class BatchExport:
             InvalidInput: the format cannot hold that many rows or columns.
         """
         write_table = writer_for(name or path, self._rows, self._layout.width)
-        if write_table is None:
+        if write_table is None and self._layout.explode is None:
             with path.open("wb") as file:
                 await self._copy_lines(file)
             return []
@@ -145,11 +152,12 @@ class BatchExport:
             table = self._layout.table(
                 file,
                 stop,
+                name or path,
                 any_truncated=self._reader.tally.truncated > 0,
                 any_thinking=self._any_thinking,
                 any_warning=bool(self._reader.tally.warnings),
             )
-            return await in_thread(lambda: write_table(table, path), stop)
+            return await in_thread(lambda: (write_table or write_jsonl)(table, path), stop)
 
     async def _copy_lines(self, file: IO[bytes]) -> None:
         async for chunk in self.lines():
@@ -170,6 +178,7 @@ class BatchExport:
             line[layout.own[0]] = row.input_id
         if layout.correct is not None:
             line[layout.correct] = row.correct
+        line.update((column, row.flags.get(name)) for name, column in layout.flags.items())
         if layout.model is not None:
             line[layout.model] = outcome.model or None
         if outcome.truncated:

@@ -24,7 +24,7 @@ from wsaios.kernel.task import Failure
 from wsaios.kernel.views import RowResult
 from wsaios.system import files
 from wsaios.tables.input_file import is_text
-from wsaios.tables.output.formats import check_extension, writer_for
+from wsaios.tables.output.formats import TableWriter, check_extension, writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.layout import ResultLayout, error_text
 from wsaios.tables.output.table import Table
@@ -95,7 +95,7 @@ class ResultFiles:
         self._error_thinking = False
         self._layout = layout
         self._inputs = None if kept is None else kept.values()
-        self._write_table = writer_for(paths.results)
+        self._write_table = _converter(paths.results, layout)
         self._stop = threading.Event()
 
     def add(self, row: ResultRow, row_id: RowId) -> None:
@@ -106,6 +106,8 @@ class ResultFiles:
             self._add_openai_line(str(row_id), outcome)
             return
         more = {} if self._inputs is None else next(self._inputs, {})
+        if layout.flags:
+            more = {column: row.flags.get(name) for name, column in layout.flags.items()} | more
         if layout.correct is not None:
             more = {layout.correct: row.correct, **more}
         if thinking := outcome.thinking:
@@ -208,15 +210,14 @@ class ResultFiles:
 
     def _table(self, layout: ResultLayout) -> Table:
         """Return the results in this layout. One without an error column has no failed rows."""
-        as_lines = self._write_table is None
         skip = self._layout.error if layout.error is None else None
         return layout.table(
             self._results,
             self._stop,
+            self._paths.results,
             any_truncated=self._any_truncated,
             any_thinking=self._any_thinking,
             any_warning=self._any_warning,
-            as_lines=as_lines,
             skip=skip,
         )
 
@@ -258,7 +259,7 @@ def result_files(
         InvalidInput: the disk is full or the folder cannot be written.
     """
     try:
-        with _open_lines(paths.results) as results, _open_lines(paths.errors) as errors:
+        with _open_lines(paths.results, layout) as results, _open_lines(paths.errors, layout) as errors:
             yield ResultFiles(paths, stages, results, errors, kept, layout, openai_format=openai_format)
     except OSError as error:
         hint = "nothing is lost, run the same command again" + rerun_suffix
@@ -332,9 +333,14 @@ def temp_path(path: Path) -> Path:
     return path.with_name(f".{path.name}.tmp")
 
 
-def _open_lines(path: Path) -> IO[bytes]:
+def _converter(path: Path, layout: ResultLayout) -> TableWriter | None:
+    """Return the writer that turns the collected JSON lines into a file, or None if they are that file already."""
+    return writer_for(path) or (None if layout.explode is None else write_jsonl)
+
+
+def _open_lines(path: Path, layout: ResultLayout) -> IO[bytes]:
     """Open the file that collects the JSON lines for `path`: its temporary file, or an unnamed one to convert."""
-    if writer_for(path) is None:
+    if _converter(path, layout) is None:
         return temp_path(path).open("w+b", buffering=_BUFFER_BYTES)
     return tempfile.TemporaryFile(buffering=_BUFFER_BYTES, dir=path.parent)
 

@@ -1,15 +1,19 @@
 """Read the rows of a batch by requests alone, and count and grade them. Files, frames and downloads lay them out."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
+from itertools import islice, repeat
+from types import MappingProxyType
 from typing import Any, Final, Self
 
 import msgspec
+from msgspec.structs import replace
 
+from wsaios.batches.results.answer_class import AnswerClass
 from wsaios.batches.results.tally import Tally
-from wsaios.batches.trial.report import TrialResults
+from wsaios.batches.results.verbatim import NOT_IN_SOURCE, VerbatimCheck
+from wsaios.batches.trial.report import WRONG_FIELDS, TrialResults
 from wsaios.batches.trial.trial import sample_in, trial_in
 from wsaios.definitions.labels import labels_in
 from wsaios.engines.provider.classify import exceeds_context
@@ -29,6 +33,7 @@ SUCCEEDED: Final = State.SUCCEEDED.word
 WITHOUT_OUTCOME: Final = frozenset({"unfinished", "pruned"})
 _PAGE_ROWS: Final = 1000
 _NO_INPUT: Final[Input] = (None, {})
+_NO_FLAGS: Final[Mapping[str, Sequence[str]]] = MappingProxyType({})
 _decode: Final = msgspec.json.Decoder().decode
 
 
@@ -41,6 +46,7 @@ class ResultRow(msgspec.Struct, frozen=True, gc=False):
         warning: ``blank``, ``incomplete``, ``partial`` or ``cut`` if its prompt was, and otherwise empty.
         correct: Whether its result is the expected one; None if none is expected, or if it has not finished.
         input_id, inputs: Its id and its columns, if the reader was asked for them.
+        flags: By the name of a check, the fields that did not pass it. A check that they all passed is left out.
     """
 
     number: int
@@ -49,6 +55,7 @@ class ResultRow(msgspec.Struct, frozen=True, gc=False):
     correct: bool | None = None
     input_id: RowId | None = None
     inputs: Mapping[str, Any] = {}
+    flags: Mapping[str, Sequence[str]] = _NO_FLAGS
 
     @property
     def value(self) -> Any:
@@ -57,7 +64,7 @@ class ResultRow(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def error(self) -> str | None:
-        """Why the row has no result, or None if it has one."""
+        """Why the row has no result, or why the class of the answers rejects it; otherwise None."""
         state = self.outcome.state
         failure = self.outcome.failure
         if failure is None:
@@ -66,7 +73,7 @@ class ResultRow(msgspec.Struct, frozen=True, gc=False):
 
 
 class ResultReader:
-    """Reads one batch once, in input order. `tally` and `trial` cover the rows that have been read.
+    """Reads one batch once, in input order. `tally`, `trial` and `verbatim` cover the rows that have been read.
 
     Args:
         ask: Answers requests, and checks the caller's rights.
@@ -74,6 +81,8 @@ class ResultReader:
         numbers: The number that each row has in the input, if the batch is a sample.
         tally: Counts the states, labels and warnings.
         trial: Grades the rows.
+        verbatim: Looks for the values of some fields in the rows' texts.
+        answer_class: Completes or rejects each result before it is graded. A rejected row counts as wrong.
         warnings: By row number, which prompts were blank or incomplete. If None, the ledger is asked for that
             and for the rows' ids, which takes longer.
     """
@@ -86,6 +95,8 @@ class ResultReader:
         numbers: Sequence[int] | None = None,
         tally: Tally | None = None,
         trial: TrialResults | None = None,
+        verbatim: VerbatimCheck | None = None,
+        answer_class: AnswerClass | None = None,
         warnings: Mapping[int, str] | None = None,
     ) -> None:
         self._ask = ask
@@ -95,6 +106,8 @@ class ResultReader:
         self._warnings = warnings
         self.tally = tally or Tally(None)
         self.trial = trial
+        self.verbatim = verbatim
+        self._answer_class = answer_class
 
     @classmethod
     async def of_batch(cls, ask: Ask, batch: BatchView, *, has_inputs: bool = False) -> Self:
@@ -129,10 +142,18 @@ class ResultReader:
             else:
                 given = [_NO_INPUT] * len(page)
             self.tally.states.update(row.state for row in page)
-            yield list(map(self._row, page, given))
+            yield list(map(self._row, page, given, await self._not_in_source(page)))
             after = page[-1].row
         if not isinstance(inputs, bool):
             await asyncio.to_thread(next, inputs, None)  # reading past the last row verifies a file
+        if self.verbatim is not None:
+            await asyncio.to_thread(self.verbatim.finish)
+
+    async def _not_in_source(self, page: list[RowResult]) -> Iterable[Sequence[str]]:
+        if self.verbatim is None:
+            return repeat(())
+        results = [row.result if row.state == SUCCEEDED else b"" for row in page]
+        return await asyncio.to_thread(self.verbatim.flagged, results)
 
     async def _page(self, after: int, *, arguments: bool) -> list[RowResult]:
         request: Request[list[RowResult]] = BatchResults(self._batch, after, _PAGE_ROWS)
@@ -141,10 +162,14 @@ class ResultReader:
         page: list[RowResult] = await self._ask(request)
         return page
 
-    def _row(self, outcome: RowResult, given: Input) -> ResultRow:
+    def _row(self, outcome: RowResult, given: Input, not_in_source: Sequence[str]) -> ResultRow:
         tally = self.tally
         trial = self.trial
         correct = None
+        flags = {NOT_IN_SOURCE: not_in_source} if not_in_source else _NO_FLAGS
+        if self._answer_class is not None and outcome.state == SUCCEEDED:
+            result, failure = self._answer_class.apply(_decode(outcome.result))
+            outcome = replace(outcome, result=msgspec.json.encode(result), failure=failure)
         number = outcome.row if self._numbers is None else self._numbers[outcome.row - 1]
         if warning := (self._warnings and self._warnings.get(number)) or outcome.prompt_warning:
             tally.warnings[warning] += 1
@@ -155,5 +180,7 @@ class ResultReader:
             value = _decode(outcome.result) if outcome.result else None
             tally.add_label(value)
             if trial is not None:
-                correct = trial.add(number, value, given[1], failed=outcome.state != SUCCEEDED, model=outcome.model)
-        return ResultRow(number, outcome, warning, correct, *given)
+                failed = outcome.state != SUCCEEDED or outcome.failure is not None
+                correct, wrong_fields = trial.add(number, value, given[1], failed=failed, model=outcome.model)
+                flags = {**flags, WRONG_FIELDS: wrong_fields} if wrong_fields else flags
+        return ResultRow(number, outcome, warning, correct, *given, flags)

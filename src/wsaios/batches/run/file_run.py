@@ -19,6 +19,7 @@ from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.error_counts import ErrorCount, top_errors
 from wsaios.batches.results.files import Paths, free_name, refuse_held, why_held
 from wsaios.batches.results.tally import Tally
+from wsaios.batches.results.verbatim import SourceFigures
 from wsaios.batches.run.conflicts import OutputGuard, refuse_ledger, refuse_unknown
 from wsaios.batches.run.summary import Summary, summary_of
 from wsaios.batches.run.writing import temporary_files, wrote_files
@@ -67,6 +68,7 @@ class BatchRun:
         self._tally = Tally(None)
         self._paths = plan.paths
         self._trial: TrialResults | None = None
+        self._not_in_source: SourceFigures | None = None
         self._projection: Projection | None = None
         self._scheduler = host or OwnerOrJoinedHost(self._url, grace_s)
         self._driver = BatchDriver(plan, self._scheduler, listener)
@@ -201,6 +203,7 @@ class BatchRun:
             self._truncated = reader.tally.truncated
             self._tally = reader.tally
             self._trial = reader.trial
+            self._not_in_source = None if reader.verbatim is None else reader.verbatim.figures
             if held := await why_held(*plan.paths.existing()):
                 self._paths = Paths.of(str(free_name(plan.paths.results)))
                 plan.warn(f"{held}, so the results go to {self._paths.results}")
@@ -235,6 +238,7 @@ class BatchRun:
             summary = replace(summary, prices={}, cache_hits=None)  # only that scheduler knows them
         if summary.finished:
             summary = replace(summary, labels=self._tally.labels, prompt_warnings=dict(self._tally.warnings))
+            summary = replace(summary, not_in_source=self._not_in_source)
             unreadable = len(self._plan.table.findings.failed_rows)
             summary = replace(summary, unreadable=unreadable, too_long=self._tally.too_long)
         if summary.finished and (trial := self._trial) is not None:

@@ -6,6 +6,7 @@ import msgspec
 
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.error_counts import ErrorCount
+from wsaios.batches.results.verbatim import SourceFigures
 from wsaios.batches.trial.report import Example
 from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import CascadeView
@@ -43,6 +44,7 @@ class Summary(msgspec.Struct, frozen=True):
         accuracy: how many of a finished batch's answers are the expected ones; None if none are expected.
         projection: what the whole input would cost; None unless the batch is a finished sample with paid calls.
         mixed_models: the handlers whose model or server was changed while the batch ran.
+        not_in_source: the rows of a finished batch with a value that is not in their text; None without `verbatim`.
     """
 
     id: str | None
@@ -73,6 +75,7 @@ class Summary(msgspec.Struct, frozen=True):
     examples: tuple[Example, ...] = ()
     accuracy: Accuracy | None = None
     projection: Projection | None = None
+    not_in_source: SourceFigures | None = None
     unreadable: int = 0
     too_long: int = 0
     mixed_models: tuple[str, ...] = ()

@@ -5,16 +5,20 @@ from typing import Final
 
 import msgspec
 
-from wsaios.batches.trial.grading import Grader, Score, as_text
-from wsaios.batches.trial.trial import Trial, name_in
+from wsaios.batches.trial.scores import Grade, RowScore
+from wsaios.batches.trial.trial import Trial
+from wsaios.batches.trial.values import as_text
 from wsaios.kernel.codec.text import listed
-from wsaios.kernel.trial_views import Accuracy, LabelRecall, Projection
+from wsaios.kernel.trial_views import Accuracy, Confusion, ItemFigures, LabelRecall, Projection
 from wsaios.kernel.usage import format_money
 from wsaios.kernel.views import amount
-from wsaios.tables.output.table import is_message
+from wsaios.tables.output.table import answer_in
 
 EXAMPLES: Final = 3
 SHOWN_LABELS: Final = 8
+WRONG_FIELDS: Final = "wrong_fields"
+"""The column that names a row's wrong fields, if several are graded."""
+_CONFUSIONS_OF_A_FIELD: Final = 2
 _MATRIX_COLUMNS: Final = 15
 _SHOWN_CHARS: Final = 60
 
@@ -32,42 +36,62 @@ class TrialResults:
 
     def __init__(self, trial: Trial, inputs: Mapping[int, str], warn: Callable[[str], None] = lambda _: None) -> None:
         self._trial = trial
-        self._grader = trial.grader or Grader("")
-        self._score = Score(self._grader)
+        self._graders = trial.graders
+        self._score = RowScore(self._graders)
         self._inputs = inputs
         self._warn = warn
+        self._warned: set[str] = set()
         self.examples: list[Example] = []
 
     def add(
         self, number: int, result: object, columns: Mapping[str, object], *, failed: bool, model: str = ""
-    ) -> bool | None:
-        """Add the row with this number in the input. Return whether it is correct, or None if that is not known."""
-        value = result["content"] if is_message(result) else result
+    ) -> Grade:
+        """Add the row with this number in the input, and return its grade."""
         if number in self._inputs and not failed:
-            self.examples.append(
-                Example(number, _shortened(self._inputs[number]), _shortened(self.answer_text(result)))
-            )
-        before = self._score.without_field
-        correct = self._score.add(self.expected(number, columns), result, failed=failed, model=model)
-        if self._score.without_field and not before and isinstance(value, dict):
-            problem = f"a result has no field {self._grader.field!r}, first in row {number}, and so counts as wrong"
-            self._warn(f"{problem}; it has {listed(value) or 'none'}; give the field the name of the expected column")
-        return correct
+            example = Example(number, _shortened(self._inputs[number]), _shortened(self._answer_text(result)))
+            self.examples.append(example)
+        grade = self._score.add(self._trial.cells(number, columns), result, failed=failed, model=model)
+        for column, score in self._score.scores.items() if grade.wrong_fields else ():
+            if score.without_field and column not in self._warned:
+                self._warned.add(column)
+                problem = f"a result has no field {score.grader.field!r}, first in row {number}, and so counts as wrong"
+                self._warn(
+                    f"{problem}; it has {listed(answer_in(result))}; give the field the name of the expected column"
+                )
+        return grade
 
-    def answer_text(self, result: object) -> str:
-        """Return a row's result as it is shown."""
-        return as_text(self._grader.shown(result["content"] if is_message(result) else result))
+    def mistake(
+        self, number: int, result: object, columns: Mapping[str, object], wrong_fields: Sequence[str]
+    ) -> tuple[str, str]:
+        """Return a row's expected answer and its own as they are shown. Of several fields, they have the wrong ones."""
+        cells = self._trial.cells(number, columns)
+        if len(cells) == 1:
+            return as_text(*cells.values()), self._answer_text(result)
+        wrong = {column: grader for column, grader in self._graders.items() if grader.field in wrong_fields}
+        expected = (f"{grader.field}: {as_text(cells[column])}" for column, grader in wrong.items())
+        given = (f"{grader.field}: {as_text(grader.shown(grader.answer(result)))}" for grader in wrong.values())
+        return " | ".join(expected), " | ".join(given)
 
-    def expected(self, number: int, columns: Mapping[str, object]) -> object:
-        """Return a row's expected answer: the one that was read when the batch was planned, or that in its columns."""
-        if self._trial.expected or self._trial.column is None:
-            return self._trial.expected.get(number)
-        return columns.get(name_in(columns, self._trial.column))
+    def _answer_text(self, result: object) -> str:
+        answer = answer_in(result)
+        for grader in self._graders.values() if len(self._graders) == 1 else ():
+            answer = grader.shown(answer)
+        return as_text(answer)
+
+    @property
+    def flags(self) -> tuple[str, ...]:
+        """The columns that the results get besides ``correct``."""
+        return flags_of(self._trial)
 
     @property
     def accuracy(self) -> Accuracy | None:
         """The accuracy of the rows so far; None without expected answers."""
         return self._score.accuracy()
+
+
+def flags_of(trial: Trial | None) -> tuple[str, ...]:
+    """Return the columns that the results of a trial get besides ``correct``."""
+    return (WRONG_FIELDS,) if trial is not None and len(trial.expected) > 1 else ()
 
 
 def input_text(values: Mapping[str, object], columns: Sequence[str]) -> str:
@@ -92,13 +116,46 @@ def trial_lines(
 
 
 def _accuracy_lines(accuracy: Accuracy) -> Iterator[str]:
-    """Yield the share of correct rows, and the commonest mistakes."""
+    """Yield the share of correct rows and the commonest mistakes, and the same for each of several fields."""
     graded = f"{accuracy.correct:,} of the {amount(accuracy.rows, 'row')} with an expected answer"
-    yield f"accuracy: {accuracy.share:.1%} (95% interval: {accuracy.low:.1%} to {accuracy.high:.1%}), {graded}"
-    for confusion in accuracy.confusions:
+    if accuracy.fields:
+        graded += " are wholly right"
+    elif accuracy.field is not None:
+        graded += f" for {accuracy.field}"
+    yield f"accuracy: {_share_text(accuracy)}, {graded}"
+    yield from _confusion_lines(accuracy.confusions, "  ")
+    if accuracy.items is not None and not accuracy.labels:
+        yield _items_text(accuracy.items)
+    for field in accuracy.fields:
+        line = f"  {field.field}: {_share_text(field)}, {field.correct:,} of {amount(field.rows, 'row')}"
+        yield line if field.items is None else f"{line}; {_items_text(field.items)}"
+        yield from _confusion_lines(field.confusions[:_CONFUSIONS_OF_A_FIELD], "    ")
+
+
+def _share_text(accuracy: Accuracy) -> str:
+    return f"{accuracy.share:.1%} (95% interval: {accuracy.low:.1%} to {accuracy.high:.1%})"
+
+
+def _confusion_lines(confusions: Sequence[Confusion], indent: str) -> Iterator[str]:
+    for confusion in confusions:
         expected = _shortened(confusion.expected) or "nothing"
         outcome = "failed" if confusion.answer is None else f"got {_shortened(confusion.answer) or 'nothing'}"
-        yield f"  {amount(confusion.rows, 'row')}: expected {expected}, {outcome}"
+        yield f"{indent}{amount(confusion.rows, 'row')}: expected {expected}, {outcome}"
+
+
+def _items_text(items: ItemFigures) -> str:
+    precision = f"precision {_percent(items.precision)} ({items.correct:,} of {items.given:,} given)"
+    return f"items: {precision}, recall {_percent(items.recall)} ({items.correct:,} of {items.expected:,} expected)"
+
+
+def field_table(accuracy: Accuracy) -> list[list[str]]:
+    """Return a header, and the cells of each of several fields."""
+    lines = [["field", "rows", "accuracy (95% interval)", "precision of items", "recall of items"]]
+    for field in accuracy.fields:
+        items = (None, None) if field.items is None else (field.items.precision, field.items.recall)
+        share = _interval(field.share, field.low, field.high)
+        lines.append([field.field or "", f"{field.rows:,}", share, *map(_percent, items)])
+    return lines
 
 
 def _label_lines(accuracy: Accuracy, *, whole: bool) -> Iterator[str]:
@@ -182,6 +239,10 @@ def aligned(table: Sequence[Sequence[str]]) -> list[str]:
 
 def _interval(share: float | None, low: float | None, high: float | None) -> str:
     return "-" if share is None else f"{share:.1%} ({low:.1%} to {high:.1%})"
+
+
+def _percent(share: float | None) -> str:
+    return "-" if share is None else f"{share:.1%}"
 
 
 def _score(value: float | None) -> str:

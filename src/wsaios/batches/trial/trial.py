@@ -1,20 +1,16 @@
-"""Draw the rows of a sample, and read the expected answers, before anything runs."""
+"""The sample and the expected answers of a batch, and what the batch records of them."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from statistics import fmean
 from typing import Final
 
 import msgspec
 
+from wsaios.batches.trial.expected import Expected, name_in
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.order import random_order
-from wsaios.kernel.codec.text import listed
-from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.views import amount
-from wsaios.tables.formats.header import folded, wanted_names
-from wsaios.tables.formats.mapping import missing_column
-from wsaios.tables.formats.rows import Row
 
 MAX_SAMPLE: Final = 10_000
 """A batch's metadata lists the rows of its sample, and is read and written often."""
@@ -23,10 +19,9 @@ SAMPLE: Final = "sample"
 INPUT_ROWS: Final = "input_rows"
 """The key of the number of rows from which a sample was drawn."""
 EXPECT: Final = "expect"
-"""The key under which the metadata has the column of expected answers, and how it is compared."""
+"""The key under which the metadata has the columns of expected answers, and how they are compared."""
 LENGTHS: Final = "prompt_lengths"
 """The key of the mean length of a sample's prompts, and that of the whole input's."""
-_LISTED_VALUES: Final = 5
 
 
 class Trial(msgspec.Struct, frozen=True):
@@ -35,46 +30,61 @@ class Trial(msgspec.Struct, frozen=True):
     Attributes:
         rows: The number of rows of the whole input.
         numbers: The numbers of the rows that the batch has, in input order; None if it has all.
-        expected: By row number, the expected answer of each row of the input that has one.
-        grader: None if no column has expected answers.
-        column: That column, unless the batch's rows lack it.
+        expected: The expected answers of the whole input, by column. A trial from `trial_in` has only their graders.
+        is_in_rows: Whether the batch's rows have these columns, so that it can be graded later.
         lengths: For a sample, the estimated tokens of each prompt of the input; empty if they are not known.
     """
 
     rows: int
-    numbers: list[int] | None
-    expected: dict[int, object] = {}
-    grader: Grader | None = None
-    column: str | None = None
+    numbers: list[int] | None = None
+    expected: dict[str, Expected] = {}
+    is_in_rows: bool = False
     lengths: Sequence[int] = ()
+
+    @property
+    def graders(self) -> dict[str, Grader]:
+        """The grader of each column."""
+        return {column: expected.grader for column, expected in self.expected.items()}
+
+    @property
+    def graded_rows(self) -> set[int]:
+        """The numbers of the rows that have any expected answer."""
+        return {number for expected in self.expected.values() for number in expected.answers}
+
+    def cells(self, number: int, columns: Mapping[str, object]) -> dict[str, object]:
+        """Return a row's expected answers by column: those read when the batch was planned, or those in `columns`."""
+        return {
+            column: answers.get(number) if answers else columns.get(name_in(columns, column))
+            for column, (_, answers) in self.expected.items()
+        }
 
     def meta(self, numbers: Sequence[int]) -> dict[str, object]:
         """Return what a batch of these rows records, so that it can be graded and its cost projected later."""
         meta: dict[str, object] = {}
-        if self.column is not None:
-            meta[EXPECT] = msgspec.to_builtins(_Expected(self.column, self.grader))
+        if self.is_in_rows:
+            first, *others = (_StoredColumn(column, grader) for column, grader in self.graders.items())
+            meta[EXPECT] = msgspec.to_builtins(msgspec.structs.replace(first, others=tuple(others)))
         if self.lengths:
             meta[LENGTHS] = [fmean(self.lengths[number - 1] for number in numbers), fmean(self.lengths)]
         return meta
 
 
-class _Expected(msgspec.Struct, frozen=True):
+class _StoredColumn(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A column of expected answers. Earlier releases stored only one, so the first one has the `others`."""
+
     column: str
-    grader: Grader | None
+    grader: Grader
+    others: tuple["_StoredColumn", ...] = ()
 
 
 def trial_in(meta: Mapping[str, object], rows: int) -> Trial | None:
-    """Return the trial of a batch that has recorded a column of expected answers. The answers are in its inputs."""
+    """Return the trial of a batch that has recorded columns of expected answers. The answers are in its inputs."""
     try:
-        expected = msgspec.convert(meta.get(EXPECT), _Expected)
+        first = msgspec.convert(meta.get(EXPECT), _StoredColumn)
     except msgspec.ValidationError:  # it is absent, or the submitter has used the key for something else
         return None
-    return Trial(rows, sample_in(meta, rows), {}, expected.grader, expected.column)
-
-
-def name_in(values: Mapping[str, object], column: str) -> str:
-    """Return a row's name for a column, which may differ in letter case or spaces."""
-    return column if column in values else next(iter(wanted_names(values, [column])), column)
+    expected = {stored.column: Expected(stored.grader, {}) for stored in (first, *first.others)}
+    return Trial(rows, sample_in(meta, rows), expected, is_in_rows=True)
 
 
 def draw(rows: int, size: int | None, preferred: Collection[int] = ()) -> list[int] | None:
@@ -98,46 +108,3 @@ def check_sample(size: int | None, cheap_model: str | None) -> None:
             "rows; leave it out of the trial, and add it to the full run, which reuses the trial's answers"
         )
         raise InvalidInput(option("sample"), reason, code="conflict")
-
-
-def check_unused(column: str, used: Iterable[str]) -> None:
-    """Raise `InvalidInput` if the column of expected answers is among those that are sent."""
-    if folded(column) in map(folded, used):
-        reason = f"the prompt or the handler also gets the column {column!r}, so it would see the right answer"
-        raise InvalidInput(option("expect"), reason + "; remove it there, or name another column", code="conflict")
-
-
-def read_expected(
-    rows: Iterable[Row], column: str, grader: Grader, source: str, note: Callable[[str], None]
-) -> tuple[int, dict[int, object]]:
-    """Return the number of rows, and the expected answers by row number.
-
-    Raises:
-        InputError: no row has the column, or none has an answer in it that could be given.
-    """
-    first = None
-    count = 0
-    has_column = False
-    expected = dict[int, object]()
-    for row in rows:
-        first = first or row
-        count = row.number
-        name = name_in(row.values, column)
-        has_column |= name in row.values
-        if (value := grader.expected(row.values.get(name))) is not None:
-            expected[row.number] = value
-    if first is None:
-        return 0, {}
-    if not has_column:
-        raise missing_column(first, column, source, "; " + option("expect") + " names the column of right answers")
-    if not expected:
-        raise InputError(source, "", f"the column {column!r} is empty; give the right answer for at least some rows")
-    labels = set(grader.labels)
-    cells = list(map(grader.items, expected.values())) if grader.labels else []
-    if unknown := [cell[-1] for cell in cells if not labels.issuperset(cell)]:
-        values = f"such as {listed(list(dict.fromkeys(unknown))[:_LISTED_VALUES])}"
-        if len(unknown) == len(cells) and all(map(labels.isdisjoint, cells)):
-            raise InputError(source, "", f"the column {column!r} has none of the labels, but values {values}")
-        where = amount(len(unknown), "row")
-        note(f"in {where}, {column!r} has a value that is not a label, {values}; any answer there counts as wrong")
-    return count, expected

@@ -208,6 +208,9 @@ def export(
         bool,
         typer.Option("--readable", help="Put the id and any kept columns first, and leave out tracebacks."),
     ] = False,
+    explode: Annotated[
+        str | None, typer.Option("--explode", metavar="FIELD", help="Write one row for each item of this list.")
+    ] = None,
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace the --out file if it exists.")] = False,
     ledger: LedgerOption = None,
     as_json: JsonOption = False,
@@ -222,6 +225,7 @@ def export(
         keep_columns=keep_columns,
         keep_failed=keep_failed,
         readable=readable,
+        explode=explode,
         overwrite=overwrite,
         as_json=as_json,
     )

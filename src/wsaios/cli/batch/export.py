@@ -33,6 +33,7 @@ def export_batch(  # the options of the command
     keep_columns: bool,
     keep_failed: bool,
     readable: bool,
+    explode: str | None,
     overwrite: bool,
     as_json: bool,
 ) -> None:
@@ -50,6 +51,7 @@ def export_batch(  # the options of the command
                 keep_columns=keep_columns,
                 keep_failed=keep_failed,
                 readable=readable,
+                explode=explode,
                 original=original,
             )
             await _write(rows, path, is_of_run=overwrite and await _is_of_run(path, client, batch))

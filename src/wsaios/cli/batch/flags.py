@@ -46,6 +46,10 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
     keep_failed: Annotated[
         bool, typer.Option("--keep-failed", help="Keep failed rows in the results file too, with an error column.")
     ] = False
+    explode: Annotated[
+        str | None,
+        typer.Option("--explode", metavar="FIELD", help="Write one row for each item of this list, with its fields."),
+    ] = None
     handler: Annotated[
         str | None, typer.Option("--handler", metavar="MODULE:FUNCTION", help="Function to call with each row.")
     ] = None
@@ -101,6 +105,15 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             "--param",
             metavar="NAME=VALUE",
             help="Request parameter such as temperature=0, parsed as JSON if possible. Repeatable.",
+        ),
+    ] = None
+    fields: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--field",
+            metavar="FIELD",
+            help='A field to extract into a column, as "NAME [TYPE][: DESCRIPTION]". TYPE is text (the default), '
+            "number, integer, boolean, date or list. Repeatable.",
         ),
     ] = None
     schema: Annotated[
@@ -172,9 +185,27 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = None
     expect: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--expect",
+            metavar="COLUMN",
+            help="Column with the right answer for some or all rows. Print the accuracy. Repeat it for several fields.",
+        ),
+    ] = None
+    expect_file: Annotated[
         str | None,
         typer.Option(
-            "--expect", metavar="COLUMN", help="Column with the right answer for some or all rows. Print the accuracy."
+            "--expect-file",
+            metavar="FILE",
+            help="Table of right answers, with the rows' ids or paths. Grade every field that has a column in it.",
+        ),
+    ] = None
+    verbatim: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--verbatim",
+            metavar="FIELD",
+            help="Flag the rows in which this field's value does not occur in the row's own text. Repeatable.",
         ),
     ] = None
     format: FormatOption = None
@@ -355,9 +386,10 @@ class RunCommand(GroupedOptions):
 
     groups: ClassVar[Groups] = {
         "Common": ("source", "--model", "--prompt", "--labels", "--out", "--sample", "--max-cost"),
-        "Trying it first": ("--dry-run", "--expect", "--limit"),
+        "Trying it first": ("--dry-run", "--expect", "--expect-file", "--verbatim", "--limit"),
         "The request": (
             "--base-url",
+            "--field",
             "--schema",
             "--handler",
             "--prompt-file",
@@ -377,7 +409,8 @@ class RunCommand(GroupedOptions):
             *("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet", "--quoting", "--skip"),
         ),
         "Results": (
-            *("--id", "--keep-columns", "--keep-failed", "--overwrite", "--fresh", "--resume", "--quiet", "--json"),
+            *("--id", "--keep-columns", "--keep-failed", "--explode"),
+            *("--overwrite", "--fresh", "--resume", "--quiet", "--json"),
         ),
         "Speed": ("--running", "--rate", "--rpm", "--tpm", "--learn", "--batch-size", "--lane"),
         "Failures": (

@@ -23,6 +23,7 @@ from wsaios.batches.plan.text_forms import parse_params, parse_price
 from wsaios.batches.progress.displays import progress_for
 from wsaios.batches.progress.eta import speed
 from wsaios.batches.results.tally import label_lines, too_long_lines, warning_lines
+from wsaios.batches.results.verbatim import source_lines
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.batches.run.summary import Summary
 from wsaios.batches.trial.report import trial_lines
@@ -96,10 +97,7 @@ def run_batch(flags: RunFlags) -> None:
     if flags.token_budget is not None and flags.max_tokens is not None:
         raise typer.BadParameter("is another name for --token-budget; give only one", param_hint="--max-tokens")
     if flags.out is None and not flags.dry_run:
-        if flags.sample is None:
-            raise typer.BadParameter("name the results file, or add --dry-run or --sample N", param_hint="--out")
-        if flags.keep_columns or flags.keep_failed:
-            raise typer.BadParameter("--keep-columns and --keep-failed need a results file", param_hint="--out")
+        _check_without_file(flags)
     given_as = {} if flags.max_tokens is None else {"token_budget": "--max-tokens"}
     if flags.prompt_file is not None and flags.prompt is None:
         given_as["prompt"] = "--prompt-file"
@@ -128,6 +126,15 @@ def run_batch(flags: RunFlags) -> None:
                 sys.stderr.flush()
                 os._exit(128 + interrupt)
         raise typer.Exit(_exit_status(summary))
+
+
+def _check_without_file(flags: RunFlags) -> None:
+    if flags.sample is None:
+        raise typer.BadParameter("name the results file, or add --dry-run or --sample N", param_hint="--out")
+    if flags.keep_columns or flags.keep_failed:
+        raise typer.BadParameter("--keep-columns and --keep-failed need a results file", param_hint="--out")
+    if flags.explode is not None:
+        raise typer.BadParameter("--explode needs a results file", param_hint="--out")
 
 
 def _request_of(flags: RunFlags) -> BatchRequest:
@@ -259,6 +266,7 @@ def _finished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     yield from (spell(line, flag_spelling) for line in warning_lines(summary.prompt_warnings))
     yield from _usage_lines(summary, request)
     yield from map(printable, trial_lines(summary.examples, summary.accuracy, summary.projection))
+    yield from map(printable, source_lines(summary.not_in_source))
     if summary.ran:
         before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""
         yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"

@@ -10,18 +10,8 @@ from wsaios.cli.struct_options import command_of
 from wsaios.tables.options import TableOptions
 
 _SHARED: Final = (
-    *(
-        "labels",
-        "labels_file",
-        "multi_label",
-        "schema",
-        "system",
-        "params",
-        "attach",
-        "attach_scans",
-        "id_column",
-        "limit",
-    ),
+    *("labels", "labels_file", "multi_label", "fields", "schema", "expect_file", "verbatim"),
+    *("system", "params", "attach", "attach_scans", "id_column", "limit"),
     *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s", "retry_failed", "quiet", "as_json"),
 )
@@ -29,7 +19,7 @@ _OWN: Final = (
     ("model", list[str], "NAME", "A model to compare, named as for batch run. Repeatable."),
     ("prompt", list[str], "TEMPLATE", "A prompt with {column} placeholders. Repeatable."),
     ("prompt_file", list[str], "FILE", "Read a further prompt from a file. Repeatable."),
-    ("expect", str, "COLUMN", "Column with the right answers. Without it, only the agreement is shown."),
+    ("expect", list[str], "COLUMN", "Column with the right answers; repeatable. Without any, only agreement is shown."),
     ("sample", int, "N", "Compare at most this many random rows. Default: 2000, or 200 without --expect."),
     ("tolerance", float, "SHARE", "How much less accurate than the best the recommended one may be. Default: 0.03."),
     ("confidence", float, "PROBABILITY", "The probability that it is within --tolerance. Default: 0.95."),

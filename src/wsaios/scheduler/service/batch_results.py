@@ -185,8 +185,9 @@ def _window(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
 
 def result_type(batch: Batch) -> ValueType | None:
     """Return the type of a batch's results, if its definition or ``batch run`` has recorded their schema."""
-    if (schema := definition_of(batch.meta).answer_schema) is not None and not batch.meta.get(THEN):
-        return type_of(schema)
+    definition = definition_of(batch.meta)
+    if (schema := definition.answer_schema) is not None and not batch.meta.get(THEN):
+        return type_of(schema, from_fields=definition.fields is not None)
     with suppress(msgspec.ValidationError):  # it is absent, or the submitter has used the key for something else
         return msgspec.convert(batch.meta.get(RESULT_TYPE), ValueType)
     return None

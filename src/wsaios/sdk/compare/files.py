@@ -66,9 +66,11 @@ def _paths(rounds: Rounds) -> dict[str, Path]:
     named = {"out": rounds.options.out, "report": rounds.options.report}
     paths = {name: Path(path) for name, path in named.items() if path is not None}
     taken = set(map(os.path.realpath, names_of(rounds.request.source)))
+    taken.update(map(str, rounds.request.answer_files))
     for name, path in paths.items():
         if os.path.realpath(path) in taken:
-            raise InvalidInput(option(name), f"{path} is the input or the other output; name another file")
+            reason = f"{path} is the input, the right answers or the other output; name another file"
+            raise InvalidInput(option(name), reason)
         taken.add(os.path.realpath(path))
         if path.is_dir() or not path.parent.is_dir():
             raise InvalidInput(option(name), f"{path} must be a file in a folder that exists")

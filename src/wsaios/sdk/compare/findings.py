@@ -7,15 +7,17 @@ from typing import Any
 from msgspec.structs import replace
 
 from wsaios.batches.results.error_counts import one_line
+from wsaios.batches.results.verbatim import NOT_IN_SOURCE
 from wsaios.batches.trial.figures import share_of
-from wsaios.batches.trial.grading import Score
+from wsaios.batches.trial.scores import RowScore
 from wsaios.kernel.trial_views import LabelRecall
 from wsaios.sdk.compare.label_checks import ENOUGH_ROWS
 from wsaios.sdk.compare.report import Comparison
 from wsaios.sdk.compare.result import Agreement, CandidateResult, MissedLabel
-from wsaios.sdk.compare.rounds import Answers, Rounds
+from wsaios.sdk.compare.rounds import Rounds
 from wsaios.tables.output.formats import writer_for
 from wsaios.tables.output.layout import INPUT_PREFIX, free_names
+from wsaios.tables.output.table import joined_labels
 
 
 def result_of(rounds: Rounds) -> Comparison:
@@ -26,8 +28,9 @@ def result_of(rounds: Rounds) -> Comparison:
     candidates = [_candidate(rounds, at) for at in range(len(names))]
     agreement = []
     for (first, one), (second, other) in combinations(zip(names, rounds.answers, strict=True), 2):
-        rows = one.values.keys() & other.values.keys()
-        agreement.append(Agreement(first, second, len(rows), sum(_agree(one, other, row) for row in rows) / len(rows)))
+        rows = one.results.keys() & other.results.keys()
+        agreeing = sum(one.agrees(other, row) for row in rows)
+        agreement.append(Agreement(first, second, len(rows), agreeing / len(rows)))
     ended_by = "rows" if schedule.done == (len(rounds.expected) or rounds.input_rows) else "sample"
     result = Comparison(
         candidates=candidates,
@@ -39,6 +42,7 @@ def result_of(rounds: Rounds) -> Comparison:
         input_rows=rounds.input_rows,
         ended_by="max_cost" if rounds.reached_cap else ended_by,
         usage=rounds.spent.view(),
+        by_field=rounds.answers[0].by_field,
     )
     if not rounds.expected:
         return result
@@ -67,43 +71,46 @@ def _missed_labels(rounds: Rounds, chosen: int | None) -> list[MissedLabel]:
 
 def _rare_labels(rounds: Rounds, leader: int) -> dict[str, int]:
     hits = rounds.schedule.labels.found[leader]
-    rows = {label: len(hits.get(label, ())) for label in rounds.answers[leader].grader.labels}
+    rows = {label: len(hits.get(label, ())) for label in rounds.answers[leader].labels}
     return {label: rows[label] for label in sorted(rows, key=rows.__getitem__) if rows[label] < ENOUGH_ROWS}
 
 
 def side_by_side(rounds: Rounds) -> tuple[list[str], list[dict[str, Any]]]:
     """Return the columns and the rows. Rows on which candidates disagree come first, and then those that all missed."""
     names = [candidate.name for candidate in rounds.candidates]
-    expected = ["expected"] if rounds.expected else []
-    errors = [f"{name} error" for name, answers in zip(names, rounds.answers, strict=True) if answers.errors]
-    own = ["row", "agree", *expected, *names, *errors]
+    first = rounds.answers[0]
+    by_name = dict(zip(names, rounds.answers, strict=True))
+    sides = ["expected", *names] if rounds.expected else names
+    # The answers for one field stand next to each other.
+    compared = [f"{side}{suffix}" for suffix in first.suffixes for side in sides]
+    flags = [f"{name} {NOT_IN_SOURCE}" for name in names] if rounds.request.verbatim else []
+    errors = [f"{name} error" for name, answers in by_name.items() if answers.errors]
+    own = ["row", "agree", *compared, *flags, *errors]
     inputs = free_names(dict.fromkeys(name for row in rounds.inputs.values() for name in row), own, INPUT_PREFIX)
     lines = {}
     is_jsonl = writer_for(Path(rounds.options.out or "")) is None
-    shown = (lambda value: value) if is_jsonl else rounds.answers[0].grader.shown
     for row in rounds.schedule.asked:
-        asked = {name: answers for name, answers in zip(names, rounds.answers, strict=True) if row in answers.values}
-        agree = all(_agree(one, other, row) for one, other in combinations(asked.values(), 2))
-        line = {"row": row, "agree": agree, "expected": shown(rounds.expected.get(row))}
+        asked = {name: answers for name, answers in by_name.items() if row in answers.results}
+        agree = all(one.agrees(other, row) for one, other in combinations(asked.values(), 2))
+        line: dict[str, Any] = {"row": row, "agree": agree}
+        line |= first.cells("expected", first.expected_values(rounds.expected.get(row, {})), as_json=is_jsonl)
         line |= {inputs[name]: value for name, value in rounds.inputs[row].items()}
         for name, answers in asked.items():
-            line |= {name: shown(answers.values[row]), f"{name} error": answers.errors.get(row)}
+            line |= answers.cells(name, answers.values(row), as_json=is_jsonl)
+            flagged = answers.not_in_source.get(row)
+            line[f"{name} {NOT_IN_SOURCE}"] = flagged if is_jsonl or flagged is None else joined_labels(flagged)
+            line[f"{name} error"] = answers.errors.get(row)
         lines[agree, all(grades.get(row, True) for grades in rounds.schedule.correct), row] = line
     return ["row", *inputs.values(), *own[1:]], [lines[place] for place in sorted(lines)]
-
-
-def _agree(one: Answers, other: Answers, row: int) -> bool:
-    has_answers = row not in one.errors and row not in other.errors
-    return has_answers and one.grader.is_same(one.values[row], other.values[row])
 
 
 def _candidate(rounds: Rounds, at: int) -> CandidateResult:
     candidate = rounds.candidates[at]
     answers = rounds.answers[at]
-    score = Score(answers.grader)
+    score = RowScore(answers.graders)
     recalls = []
     for row in rounds.schedule.order[: len(rounds.schedule.decision.correct[at])]:
-        score.add(rounds.expected[row], answers.values[row], failed=row in answers.errors)
+        score.add(rounds.expected[row], answers.results[row], failed=row in answers.errors)
     for label, hits in rounds.schedule.labels.found[at].items():
         recalls.append(LabelRecall(label, len(hits), sum(hits.values()), *share_of(sum(hits.values()), len(hits))))
     return CandidateResult(
@@ -111,7 +118,8 @@ def _candidate(rounds: Rounds, at: int) -> CandidateResult:
         model=candidate.options["model"],
         prompt=candidate.call.request.prompt,
         options=candidate.options,
-        rows=len(answers.values),
+        rows=len(answers.results),
+        not_in_source=len(answers.not_in_source) if rounds.request.verbatim else None,
         failed=len(answers.errors),
         first_error=next(map(one_line, answers.errors.values()), None),
         accuracy=score.accuracy(None),

@@ -29,8 +29,9 @@ def compare(data: Any, /, **options: Any) -> Comparison:
     Args:
         data: anything that `map` takes.
         **options: the options of ``wsaios compare``, as `map` spells them. `model`, `prompt` and `prompt_file` take
-            one value or a list, and `price` takes a list with a pair for each model. `expect` names the column of right
-            answers; without it, nothing is recommended. `sample` and `max_cost` limit the whole comparison.
+            one value or a list, and `price` takes a list with a pair for each model. `expect` names the columns of
+            right answers, or `expect_file` their table; without either, nothing is recommended. `sample` and
+            `max_cost` limit the whole comparison.
 
     Returns:
         The `candidates` with their `accuracy` and `projected_cost`, and the one that is `recommended`, or None.

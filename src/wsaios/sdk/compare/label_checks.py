@@ -1,5 +1,7 @@
 """Find the candidates that miss a label which another one finds. Accuracy alone hides that if the label is rare.
 
+If several fields are graded, each takes the place of a label: a candidate finds it in a row if it has the field right.
+
 A mistake here can cost a saving or a recommendation, but never lets a less accurate candidate pass. So the test may be
 repeated after each round, and needs no share of the error rate in `decision`.
 """

@@ -18,23 +18,13 @@ from wsaios.tables.input_file import STANDARD_INPUT
 from wsaios.tables.options import TableOptions
 
 FOR_FULL_RUN: Final = (
-    *(
-        "system",
-        "labels",
-        "labels_file",
-        "multi_label",
-        "schema",
-        "params",
-        "attach",
-        "attach_scans",
-        "id_column",
-        "limit",
-    ),
+    *("system", "labels", "labels_file", "multi_label", "fields", "schema", "validate", "verbatim"),
+    *("params", "attach", "attach_scans", "id_column", "limit"),
     *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s"),
 )
 """The options of `map` that every candidate gets, and that the full run needs too."""
-_ONLY_COMPARING: Final = ("expect", "sample", "max_cost", "retry_failed", "quiet")
+_ONLY_COMPARING: Final = ("expect", "expect_file", "sample", "max_cost", "retry_failed", "quiet")
 _VARYING: Final = ("model", "prompt", "prompt_file", "price")
 _SAMPLE: Final = 2000
 _UNGRADED_SAMPLE: Final = 200
@@ -69,7 +59,8 @@ def parse_comparison(source: Named, options: Mapping[str, Any]) -> tuple[Compare
         raise InvalidInput(option(name), "compare has no such option", code="unknown_option")
     if STANDARD_INPUT in names_of(source):
         raise InvalidInput("standard input", "a comparison reads its input in every round; save it as a file")
-    for name in () if "expect" in given else given.keys() & {"tolerance", "confidence"}:
+    grades = "expect" in given or "expect_file" in given
+    for name in () if grades else given.keys() & {"tolerance", "confidence"}:
         raise InvalidInput(option(name), "applies only with " + option("expect"), code="no_effect")
     own = CompareOptions(**check_options(given, CompareOptions))
     models = _models(given)
@@ -78,7 +69,12 @@ def parse_comparison(source: Named, options: Mapping[str, Any]) -> tuple[Compare
         reason = "give at least two models, or a model and two prompts; to try one, use " + option("sample")
         raise InvalidInput(option("model"), reason + " of a batch")
     shared = {name: given[name] for name in FOR_FULL_RUN if given.get(name, False) is not False and name != "base_url"}
-    sampling = {"sample": _SAMPLE if "expect" in given else _UNGRADED_SAMPLE}
+    if "validate" in given:
+        shared["validate"] = given["validate"]  # False differs from leaving it out
+    if "expect_file" in given:
+        # The file may be in the input's folder, from which only this option leaves it out.
+        shared |= {name: given[name] for name in ("expect_file", "expect") if name in given}
+    sampling = {"sample": _SAMPLE if grades else _UNGRADED_SAMPLE}
     sampling |= {name: given[name] for name in _ONLY_COMPARING if name in given}
     candidates = []
     for model, (place, prompt) in product(models, enumerate(prompts, 1)):

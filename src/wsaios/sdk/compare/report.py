@@ -5,7 +5,7 @@ from html import escape
 from typing import Final
 
 from wsaios.batches.trial.method import method_fields
-from wsaios.batches.trial.report import confusion_table, label_table, overall_line
+from wsaios.batches.trial.report import confusion_table, field_table, label_table, overall_line
 from wsaios.kernel.message import Spelling, python_spelling, spell
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount
@@ -44,9 +44,11 @@ def fragment(result: ComparisonResult, spelling: Spelling = python_spelling) -> 
     parts = [_table(result.table()), f"<ul>{findings}</ul>"]
     if result.leader is not None:
         parts += ["<h2>Accuracy against cost</h2>", *_plot(result)]
+    if result.leader is not None and not result.by_field:
         parts += ["<h2>The most frequent confusions</h2>", _table(_confusions(result))]
     if recalls := result.recall_table():
-        parts += ["<h2>Recall by label, with 95% intervals</h2>", _table(recalls)]
+        title = "Accuracy by field" if result.by_field else "Recall by label"
+        parts += [f"<h2>{title}, with 95% intervals</h2>", _table(recalls)]
     for candidate in result.candidates:
         parts += [
             f"<h2>{escape(candidate.name)}</h2>",
@@ -56,6 +58,8 @@ def fragment(result: ComparisonResult, spelling: Spelling = python_spelling) -> 
             rows = f"{amount(score.rows, 'row')} drawn at random from those with an expected answer"
             parts += [f"<p>On {rows}, {escape(overall_line(score))}.</p>"]
             parts += [_table(label_table(score)), "<h3>Confusion table</h3>", _table(confusion_table(score))]
+        if score is not None and score.fields:
+            parts.append(_table(field_table(score)))
     return f"<div>{''.join(parts)}</div>"
 
 

@@ -27,6 +27,7 @@ class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
         method: What it was asked, when, and which versions of the model answered.
         projected_cost: What the whole input would cost; None if that is unknown.
         dropped: Whether it was shown to be worse than another.
+        not_in_source: Its rows with a value that does not occur in their text; None without `verbatim`.
     """
 
     name: str
@@ -41,6 +42,7 @@ class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
     method: Method
     projected_cost: float | None
     dropped: bool
+    not_in_source: int | None = None
 
 
 class MissedLabel(msgspec.Struct, frozen=True):
@@ -79,6 +81,8 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
         label_rows: The further rows that were chosen for their labels.
         ended_by: ``decision``, ``max_cost``, ``sample``, or ``rows`` if no further row could be compared.
         usage: What the comparison's batches have used, including their earlier runs.
+        by_field: Whether several fields were graded. They then take the place of the labels in `missed_labels`,
+            `rare_labels` and each candidate's `recalls`, where a row counts as found if the field is right.
     """
 
     candidates: list[CandidateResult]
@@ -97,6 +101,7 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
     input_rows: int
     ended_by: str
     usage: Usage
+    by_field: bool = False
 
     def table(self) -> list[list[str]]:
         """Return a header, and the cells of each candidate."""
@@ -118,7 +123,11 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
             zip(*(candidate.recalls for candidate in self.candidates), strict=True),
             key=lambda recalls: min(1 if label.recall is None else label.recall for label in recalls),
         )
-        header = ["recall of", "rows", *(candidate.name for candidate in self.candidates)]
+        header = [
+            "accuracy of" if self.by_field else "recall of",
+            "rows",
+            *(candidate.name for candidate in self.candidates),
+        ]
         lines = [
             [recalls[0].label[:60], f"{max(label.rows for label in recalls):,}", *map(recall_text, recalls)]
             for recalls in labels
@@ -134,6 +143,9 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
             if candidate.failed:
                 failed = amount(candidate.failed, "row")
                 yield f"{candidate.name}: {failed} failed; the first error: {candidate.first_error}"
+            if candidate.not_in_source is not None:
+                flagged = f"{candidate.not_in_source:,} of {amount(candidate.rows, 'row')}"
+                yield f"{candidate.name}: {flagged} with a value that is not in the source"
         if self.usage.tokens:
             yield f"usage: {format_usage(self.usage)}"
         if self.ended_by == "max_cost":
@@ -160,7 +172,9 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
             return
         if (self.supported_tolerance or 0) <= self.tolerance:
             is_missing = any(miss.candidate == leader.name for miss in self.missed_labels)
-            problem = "misses a label" if is_missing else "has not been checked on each label"
+            problem = "is worse on a field" if self.by_field else "misses a label"
+            if not is_missing:
+                problem = f"has not been checked on each {self._part}"
             yield f"no recommendation: {leader.name} is the most accurate, but {problem}"
             return
         yield f"no recommendation: these rows do not show that any candidate is within {100 * self.tolerance:g} points"
@@ -170,16 +184,23 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
             how = "give more rows an expected answer" if self.ended_by == "rows" else "raise " + option(self.ended_by)
             yield f"about {self.more_rows:,} more rows would be needed; " + how
 
+    @property
+    def _part(self) -> str:
+        return "field" if self.by_field else "label"
+
     def _label_findings(self) -> Iterator[str]:
         if self.label_rows:
-            yield f"the recalls also count {amount(self.label_rows, 'further row')}, chosen by label"
+            figures = "fields' accuracies" if self.by_field else "recalls"
+            yield f"the {figures} also count {amount(self.label_rows, 'further row')}, chosen by {self._part}"
+        fault, verb = ("is worse on the field", "was right in") if self.by_field else ("misses the label", "found")
         for candidate in self.candidates:
             for miss in [miss for miss in self.missed_labels if miss.candidate == candidate.name][:_SHOWN_MISSES]:
-                counts = f"it found {miss.found:,} of {miss.rows:,} rows, and {miss.better} {miss.found_by_better:,}"
-                yield f"{miss.candidate} is ruled out, because it misses the label {miss.label}: {counts}"
+                counts = f"it {verb} {miss.found:,} of {miss.rows:,} rows, and {miss.better} {miss.found_by_better:,}"
+                yield f"{miss.candidate} is ruled out, because it {fault} {miss.label}: {counts}"
         if rare := [f"{label} ({amount(rows, 'row')})" for label, rows in self.rare_labels.items()]:
             rest = [amount(len(rare) - SHOWN_LABELS, "other")] if rare[SHOWN_LABELS:] else []
-            yield "too few rows to tell whether a candidate misses: " + ", ".join(rare[:SHOWN_LABELS] + rest)
+            problem = "is worse on" if self.by_field else "misses"
+            yield f"too few rows to tell whether a candidate {problem}: " + ", ".join(rare[:SHOWN_LABELS] + rest)
 
     def table_lines(self) -> list[str]:
         """Return the table, and the start of that of the labels, as aligned text."""

@@ -21,8 +21,6 @@ from wsaios.batches.map.results import Results
 from wsaios.batches.plan.planner import PROMPT_OPTIONS, BatchPlan, prepare
 from wsaios.batches.plan.supplied import InputRows
 from wsaios.batches.progress.displays import SilentProgress
-from wsaios.batches.trial.figures import Labels
-from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.method import Method, method_of, with_batch
 from wsaios.batches.trial.order import random_order
 from wsaios.definitions.credentials import without_credentials
@@ -30,11 +28,11 @@ from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
-from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.usage import BILLION, NOTHING
 from wsaios.kernel.views import amount
 from wsaios.registry.working_dir import ledger_from
 from wsaios.scheduler.api.requests import BatchStatusOf
+from wsaios.sdk.compare.answers import Answers
 from wsaios.sdk.compare.options import Candidate, CompareOptions
 from wsaios.sdk.compare.schedule import Schedule
 from wsaios.sdk.open_host import open_host
@@ -44,38 +42,13 @@ from wsaios.tables.source import Source
 _WHO: Final = "wsaios compare"
 
 
-class Answers:
-    """What one candidate has answered. `values` and `errors` are by row number."""
-
-    def __init__(self, grader: Grader, method: Method) -> None:
-        self.grader = grader
-        self.method = method
-        self.values: dict[int, Any] = {}
-        self.errors: dict[int, str] = {}
-        self.projections: list[Projection] = []
-
-    def labels(self, value: object) -> Labels:
-        """Return the labels in an answer or in an expected one; none if the answers are not labels."""
-        return tuple(label for label in self.grader.items(value) if label in self.grader.labels)
-
-    @property
-    def cost(self) -> float | None:
-        """The projected cost of the whole input, or None if it is unknown."""
-        priced = [
-            (projection.cost, projection.measured_rows)
-            for projection in self.projections
-            if projection.cost is not None
-        ]
-        return sum(cost * rows for cost, rows in priced) / sum(rows for _, rows in priced) if priced else None
-
-
 class Rounds:
     """One comparison: call `check`, and then `run`. `frame` is None if the input is a file.
 
     Attributes:
         schedule: Chooses the rows and decides, once `check` has returned.
         inputs: By row number, the columns that the prompts use, and the file if there are several.
-        expected: By row number, the right answers.
+        expected: By row number, the right answers by column.
         spent: What the batches have used, including their earlier runs.
         reached_cap: Whether `max_cost` ended the comparison.
     """
@@ -91,7 +64,7 @@ class Rounds:
         self.request = candidates[0].call.request
         self.answers: list[Answers] = []
         self.inputs: dict[int, dict[str, Any]] = {}
-        self.expected: dict[int, object] = {}
+        self.expected: dict[int, dict[str, object]] = {}
         self.input_rows = 0
         self.spent = NOTHING
         self.reached_cap = False
@@ -101,7 +74,7 @@ class Rounds:
     def _source(self) -> Source:
         """The named input, which is listed, downloaded and converted only once for all rounds."""
         outputs = [Path(name).resolve() for name in (self.options.out, self.options.report) if name is not None]
-        return open_source(self.request.source, self.request.reading, outputs)
+        return open_source(self.request.source, self.request.reading, [*outputs, *self.request.answer_files])
 
     async def check(self, warn: Callable[[str], None]) -> None:
         """Validate every candidate on all rows that it may be asked, before any of them is paid for."""
@@ -113,13 +86,14 @@ class Rounds:
                 if plan.intake.prompts is None or plan.intake.prompts.embeds:
                     raise InvalidInput(option("model"), f"{candidate.name} is an embedding model, and gives no answers")
                 self._keep_inputs(plan)
-                self.answers.append(Answers(trial.grader or Grader(""), _method_of(plan)))
+                self.answers.append(Answers(trial.graders, _method_of(plan)))
                 self.input_rows = trial.rows
-                self.expected = trial.expected
+                self.expected = {row: trial.cells(row, {}) for row in sorted(trial.graded_rows)}
+                notes += candidate.call.warnings()
         sample = len(self.inputs)
         options = self.options
         order = random_order(self.input_rows, len(self.expected) or sample, self.expected)
-        labels = {row: self.answers[0].labels(self.expected.get(row)) for row in order}
+        labels = {row: self.answers[0].expected_labels(self.expected.get(row, {})) for row in order}
         self.schedule = Schedule(len(self.candidates), labels, sample, options.tolerance, options.confidence)
         further = sorted(self.schedule.labels.first_rows() - self.inputs.keys())
         for candidate in self.candidates if further else ():
@@ -162,11 +136,9 @@ class Rounds:
 
     def _add(self, at: int, rows: Sequence[int], results: Results) -> None:
         answers = self.answers[at]
-        for row, value, error, correct in zip(rows, results.values, results.errors, results.correct, strict=True):
-            answers.values[row] = answers.grader.answer(value)
-            if error is not None:
-                answers.errors[row] = error
-            self.schedule.add(at, row, answers.labels(answers.values[row]), correct=correct)
+        answers.add(rows, results)
+        for row, correct in zip(rows, results.correct, strict=True):
+            self.schedule.add(at, row, answers.given_labels(row, self.expected.get(row, {})), correct=correct)
 
     @asynccontextmanager
     async def host(self) -> AsyncIterator[CommandHost]:
@@ -179,7 +151,7 @@ class Rounds:
         """Return a candidate's results for the rows of one round, or None if `max_cost` is reached."""
         candidate = self.candidates[at]
         cap = self.request.max_cost
-        results = Results()
+        results = Results(candidate.call.answer_class)
         left = None if cap is None else round(cap - self.spent.nanocost / BILLION, 9)
         if left is not None and left <= 0:
             return None

@@ -567,6 +567,7 @@ class Scheduler(
         - `max_cost`, `token_budget`: pause the batch when it has used that much.
         - `prompt`: for a model, a template that is filled in from each row. `system`, `schema` and `params` apply to
           all rows. `schema` is a JSON Schema, a pydantic class or a dataclass.
+        - `fields`: in place of `schema`, a list of texts such as ``"total number: with tax"``.
         - `labels`: makes each result exactly one of these. It is a list, a dict of descriptions, a `Literal` or an
           `Enum`. With `multi_label`, each result is a list of any number of them.
         - `then_prompt`: a template for each model in `then`. It can also use the previous stage's ``{result}``.

@@ -25,7 +25,7 @@ class UploadForm(NamedTuple):
     then: tuple[str, ...] = ()
     limit: int | None = None
     sample: int | None = None
-    expect: str | None = None
+    expect: tuple[str, ...] = ()
     attach: tuple[str, ...] = ()
     attachments: IO[bytes] | None = None
     others: tuple[tuple[IO[bytes], str], ...] = ()

@@ -86,7 +86,7 @@ class Listing:
         if name.startswith("~$"):
             return "Office's lock file"
         if os.path.normcase(name) in self._output_names and Path(path).resolve() in self._outputs:
-            return "this run's output"
+            return "this run's output or right answers"
         if name == "wsaios.toml" or _is_ledger(path):
             return "a ledger or its configuration"
         return "" if os.path.isfile(path) or not os.path.exists(path) else "not a regular file"

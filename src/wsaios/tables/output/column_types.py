@@ -24,15 +24,15 @@ def declared_types(answer: ValueType | None, result: str, fields: Mapping[str, s
     types = {column: answer.fields.get(key, ANY) for column, key in fields.items()}
     if ANY not in answer.fields.values():
         types[result] = answer
-    return {column: _storable(value_type) for column, value_type in types.items() if value_type != ANY}
+    return {column: storable_type(value_type) for column, value_type in types.items() if value_type != ANY}
 
 
-def _storable(declared: ValueType) -> ValueType:
+def storable_type(declared: ValueType) -> ValueType:
     """Return a type in which JSON text takes the place of every part that has no fixed shape."""
     if declared.kind == "array":
-        return ValueType("array", items=_storable(declared.items or ANY), is_labels=declared.is_labels)
+        return ValueType("array", items=storable_type(declared.items or ANY), is_labels=declared.is_labels)
     if declared.kind == "object" and declared.fields:
-        return ValueType("object", {name: _storable(field_type) for name, field_type in declared.fields.items()})
+        return ValueType("object", {name: storable_type(field_type) for name, field_type in declared.fields.items()})
     if declared.kind == "null":
         return ValueType("string")
     return JSON if declared.kind in {"object", "map", ANY.kind} else declared

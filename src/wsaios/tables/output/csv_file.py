@@ -29,7 +29,7 @@ def write_csv(table: Table, path: Path) -> list[str]:
         writer = csv.writer(file)
         writer.writerow([_cell(name, "", counts) for name in table.columns])
         # A field holds a part of the result, so it is escaped like the result.
-        kinds = ["result" if name in table.fields else name for name in table.columns]
+        kinds = ["result" if table.is_from_result(name) else name for name in table.columns]
         for row in table.rows():
             writer.writerow([_cell(value, kind, counts) for kind, value in zip(kinds, row, strict=True)])
     return [

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
+from itertools import product
 from math import isinf
 from pathlib import Path
 from typing import Any, Final
@@ -54,18 +55,19 @@ def write_excel(table: Table, path: Path) -> list[str]:
     Text that is too long for a cell continues in additional columns at the right.
 
     Raises:
-        InvalidInput: the additional columns do not fit in a sheet.
+        InvalidInput: the additional columns, or the rows of a list's items, do not fit in a sheet.
     """
     header = list(table.columns)
     continues_at: list[int] = []
     warnings = []
-    for name, count in zip(table.columns, _cells_needed(table), strict=True):
+    rows, cells_needed = _size(table)
+    for name, count in zip(table.columns, cells_needed, strict=True):
         continues_at.append(len(header))
         header += [f"{name} (part {part})" for part in range(2, count + 1)]
         if count > 1:
             reason = f"an Excel cell holds {_MAX_CELL_LENGTH:,} characters"
             warnings.append(f"{reason}, so longer text in {name!r} continues from column '{name} (part 2)'")
-    check_size(0, len(header))
+    check_size(rows, len(header))
     dated: set[int] = set()
     with _sheet(path) as (sheet, formats):
         sheet.freeze_panes(1, 0)
@@ -89,7 +91,17 @@ def _typed_rows(table: Table) -> Iterator[list[Any]]:
         for name, column in originals.items():
             for row, value in zip(rows, python_values(column), strict=True):
                 row[name] = _typed(value, row.get(name))
+        for row, name in product(rows, table.dates):
+            row[name] = _as_date(row.get(name))
         yield from map(table.cells, rows)
+
+
+def _as_date(value: object) -> object:
+    """Return the date that a text of an answer spells if a cell can hold it, and otherwise the value itself."""
+    if isinstance(value, str):
+        with suppress(ValueError):
+            return _typed(date.fromisoformat(value), value)
+    return value
 
 
 def _typed(value: Any, as_json: object) -> object:
@@ -150,14 +162,16 @@ def _write_cell(sheet: Any, row: int, column: int, value: object, continues_at: 
         sheet.write_number(row, column, _ExactFloat(value) if isinstance(value, float) else value)
 
 
-def _cells_needed(table: Table) -> list[int]:
-    """Return, for each column, the number of cells that its longest value needs."""
+def _size(table: Table) -> tuple[int, list[int]]:
+    """Return the number of rows, and for each column the number of cells that its longest value needs."""
+    rows = 0
     needed = [1] * len(table.columns)
     for values in table.rows():
+        rows += 1
         for column, value in enumerate(values):
             if text := _as_text(value):
                 needed[column] = max(needed[column], len(_split(text)))
-    return needed
+    return rows, needed
 
 
 def _as_text(value: object) -> str | None:

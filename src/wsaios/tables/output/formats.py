@@ -25,6 +25,11 @@ def check_extension(path: Path) -> None:
         raise InvalidInput(option("out"), reason)
 
 
+def is_spreadsheet(path: Path) -> bool:
+    """Return whether a file's format has only single values in its cells."""
+    return path.suffix.lower() in {".csv", ".xlsx"}
+
+
 def writer_for(path: Path, rows: int = 0, columns: int = 0) -> TableWriter | None:
     """Return the writer for a table of this size, or None for JSON Lines, which any other extension gets.
 

@@ -1,20 +1,25 @@
 """The columns of a batch's results, and their names where two would have the same."""
 
 import threading
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import product
+from pathlib import Path
 from typing import IO, Final
 
 import msgspec
 
-from wsaios.kernel.value_type import ValueType
+from wsaios.kernel.value_type import ANY, FieldPath, ValueType
 from wsaios.tables.originals import Originals
-from wsaios.tables.output.column_types import declared_types
-from wsaios.tables.output.table import Table
+from wsaios.tables.output.column_types import declared_types, storable_type
+from wsaios.tables.output.formats import is_spreadsheet, writer_for
+from wsaios.tables.output.nested import Part, item_parts, nested_parts
+from wsaios.tables.output.table import Exploded, Table
 
 RESULT_COLUMNS: Final = ("id", "result")
 INPUT_PREFIX: Final = "input_"
 _RESULT_PREFIX: Final = "result_"
+FIELD_NAMES: Final = ValueType("array", items=ValueType("string"), is_labels=True)
+"""The type of a column in `ResultLayout.flags`."""
 
 
 class ResultLayout(msgspec.Struct, frozen=True):
@@ -33,6 +38,8 @@ class ResultLayout(msgspec.Struct, frozen=True):
         originals: The `inputs` with the types that they have in the input, or None if its format has only JSON's.
         correct: The column that says whether a result is the expected one, or None if none are expected.
         leading: The columns that are moved to the front.
+        flags: By the name of a check, the column that lists the fields of a row which did not pass it.
+        explode: The list in the results whose items get a row each, or None for one row for each result.
     """
 
     own: tuple[str, ...]
@@ -47,6 +54,8 @@ class ResultLayout(msgspec.Struct, frozen=True):
     originals: Originals | None = None
     correct: str | None = None
     leading: tuple[str, ...] = ()
+    flags: dict[str, str] = {}
+    explode: FieldPath | None = None
 
     @classmethod
     def of(
@@ -60,57 +69,113 @@ class ResultLayout(msgspec.Struct, frozen=True):
         graded: bool = False,
         answer: ValueType | None = None,
         originals: Originals | None = None,
+        flags: Sequence[str] = (),
+        explode: FieldPath | None = None,
     ) -> "ResultLayout":
         """Return the layout with these columns. `inputs` must differ from `own`."""
         optional = ("truncated", "thinking", "error", "model", "prompt_warning")
         truncated, thinking, error, model, warning = (free_name(name, inputs, _RESULT_PREFIX) for name in optional)
-        wanted = error if keep_failed else None, model if names_model else None
-        correct = free_name("correct", inputs, _RESULT_PREFIX) if graded else None
         return cls(
-            tuple(own), truncated, thinking, tuple(inputs), tuple(fields), *wanted, warning, answer, originals, correct
+            own=tuple(own),
+            truncated=truncated,
+            thinking=thinking,
+            inputs=tuple(inputs),
+            fields=tuple(fields),
+            error=error if keep_failed else None,
+            model=model if names_model else None,
+            prompt_warning=warning,
+            answer=answer,
+            originals=originals,
+            correct=free_name("correct", inputs, _RESULT_PREFIX) if graded else None,
+            flags={name: free_name(name, inputs, _RESULT_PREFIX) for name in flags},
+            explode=explode,
         )
 
     @property
     def width(self) -> int:
-        """The number of columns in a table without truncated results and thinking."""
+        """The number of columns in a spreadsheet without truncated results and thinking."""
         optional = sum(name is not None for name in (self.error, self.model, self.correct))
-        return len(self.own) + len(self.inputs) + len(self.fields) + optional
+        nested = len(nested_parts(self.answer)) + sum(bool(part.path) for part in self._item_parts())
+        return len(self.own) + len(self.inputs) + len(self.fields) + len(self.flags) + optional + nested
 
     def table(
         self,
         lines: IO[bytes],
         stop: threading.Event,
+        path: Path,
         *,
         any_truncated: bool,
         any_thinking: bool = False,
         any_warning: bool = False,
-        as_lines: bool = False,
         skip: str | None = None,
     ) -> Table:
         """Return the table of these JSON lines, which have the marker only where it is true and lack the fields.
 
-        With `as_lines` the table is for JSON Lines again, so it gets neither. For `skip`, see `Table`.
+        It is for the format of `path`. JSON Lines get neither, and only a spreadsheet gets the fields of nested
+        objects. For `skip`, see `Table`.
         """
+        is_lines = writer_for(path) is None
         marker = {self.truncated: False} if any_truncated else {}
         thinking = (self.thinking,) if any_thinking else ()
-        beside = (name for name in (self.correct, self.model) if name is not None)
+        beside = (name for name in (self.correct, *self.flags.values(), self.model) if name is not None)
         warning = (self.prompt_warning,) if any_warning else ()
         first = (*self.own, *beside, *marker, *warning, *thinking, *self.inputs)
         first = tuple(dict.fromkeys((*self.leading, *first)))
         last = () if self.error is None else (self.error,)
-        if as_lines:
-            return Table((*first, *last), lines, stop, skip=skip)
-        fields = {column: key for key, column in free_names(self.fields, (*first, *last), _RESULT_PREFIX).items()}
-        types = declared_types(self.answer, "result", fields)
-        originals = self.originals if self.inputs else None
-        columns = (*first, *fields, *last)
-        return Table(columns, lines, stop, marker, fields=fields, skip=skip, types=types, originals=originals)
+        field_columns = free_names(() if is_lines else self.fields, (*first, *last), _RESULT_PREFIX)
+        columns = [*first, *field_columns.values(), *last]
+        nested = _add_columns(columns, nested_parts(self.answer) if is_spreadsheet(path) else [])
+        paths = {column: (key,) for key, column in field_columns.items()} | _paths(nested)
+        of_items = self._add_item_columns(columns, paths)
+        types = declared_types(self.answer, "result", {column: key for key, column in field_columns.items()})
+        dates = [column for column, declared in types.items() if declared.kind == "date" and declared.from_fields]
+        for column, part in (nested | of_items).items():
+            types.pop(column, None)
+            types |= {} if part.type == ANY else {column: storable_type(part.type)}
+            dates += [column] if part.type.kind == "date" else []
+        return Table(
+            columns,
+            lines,
+            stop,
+            None if is_lines else marker,
+            fields=paths,
+            exploded=None if self.explode is None else Exploded(self.explode, _paths(of_items)),
+            skip=skip,
+            types=types | dict.fromkeys(self.flags.values(), FIELD_NAMES),
+            dates=dates,
+            originals=self.originals if self.inputs else None,
+        )
+
+    def _item_parts(self) -> list[Part]:
+        return [] if self.explode is None else item_parts(self.answer, self.explode)
+
+    def _add_item_columns(self, columns: list[str], paths: Mapping[str, FieldPath]) -> dict[str, Part]:
+        """Add the columns for the items of the exploded list. If the list has a column, that gets the whole item."""
+        parts = self._item_parts()
+        own = next((column for column, path in paths.items() if path == self.explode), None)
+        return _add_columns(columns, parts) if own is None else {own: parts[0]} | _add_columns(columns, parts[1:])
 
     def narrower(self) -> Iterator["ResultLayout"]:
         """Yield each layout that lacks some of the optional columns."""
         for inputs, fields, error in product({self.inputs, ()}, {self.fields, ()}, {self.error, None}):
             if (other := msgspec.structs.replace(self, inputs=inputs, fields=fields, error=error)) != self:
                 yield other
+
+
+def _add_columns(columns: list[str], parts: Sequence[Part]) -> dict[str, Part]:
+    """Append a column with a free name for each part, and return the parts by column."""
+    taken = set(columns)
+    added = {}
+    for part in parts:
+        column = free_name(part.name, taken, _RESULT_PREFIX)
+        taken.add(column)
+        added[column] = part
+    columns += added
+    return added
+
+
+def _paths(parts: Mapping[str, Part]) -> dict[str, FieldPath]:
+    return {column: part.path for column, part in parts.items()}
 
 
 def error_text(kind: str, message: str) -> str:

@@ -8,7 +8,7 @@ from typing import IO, Any, Final, TypeGuard
 
 import msgspec
 
-from wsaios.kernel.value_type import ValueType
+from wsaios.kernel.value_type import FieldPath, ValueType
 from wsaios.tables.originals import Originals
 
 _CHUNK_BYTES: Final = 1 << 18
@@ -19,12 +19,20 @@ _decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
 _encode: Final = msgspec.json.Encoder().encode
 
 
+class Exploded(msgspec.Struct, frozen=True):
+    """A list in the results whose items get a row each. `columns` has the path within an item that fills each."""
+
+    path: FieldPath
+    columns: dict[str, FieldPath]
+
+
 class Table:
     """A file of JSON lines, read as a table as often as needed. Setting `stop` interrupts the reader.
 
-    `defaults` are the values of columns that a row lacks. `fields` maps columns to the keys of a row's ``result`` that
+    `defaults` are the values of columns that a row lacks. `fields` maps columns to the paths in a row's ``result`` that
     fill them. Rows that have a value under the key `skip` are left out. `types` are those that a schema declares,
-    by column, and `originals` has the input's columns with their own types.
+    by column, and `originals` has the input's columns with their own types. A workbook has the texts in the columns
+    `dates` as dates.
     """
 
     def __init__(
@@ -34,20 +42,28 @@ class Table:
         stop: threading.Event,
         defaults: Mapping[str, Any] | None = None,
         *,
-        fields: Mapping[str, str] | None = None,
+        fields: Mapping[str, FieldPath] | None = None,
+        exploded: Exploded | None = None,
         skip: str | None = None,
         types: Mapping[str, ValueType] | None = None,
+        dates: Sequence[str] = (),
         originals: Originals | None = None,
     ) -> None:
         self.columns = columns
-        self.fields = fields or {}
         self.types = types or {}
-        self._label_lists = [name for name, value_type in self.types.items() if value_type.is_labels]
+        self.dates = dates
+        self._fields = fields or {}
+        self._exploded = exploded
+        self._label_lists = [name for name, declared in self.types.items() if declared.is_labels]
         self._originals = originals
         self._lines = lines
         self._stop = stop
         self._skip = skip
         self._defaults = defaults
+
+    def is_from_result(self, column: str) -> bool:
+        """Return whether a column holds a part of the result."""
+        return column in self._fields or (self._exploded is not None and column in self._exploded.columns)
 
     def chunks(self) -> Iterator[list[dict[str, Any]]]:
         """Yield all rows in order, about 256 KiB of JSON at a time. A row may lack columns or have others.
@@ -62,8 +78,10 @@ class Table:
             rows: Iterable[dict[str, Any]] = map(_decode, lines)
             if self._skip is not None:
                 rows = (row for row in rows if row.get(self._skip) is None)
-            if self.fields:
+            if self._fields:
                 rows = map(self._with_fields, rows)
+            if self._exploded is not None:
+                rows = _item_rows(rows, self._exploded)
             yield [{**self._defaults, **row} for row in rows] if self._defaults else list(rows)
 
     def typed_chunks(self) -> Iterator[tuple[list[dict[str, Any]], dict[str, Any]]]:
@@ -89,8 +107,28 @@ class Table:
         return list(map(row.get, self.columns))
 
     def _with_fields(self, row: dict[str, Any]) -> dict[str, Any]:
-        values = field_values(row.get("result"))
-        return row | {column: values.get(key) for column, key in self.fields.items()}
+        answer = field_values(row.get("result"))
+        return row | {column: value_at(answer, path) for column, path in self._fields.items()}
+
+
+def _item_rows(rows: Iterable[dict[str, Any]], exploded: Exploded) -> Iterator[dict[str, Any]]:
+    """Yield a copy of each row for each of its items, and one for a row without any."""
+    for row in rows:
+        items = value_at(answer_in(row.get("result")), exploded.path)
+        for item in (items or [None]) if isinstance(items, list) else [items]:
+            yield row | {column: value_at(item, path) for column, path in exploded.columns.items()}
+
+
+def value_at(value: object, path: FieldPath) -> Any:
+    """Return a field of nested objects, or None if one of them is missing."""
+    for key in path:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
+
+
+def answer_in(result: object) -> Any:
+    """Return a result without the logprobs or the tool calls that it may have beside the answer."""
+    return result["content"] if is_message(result) else result
 
 
 def is_message(result: object) -> TypeGuard[dict[str, Any]]:

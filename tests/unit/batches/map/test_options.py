@@ -26,13 +26,24 @@ class Verdict:
 def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
     command = typer.main.get_command(batch).commands["run"]
     flags = {flag[2:].replace("-", "_") for each in command.params for flag in each.opts if flag.startswith("--")}
-    assert flags - NAMES == {"out", "overwrite", "json", "max_tokens"}
-    assert NAMES - flags - set(ALIASES.values()) == {"api_key", "hold", "into", "on_stop", "reuse", "store_columns"}
+    assert flags - NAMES == {"out", "overwrite", "json", "max_tokens", "explode"}
+    assert NAMES - flags - set(ALIASES.values()) == {
+        "api_key",
+        "hold",
+        "into",
+        "on_stop",
+        "reuse",
+        "store_columns",
+        "validate",
+    }
 
 
 def test_the_typed_options_are_those_that_are_declared():
     fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
-    assert NAMES - ALIASES.keys() == fields - {"source", "out", "overwrite", "reading"} | {"prompt_file", "labels_file"}
+    assert NAMES - ALIASES.keys() == fields - {"source", "out", "overwrite", "reading", "explode"} | {
+        "prompt_file",
+        "labels_file",
+    }
 
 
 def test_every_flag_of_batch_run_reaches_the_request_or_the_command():

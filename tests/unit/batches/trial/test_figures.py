@@ -8,8 +8,9 @@ from sklearn import metrics
 from sklearn.preprocessing import MultiLabelBinarizer
 
 from wsaios.batches.trial.figures import wilson_interval
-from wsaios.batches.trial.grading import Grader, Score
+from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.report import trial_lines
+from wsaios.batches.trial.scores import Score
 from wsaios.kernel.batch_definition import label_schema
 
 LABELS = ["common", "rare", "never given", "never expected"]

@@ -1,10 +1,12 @@
 import pytest
 
 from wsaios.batches.trial.figures import wilson_interval
-from wsaios.batches.trial.grading import Grader, Score
+from wsaios.batches.trial.grading import Grader
+from wsaios.batches.trial.scores import RowScore, Score
+from wsaios.definitions.fields import schema_of_fields
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.trial_views import Confusion
+from wsaios.kernel.trial_views import Confusion, ItemFigures
 
 SCHEMA = {"type": "object", "properties": {"Due Date": {}, "total": {}}}
 
@@ -34,7 +36,7 @@ def labels(*names):
         ({"a": None}, {"a": None}, True),
         ("x", {"right": "X", "why": "because"}, True),
         ("x", {"role": "assistant", "content": "x", "logprobs": {}}, True),
-        ("null", None, False),
+        ("null", None, True),
         (" ", "x", None),
         (None, "x", None),
         (float("nan"), "x", None),
@@ -113,3 +115,90 @@ def test_a_field_with_an_enum_of_numbers_gets_figures_by_label():
     score = Score(Grader.of("stars", {"properties": {"stars": {"enum": [1, 2]}}}))
     assert (score.add("2.0", {"stars": 2}), score.add(1, {"stars": 2})) == (True, False)
     assert [(each.label, each.recall) for each in score.accuracy().labels] == [("1", 0), ("2", 1)]
+
+
+FIELDS = schema_of_fields(["name", "total number", "paid boolean", "due date", "parties list"])
+DECIMAL = {"anyOf": [{"type": "number"}, {"type": "string"}]}
+OWN = {
+    "properties": {
+        "price": DECIMAL,
+        "steps": {"type": "array", "items": {"type": "string"}},
+        "items": {"type": "array", "items": {"properties": {"price": DECIMAL}}},
+        "kind": {"enum": ["a", "b", None]},
+        "risk": {"enum": ["none", "high", None]},
+        "vendor": {"properties": {"city": {"type": "string"}}},
+    }
+}
+
+
+@pytest.mark.parametrize(
+    "field, cell, answer, correct",
+    [
+        ("name", "NONE", None, True),
+        ("name", "Null", None, True),
+        ("name", "none", "Firm", False),
+        ("name", "none", "None", True),
+        ("name", "Firm", None, False),
+        ("name", "", None, None),
+        ("total", "none", 0, False),
+        ("total", "$1,300.50", 1300.5, True),
+        ("total", "1.300,50 EUR", 1300.5, True),
+        ("paid", "none", False, False),
+        ("paid", "no", None, False),
+        ("due", "23.2.1998", "1998-02-23", True),
+        ("due", "February 23rd, 1998", "1998-02-23", True),
+        ("due", "2/23/98", "1998-02-23", True),
+        ("due", "1998-02-23 00:00:00", "1998-02-23", True),
+        ("due", "1998-02-24", "1998-02-23", False),
+        ("parties", '["B, Inc.", "A"]', ["a", "B, Inc."], True),
+        ("parties", "['B', 'A']", ["A", "B"], True),
+        ("parties", "B; A", ["A", "B"], True),
+        ("parties", "A", ["A"], True),
+        ("parties", "A; B", ["A", "A"], False),
+        ("parties", "A; B", ["A"], False),
+        ("parties", "none", [], True),
+        ("parties", "[]", None, True),
+        ("parties", "none", ["A"], False),
+        ("price", "12.5", "12.50", True),
+        ("price", "12.5", "125", False),
+        ("price", "on request", "On request", True),
+        ("steps", '["b", "a"]', ["a", "b"], False),
+        ("steps", "b; a", ["a", "b"], True),
+        ("items", '[{"price": "2.5"}]', [{"price": "2.50"}], True),
+        ("kind", "None", None, True),
+        ("kind", "null", "a", False),
+        ("risk", "none", "none", True),
+        ("risk", "none", None, False),
+        ("risk", "null", None, True),
+    ],
+)
+def test_a_field_is_compared_by_its_type(field, cell, answer, correct):
+    is_short = field in FIELDS["properties"]
+    grader = Grader.of(field, FIELDS if is_short else OWN, from_fields=is_short)
+    assert Score(grader).add(cell, {field: answer}) is correct
+
+
+def test_a_nested_field_has_a_dotted_name_and_is_null_if_it_is_left_out():
+    score = Score(Grader.of("Vendor.City", OWN))
+    assert score.add("Oslo", {"vendor": {"city": "oslo"}})
+    assert score.add("none", {"vendor": None})
+    assert score.add("none", {})
+
+
+def test_a_decimal_comma_applies_to_the_cell_and_not_to_the_answer():
+    assert Score(Grader.of("price", OWN, decimal_comma=True)).add("1,3", {"price": "1.300"})
+
+
+def test_a_row_is_right_if_all_of_its_graded_fields_are():
+    score = RowScore({name: Grader.of(name, FIELDS, from_fields=True) for name in ("name", "parties")})
+    assert score.add({"name": "x", "parties": "A; B"}, {"name": "x", "parties": ["A", "C", "D"]}) == (
+        False,
+        ["parties"],
+    )
+    assert score.add({"name": "x"}, {"name": "x", "parties": ["A"]}) == (True, [])
+    assert score.add({"parties": "A; B"}, None, failed=True) == (False, ["parties"])
+    assert score.add({}, {"name": "x"}) == (None, [])
+    overall = score.accuracy()
+    assert (overall.rows, overall.correct, overall.ungraded) == (3, 1, 1)
+    assert [(field.field, field.rows, field.correct) for field in overall.fields] == [("name", 2, 2), ("parties", 2, 0)]
+    assert [field.items for field in overall.fields] == [None, ItemFigures(4, 3, 1, 1 / 3, 1 / 4)]

@@ -26,6 +26,7 @@ _REPEATED: Final = (
     "prompt",
     "system",
     "schema",
+    "fields",
     "labels",
     "multi_label",
     "params",
@@ -101,6 +102,7 @@ async def _trial(call: Call, batch: BatchView) -> Trial:
 
 class _Expected(msgspec.Struct):
     column: str
+    others: tuple["_Expected", ...] = ()
 
 
 class _UploadMeta(msgspec.Struct):
@@ -118,6 +120,8 @@ def _full_run(batch: BatchView, asked: BatchDefinition, meta: _UploadMeta) -> di
     options: dict[str, Any] = {
         name: value for name in _REPEATED if (value := getattr(asked, name)) != getattr(_DEFAULT, name)
     }
+    if asked.fields is not None:
+        del options["schema"]
     options["tenant"] = batch.tenant
     if batch.handler.startswith(MODEL):
         options["reuse"] = True
@@ -127,6 +131,8 @@ def _full_run(batch: BatchView, asked: BatchDefinition, meta: _UploadMeta) -> di
         options["then_prompt"] = [asked.then_prompts.get(name) for name in stages if name.startswith(MODEL)]
     given = msgspec.to_builtins(meta.reading) | {"limit": meta.limit, "expect": meta.expect and meta.expect.column}
     form: dict[str, str | list[str]] = {name: str(value) for name, value in given.items() if value is not None}
+    if meta.expect is not None and meta.expect.others:
+        form["expect"] = [expected.column for expected in (meta.expect, *meta.expect.others)]
     if meta.map:
         form["map"] = [f"{argument}={column}" for argument, column in meta.map.items()]
     return form | {"handler": batch.handler, "options": msgspec.json.encode(options).decode()}

@@ -57,7 +57,16 @@ UPLOAD_FORM: Final[dict[str, Any]] = {
         "id": {"type": "string", "description": "The column that identifies each row; `input_id` in the results."},
         "limit": {"type": "integer", "minimum": 1, "description": "Use only so many rows from the start."},
         "sample": {"type": "integer", "minimum": 1, "description": "Use so many random rows, as `batch run` does."},
-        "expect": {"type": "string", "description": "The column of right answers, by which the results are graded."},
+        "fields": {
+            "type": "array",
+            "items": {"type": "string"},
+            "description": "For a model: `NAME [TYPE][: DESCRIPTION]`, once for each field to extract.",
+        },
+        "expect": {
+            "type": "array",
+            "items": {"type": "string"},
+            "description": "A column of right answers, by which the results are graded. Repeat it for several fields.",
+        },
         "attach": {
             "type": "array",
             "items": {"type": "string"},
@@ -84,6 +93,7 @@ class BatchOptions(_Options, kw_only=True):
     `max_cost` and `token_budget` pause it once it has used that much.
 
     For a model, `prompt` is a template that each row fills in, and `system`, `schema` and `params` apply to all rows.
+    `fields` takes the place of `schema`, and is a list of texts of the form `NAME [TYPE][: DESCRIPTION]`.
     `labels` is a list, or an object with a description for each label. Each result is then exactly one of them,
     or with `multi_label` a list of any number of them.
     `then_prompt` has a template for each model in `then`, which also sees the previous `{result}`. `id_column` names
@@ -143,7 +153,7 @@ async def upload_batch(call: Call) -> AcceptedBatch:
     async with uploaded(call) as (form, given, options, rows):
         call.guard.expect_upload(rows.count, 0)
         ids = await in_thread(call, rows.ids) if rows.id_column else []
-        digest = partial(_digest, form.handler, rows, ids, identity_of(given.given()) + (form.expect or ""))
+        digest = partial(_digest, form.handler, rows, ids, identity_of(given.given()) + "\0".join(form.expect))
         if ids:
             await call.gateway.input_ids.delete_pruned()
         blobs = rows.blobs()
@@ -202,7 +212,7 @@ async def upload_form(call: Call, schema: Mapping[str, Any]) -> AsyncIterator[tu
             then=tuple(stage if isinstance(stage, str) else stage.handler for stage in given.then or ()),
             limit=_count(form, "limit"),
             sample=_count(form, "sample"),
-            expect=_text(form, "expect") or None,
+            expect=tuple(filter(None, _texts(form, "expect"))),
             attach=attach,
             attachments=None if archive is None else archive.file,
             others=tuple(files[1:]),
@@ -236,6 +246,9 @@ def _with_form(options: dict[str, Any], form: FormData) -> dict[str, Any]:
     for field, name in _IN_FORM.items():
         if (text := _prose(form, field)) is not None and options.setdefault(name, text) != text:
             raise InvalidInput(field, f"`options` has another {name}; give only one of the two", code="conflict")
+    fields = [text for text in _texts(form, "fields") if text.strip()]
+    if fields and options.setdefault("fields", fields) != fields:
+        raise InvalidInput("fields", "`options` has other fields; give only one of the two", code="conflict")
     return options
 
 

@@ -1,0 +1,43 @@
+"""Plan the columns of a batch's results from their schema."""
+
+from collections.abc import Callable
+
+from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.results.kept_columns import KeptColumns
+from wsaios.batches.results.verbatim import NOT_IN_SOURCE
+from wsaios.batches.trial.report import flags_of
+from wsaios.batches.trial.trial import Trial
+from wsaios.definitions.fields import listed_fields
+from wsaios.definitions.json_schema import schema_fields
+from wsaios.definitions.schema_types import type_of
+from wsaios.inference.serving.registry import Models
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.message import option
+from wsaios.tables.output.layout import ResultLayout
+from wsaios.tables.output.nested import list_to_explode
+
+
+def plan_layout(request: BatchRequest, schema: object, kept: KeptColumns | None, trial: Trial | None) -> ResultLayout:
+    """Return the columns of results with this schema. Raises `InvalidInput` if they have no list to explode."""
+    fields = schema_fields(schema)
+    answer = None if schema is None else type_of(schema, from_fields=request.results_have_fields)
+    return ResultLayout.of(
+        inputs=() if kept is None else kept.names,
+        fields=fields,
+        keep_failed=request.keep_failed,
+        names_model=bool(request.cheap_handlers),
+        graded=request.grades,
+        answer=answer,
+        originals=None if kept is None else kept.originals,
+        flags=(*flags_of(trial), *([NOT_IN_SOURCE] if request.verbatim else [])),
+        explode=None if request.explode is None else list_to_explode(request.explode, answer, fields),
+    )
+
+
+def warn_of_listed_fields(request: BatchRequest, models: Models, warn: Callable[[str], None]) -> None:
+    """Warn if the batch, or one of its models, has an object of field names in place of a JSON Schema."""
+    schemas = (request.schema, *(model.config.schema for model in models.served.values()))
+    for names in dict.fromkeys(filter(None, map(listed_fields, schemas))):
+        problem = f"the schema is no JSON Schema, so it is read as the fields {listed(names)}"
+        effect = "an answer must have them, but their types are not checked"
+        warn(f"warning: {problem}; {effect}; for that, use " + option("fields") + ", which asks every row again")

@@ -1,0 +1,150 @@
+"""Apply a pydantic class to finished answers: check their types, fill in defaults, and on request run its validators.
+
+This happens in the caller, after the answers are stored. A validator is code, so it cannot travel to a service, and a
+stricter class must not make anyone pay for an answer again.
+"""
+
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.definitions.json_schema import shortened
+from wsaios.kernel.task import Failure
+from wsaios.tables.output.table import answer_in, is_message
+
+_SHOWN_ERRORS: Final = 3
+_FUNCTIONS: Final = frozenset({"function-before", "function-after", "function-wrap", "function-plain"})
+_RECORDS: Final = frozenset({"model", "model-fields", "dataclass", "dataclass-args"})
+_NO_SCHEMAS: Final = frozenset({"default", "metadata", "serialization", "config", "expected", "members", "function"})
+"""The keys of a core schema whose values are not schemas, and may hold anything."""
+
+
+def is_pydantic_class(schema: object) -> bool:
+    """Return whether a schema is a model or a dataclass of pydantic 2."""
+    return isinstance(schema, type) and hasattr(schema, "__pydantic_core_schema__")
+
+
+class _StandIn:
+    """Takes the place of one of the user's classes, so that none of its code runs."""
+
+    __original__: Any
+
+
+class AnswerClass:
+    """A pydantic class for the answers of a batch. `validators` has the names of those in it and its parts."""
+
+    def __init__(self, kind: Any, *, validate: bool) -> None:
+        import pydantic  # noqa: PLC0415  # no dependency, but the class has loaded it
+        import pydantic_core  # noqa: PLC0415  # the same
+
+        self._core = pydantic_core
+        self.name = kind.__name__
+        self.validators: dict[str, None] = {}
+        adapter = pydantic.TypeAdapter(kind)
+        self._types = pydantic_core.SchemaValidator(self._without_validators(adapter.core_schema))
+        self._whole = adapter if validate else None
+
+    def apply(self, result: Any) -> tuple[Any, Failure | None]:
+        """Return a result with its defaults, or else the unchanged result and why the class rejects it."""
+        answer = answer_in(result)
+        # A strict class takes a date as text only from JSON.
+        encoded = msgspec.json.encode(answer)
+        try:
+            checked = (self._whole or self._types).validate_json(encoded)
+        except Exception as error:  # noqa: BLE001  # a validator may raise anything, and the other rows are paid for
+            return result, self._failure(error)
+        with suppress(self._core.ValidationError):  # only a validator could make a value fit its type
+            answer = self._with_defaults(answer, self._types.validate_json(encoded) if self._whole else checked)
+        return (result | {"content": answer} if is_message(result) else answer), None
+
+    def _failure(self, error: Exception) -> Failure:
+        if not isinstance(error, self._core.ValidationError):
+            return Failure(type(error).__name__, shortened(str(error)))
+        problems = [
+            f"{'.'.join(map(str, problem['loc'])) or self.name}: {problem['msg']}"
+            for problem in error.errors()[:_SHOWN_ERRORS]
+        ]
+        return Failure("ValidationError", shortened("; ".join(problems)))
+
+    def _without_validators(self, part: Any) -> Any:
+        """Return a copy of a core schema that checks only types and constraints, and note the validators it lacks."""
+        if isinstance(part, list | tuple):
+            return type(part)(map(self._without_validators, part))
+        if not isinstance(part, dict):
+            return part
+        kind = part.get("type")
+        if not isinstance(kind, str):  # fields or choices, by name
+            return {name: self._without_validators(inner) for name, inner in part.items()}
+        copy = {key: inner if key in _NO_SCHEMAS else self._without_validators(inner) for key, inner in part.items()}
+        if kind in {"model", "dataclass"}:
+            return self._with_stand_in(copy)
+        if kind in _FUNCTIONS and (name := _own_name(part["function"]["function"])):
+            self.validators[name] = None
+            inner = copy.get("schema", {})
+            # A function that sees a field's value first may convert it, so nothing is known of the value's type.
+            keeps_type = kind == "function-after" or inner.get("type") in _RECORDS
+            return (inner if keeps_type else {"type": "any"}) | ({"ref": part["ref"]} if "ref" in part else {})
+        return copy
+
+    def _with_stand_in(self, record: dict[str, Any]) -> dict[str, Any]:
+        original = record["cls"]
+        for hook in ("model_post_init", "__post_init__") if record.get("post_init") else ():
+            if name := _own_name(getattr(original, hook, None)):
+                self.validators[name] = None
+        without_code = {key: inner for key, inner in record.items() if key not in {"post_init", "custom_init", "slots"}}
+        return without_code | {"cls": type(original.__name__, (_StandIn,), {"__original__": original})}
+
+    def _with_defaults(self, value: Any, checked: Any) -> Any:
+        """Return a part of an answer with the fields that only its `checked` form has. The model's values stay."""
+        if isinstance(checked, _StandIn):
+            if getattr(checked.__original__, "__pydantic_root_model__", False):
+                return self._with_defaults(value, vars(checked)["root"])
+            checked = _by_key(checked, value)
+        if isinstance(value, list) and isinstance(checked, list | tuple) and len(value) == len(checked):
+            return list(map(self._with_defaults, value, checked))
+        if not (isinstance(value, dict) and isinstance(checked, dict)):
+            return value
+        kept = {key: self._with_defaults(inner, checked.get(key)) for key, inner in value.items()}
+        return kept | {key: self._as_json(inner) for key, inner in checked.items() if _is_added(key, value, checked)}
+
+    def _as_json(self, default: object) -> Any:
+        def unknown(value: object) -> object:
+            return _by_key(value, {}) if isinstance(value, _StandIn) else str(value)
+
+        return self._core.to_jsonable_python(default, inf_nan_mode="null", bytes_mode="base64", fallback=unknown)
+
+
+def _is_added(key: object, value: dict[str, Any], checked: dict[Any, Any]) -> bool:
+    """Return whether a key of a checked object is a default, and not another spelling of one that the answer has."""
+    return (
+        isinstance(key, str) and key not in value and (isinstance(checked, _Fields) or value.keys() <= checked.keys())
+    )
+
+
+class _Fields(dict[str, Any]):
+    """The fields of a record, by their keys in an answer."""
+
+
+def _by_key(record: _StandIn, answer: object) -> _Fields:
+    """Return a record's values under the names or aliases that the answer uses, or else those of the JSON Schema."""
+    declared = getattr(record.__original__, "__pydantic_fields__", {})
+    fields = _Fields()
+    for name, value in vars(record).items():
+        if name.startswith("__"):
+            continue
+        alias = getattr(declared.get(name), "validation_alias", None)
+        keys = [key for key in (*getattr(alias, "choices", [alias]), name) if isinstance(key, str)]
+        fields[next((key for key in keys if isinstance(answer, dict) and key in answer), keys[0])] = value
+    return fields
+
+
+def _own_name(function: Any) -> str | None:
+    """Return the name of a function, unless pydantic has it for one of its own types."""
+    while isinstance(function, partial):
+        function = function.func
+    module = getattr(function, "__module__", None) or ""
+    if function is None or module.partition(".")[0] in {"pydantic", "pydantic_core", "pydantic_extra_types"}:
+        return None
+    return str(getattr(function, "__name__", type(function).__name__))

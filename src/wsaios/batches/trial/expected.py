@@ -1,0 +1,103 @@
+"""Read and check one column of right answers, before anything runs."""
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from wsaios.batches.trial.grading import Grader
+from wsaios.batches.trial.values import amount_of, as_text, dates_of, day_first_in, means_absent
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.kernel.message import option
+from wsaios.kernel.views import amount
+from wsaios.tables.formats.header import folded, wanted_names
+from wsaios.tables.formats.mapping import missing_column
+from wsaios.tables.formats.rows import Row
+
+Note = Callable[[str], None]
+_LISTED_VALUES: Final = 5
+
+
+class Expected(NamedTuple):
+    """One column of right answers, by row number. Rows without one are left out."""
+
+    grader: Grader
+    answers: dict[int, object]
+
+
+def name_in(names: Collection[str], column: str) -> str:
+    """Return a row's name for a column, which may differ in letter case or spaces."""
+    return column if column in names else next(iter(wanted_names(names, [column])), column)
+
+
+def check_unused(column: str, used: Iterable[str]) -> None:
+    """Raise `InvalidInput` if the column of expected answers is among those that are sent."""
+    if folded(column) in map(folded, used):
+        reason = f"the prompt or the handler also gets the column {column!r}, so it would see the right answer"
+        raise InvalidInput(option("expect"), reason + "; remove it there, or name another column", code="conflict")
+
+
+def read_expected(rows: Iterable[Row], column: str, grader: Grader, source: str, note: Note) -> tuple[int, Expected]:
+    """Return the number of rows, and the answers in a column. Their grader knows how the column writes its dates.
+
+    Raises:
+        InputError: no row has the column, or none has an answer in it that could be given.
+    """
+    first = None
+    count = 0
+    has_column = False
+    answers = dict[int, object]()
+    for row in rows:
+        first = first or row
+        count = row.number
+        name = name_in(row.values, column)
+        has_column |= name in row.values
+        if (value := grader.expected(row.values.get(name))) is not None:
+            answers[row.number] = value
+    if first is None:
+        return 0, Expected(grader, {})
+    if not has_column:
+        raise missing_column(first, column, source, "; " + option("expect") + " names the column of right answers")
+    if not answers:
+        raise InputError(source, "", f"the column {column!r} is empty; give the right answer for at least some rows")
+    cells = list(answers.values())
+    if grader.labels:
+        _check_labels(cells, column, grader, source, note)
+    elif grader.declared.kind == "date":
+        grader = replace(grader, day_first=day_first_in(cells))
+        _check_dates([cell for cell in cells if not means_absent(cell)], column, grader, note)
+    elif grader.declared.kind in {"number", "integer"}:
+        present = (cell for cell in cells if not means_absent(cell))
+        unreadable = [cell for cell in present if amount_of(cell, decimal_comma=grader.decimal_comma) is None]
+        _note_unusable(unreadable, column, "a number", note)
+    return count, Expected(grader, answers)
+
+
+def _check_labels(cells: list[object], column: str, grader: Grader, source: str, note: Note) -> None:
+    # Only a field of an object can be null.
+    allowed = {*grader.labels, *([grader.absent_label] if grader.path else [])}
+    spelled = list(map(grader.items, cells))
+    unknown = [labels[-1] for labels in spelled if not allowed.issuperset(labels)]
+    if len(unknown) == len(spelled) and all(map(allowed.isdisjoint, spelled)):
+        raise InputError(source, "", f"the column {column!r} has none of the labels, but values {such_as(unknown)}")
+    _note_unusable(unknown, column, "a label", note)
+
+
+def _check_dates(cells: list[object], column: str, grader: Grader, note: Note) -> None:
+    readings = [(cell, dates_of(cell, day_first=grader.day_first)) for cell in cells]
+    _note_unusable([cell for cell, dates in readings if not dates], column, "a date", note)
+    if unclear := [cell for cell, dates in readings if len({day.month for day in dates}) > 1]:
+        problem = f"{column!r} has a date that may have the day or the month first, {such_as(unclear)}"
+        note(f"in {amount(len(unclear), 'row')}, {problem}; both readings count as right, so write it as 2030-01-31")
+
+
+def _note_unusable(cells: Sequence[object], column: str, wanted: str, note: Note) -> None:
+    if cells:
+        problem = f"{column!r} has a value that is not {wanted}, {such_as(cells)}"
+        note(f"in {amount(len(cells), 'row')}, {problem}; any answer there counts as wrong")
+
+
+def such_as(values: Iterable[object]) -> str:
+    """Return the first few values as examples for a message."""
+    return f"such as {listed(list(dict.fromkeys(map(as_text, values)))[:_LISTED_VALUES])}"

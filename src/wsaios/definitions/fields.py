@@ -1,0 +1,130 @@
+"""The short ways to name an answer's fields: the option `fields`, and an object of names given in place of a schema."""
+
+import re
+from collections.abc import Mapping
+from difflib import get_close_matches
+from typing import Any, Final, NamedTuple
+
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.errors import InvalidInput
+
+_TYPES: Final[dict[str, dict[str, Any]]] = {
+    "text": {"type": "string"},
+    "number": {"type": "number"},
+    "integer": {"type": "integer"},
+    "boolean": {"type": "boolean"},
+    "date": {"type": "string", "format": "date"},
+    "list": {"type": "array", "items": {"type": "string"}},
+}
+_OTHER_TYPE_NAMES: Final = {
+    "string": "text",
+    "str": "text",
+    "float": "number",
+    "decimal": "number",
+    "int": "integer",
+    "bool": "boolean",
+    "array": "list",
+}
+_FORM: Final = "NAME [TYPE][: DESCRIPTION]"
+_COLON: Final = re.compile("[:\uff1a]")
+_NOT_IN_NAME: Final = re.compile(r"[,;=\uff0c\uff1b\x00-\x1f\x7f]")
+_CONSTRAINTS: Final = frozenset(
+    {"type", "enum", "const", "allOf", "anyOf", "oneOf", "not", "if", "$ref", "$dynamicRef", "$recursiveRef"}
+    | {"properties", "patternProperties", "additionalProperties", "unevaluatedProperties", "propertyNames", "required"}
+    | {"minProperties", "maxProperties", "dependencies", "dependentRequired", "dependentSchemas"}
+    | {"items", "prefixItems", "unevaluatedItems", "contains", "minItems", "maxItems", "uniqueItems"}
+    | {"minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf", "minLength", "maxLength", "pattern"}
+)
+_OTHER_KEYWORDS: Final = frozenset(
+    {"title", "description", "default", "example", "examples", "deprecated", "readOnly", "writeOnly", "nullable"}
+    | {"format", "contentEncoding", "contentMediaType", "contentSchema", "definitions"}
+    | {"then", "else", "additionalItems", "minContains", "maxContains"}
+)
+"""The keywords that demand nothing by themselves."""
+
+
+class _Field(NamedTuple):
+    name: str
+    type: str
+    description: str
+
+    def __str__(self) -> str:
+        head = self.name if self.type == "text" else f"{self.name} {self.type}"
+        return f"{head}: {self.description}" if self.description else head
+
+
+def check_fields(option: str, value: object) -> list[str]:
+    """Return each field as ``NAME [TYPE][: DESCRIPTION]`` in its standard spelling.
+
+    Raises:
+        InvalidInput: a field has another form, an unknown type, or the name of an earlier one.
+    """
+    declarations = [value] if isinstance(value, str) else value
+    if not isinstance(declarations, list | tuple) or not declarations:
+        raise InvalidInput(option, f"must be a list of texts of the form {_FORM}, not {value!r:.80}")
+    fields: dict[str, _Field] = {}
+    for declaration in declarations:
+        field = _parse(option, declaration)
+        if field.name.casefold() in fields:
+            raise InvalidInput(option, f"the field {field.name!r:.80} is given twice")
+        fields[field.name.casefold()] = field
+    return list(map(str, fields.values()))
+
+
+def schema_of_fields(declarations: list[str]) -> dict[str, Any]:
+    """Return the schema for what `check_fields` has returned. Every field is required, and may be null.
+
+    The schema is part of each request, so any change to it, even of its order, makes users pay again.
+    """
+    properties = {}
+    for declaration in declarations:
+        field = _parse("fields", declaration)
+        part = _TYPES[field.type] | {"type": [_TYPES[field.type]["type"], "null"]}
+        properties[field.name] = part | {"description": field.description} if field.description else part
+    return {"type": "object", "properties": properties, "required": list(properties), "additionalProperties": False}
+
+
+def _parse(option: str, declaration: object) -> _Field:
+    if isinstance(declaration, Mapping) and len(declaration) == 1:
+        # YAML reads `- total number: with tax` as a mapping.
+        ((head, description),) = declaration.items()
+        declaration = f"{head}: {'' if description is None else description}"
+    if not isinstance(declaration, str) or storable(declaration) != declaration:
+        raise InvalidInput(option, f"each field must be valid text of the form {_FORM}, not {declaration!r:.80}")
+    head, *rest = _COLON.split(declaration, maxsplit=1)
+    name, *type_words = head.split() or [""]
+    if not name or _NOT_IN_NAME.search(name + "".join(type_words)):
+        raise InvalidInput(option, f"{declaration!r:.80} is not of the form {_FORM}; give each field separately")
+    type_name = " ".join(type_words).lower() or "text"
+    if type_name not in _TYPES:
+        raise InvalidInput(option, f"the field {name!r:.80} has " + _unknown_type(type_name))
+    return _Field(name, type_name, " ".join("".join(rest).split()))
+
+
+def _unknown_type(type_name: str) -> str:
+    close = _OTHER_TYPE_NAMES.get(type_name) or next(iter(get_close_matches(type_name, _TYPES, 1, 0.75)), None)
+    hint = f"did you mean {close}?" if close else "a name has no spaces, and a description follows a colon"
+    return f"the unknown type {type_name!r:.80}; the types are {', '.join(_TYPES)}; {hint}"
+
+
+def listed_fields(schema: object) -> tuple[str, ...]:
+    """Return the keys of an object such as ``{"vendor": "string"}``, which as a JSON Schema would accept anything.
+
+    Return none for any other schema. A keyword such as ``title`` is a field only if its value names a type.
+    """
+    if not isinstance(schema, dict) or not _CONSTRAINTS.isdisjoint(schema):
+        return ()
+    unknown = {key for key in schema if key not in _OTHER_KEYWORDS and not key.startswith(("$", "x-"))}
+    if not unknown:
+        return ()
+    return tuple(key for key, value in schema.items() if key in unknown or (key in _OTHER_KEYWORDS and _is_type(value)))
+
+
+def _is_type(value: object) -> bool:
+    return isinstance(value, str) and (value.lower() in _TYPES or value.lower() in _OTHER_TYPE_NAMES)
+
+
+def missing_fields(answer: object, names: tuple[str, ...]) -> list[str]:
+    """Return those of a schema's `listed_fields` that an answer lacks. It may be one object or a list of them."""
+    records = answer if isinstance(answer, list) and answer else [answer]
+    return [name for name in names if not all(isinstance(record, dict) and name in record for record in records)]

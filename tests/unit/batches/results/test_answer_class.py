@@ -1,0 +1,86 @@
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+from typing import Annotated
+
+import pydantic
+import pytest
+from pydantic import BaseModel, Field
+
+from wsaios.batches.results.answer_class import AnswerClass
+
+
+class Item(BaseModel):
+    price: Decimal
+    unit: str = Field("piece", alias="Unit")
+
+    @pydantic.field_validator("price")
+    @classmethod
+    def is_known(cls, price):
+        return {Decimal(5): price}[price]
+
+
+@pydantic.dataclasses.dataclass
+class Address:
+    city: str
+    country: str = "NO"
+
+
+def without_sign(text):
+    return text.lstrip("$")
+
+
+class Bill(BaseModel):
+    model_config = pydantic.ConfigDict(strict=True)
+    items: list[Item]
+    day: date | None = None
+    type: str = "bill"
+    default: list[str] = Field(default_factory=list)
+    address: Address | None = None
+    fee: Annotated[Decimal, pydantic.BeforeValidator(without_sign), Field(strict=False)] = Decimal("1.50")
+    file: Path | None = None
+    earlier: "Bill | None" = None
+
+    @pydantic.model_validator(mode="after")
+    def has_items(self):
+        if not self.items:
+            raise ValueError("there are no items")
+        return self
+
+
+DEFAULTS = {"day": None, "type": "bill", "default": [], "address": None, "fee": "1.50", "file": None, "earlier": None}
+
+
+@pytest.mark.parametrize("validate", [False, True])
+def test_defaults_are_added_and_the_values_of_the_model_stay(validate):
+    inner = {"items": [{"price": "5.0", "Unit": "kg"}]}
+    answer = {"items": [{"price": 5}], "day": "2026-03-01", "address": {"city": "Oslo"}, "fee": "$2", "earlier": inner}
+    completed = {
+        "items": [{"price": 5, "Unit": "piece"}],
+        "address": {"city": "Oslo", "country": "NO"},
+        "earlier": DEFAULTS | inner,
+    }
+    assert AnswerClass(Bill, validate=validate).apply(answer) == (DEFAULTS | answer | completed, None)
+
+
+def test_a_value_of_another_type_is_rejected_even_without_validators():
+    answer = {"items": [{"price": "see below"}]}
+    result, failure = AnswerClass(Bill, validate=False).apply(answer)
+    assert result == answer
+    assert str(failure) == "ValidationError: items.0.price: Input should be a valid decimal"
+
+
+@pytest.mark.parametrize("items, message", [([], "there are no items"), ([{"price": 6}], "KeyError")])
+def test_validators_run_only_on_request(items, message):
+    assert AnswerClass(Bill, validate=False).apply({"items": items})[1] is None
+    assert message in str(AnswerClass(Bill, validate=True).apply({"items": items})[1])
+
+
+def test_only_the_validators_of_the_user_are_named():
+    assert set(AnswerClass(Bill, validate=False).validators) == {"is_known", "without_sign", "has_items"}
+
+
+def test_a_root_model_and_an_answer_with_logprobs_get_defaults_too():
+    result = {"role": "assistant", "content": {"a": [{"price": 5}]}, "logprobs": {}}
+    completed, _ = AnswerClass(pydantic.RootModel[dict[str, list[Item]]], validate=False).apply(result)
+    assert completed == result | {"content": {"a": [{"price": 5, "Unit": "piece"}]}}
