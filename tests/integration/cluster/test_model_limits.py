@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.acceptance.model_service import chat, model_service
+from tests.acceptance.model_service import chat, error, model_service
 from tests.integration.cluster.helpers import joined, until
 from tests.integration.cluster.test_lanes import wsaios_command
 from wsaios.sdk.embedded.scheduler import view_of
@@ -49,3 +49,17 @@ async def test_the_scheduler_prices_and_limits_a_model_on_a_worker(cluster, serv
     command = "batch run rows.csv --model chat --out out.jsonl --price 10000,0 --max-cost 0.3"
     done = await asyncio.to_thread(wsaios_command, cluster, *command.split(), "--ledger", cluster.ledger)
     assert (done.returncode, len(service.requests)) == (75, 5), done.stderr
+
+
+async def test_a_probe_reaches_a_model_on_a_worker_and_the_cost_that_it_states_counts(cluster, service):
+    answer = chat("fine")
+    answer.body["usage"] = answer.body["usage"] | {"cost": 0.5}
+    service.script = lambda request: answer if "good" in str(request.body) else error(400, "This row is bad.")
+    cluster.configure(f'handlers = ["model/chat"]\n[models.chat]\nbase_url = "{service.url}"\nrunning = 4\n')
+    cluster.worker("--handler", "model/chat", "--slots", 4, env=service.environment)
+    async with cluster.scheduler() as scheduler:
+        await joined(scheduler)
+        batch = await scheduler.submit_many("model/chat", [{"prompt": "good"}, *[{"prompt": "bad"}] * 80])
+        assert (await batch.wait()).ended == {"succeeded": 1, "failed": 80}
+        (usage,) = await scheduler.usage(batch=batch.id)
+    assert (len(service.requests), usage.cost_usd) == (82, 1.0)
