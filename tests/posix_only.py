@@ -46,6 +46,8 @@ _BY_REASON = {
         "unit/config/test_ray_lane.py",
         "acceptance/shutdown/test_orphans.py",
         "acceptance/shutdown/test_processes.py",
+        "acceptance/chaos/test_copies.py",
+        "integration/copies/",
         "integration/cluster/test_existing_tasks.py",
         "integration/cluster/test_faults.py",
         "integration/cluster/test_rabbitmq.py",

@@ -11,7 +11,7 @@ from psycopg_pool import AsyncConnectionPool
 from benchmarks.peers.postgres_durability import durability
 from benchmarks.peers.protocol import CONFIG, describe, drive_async
 
-CHUNK = 1_000
+CHUNK = CONFIG.get("chunk", 1_000)
 POLL_S = 0.05
 OPEN = """\
 SELECT EXISTS (SELECT FROM procrastinate_jobs WHERE id >= %(first)s AND status IN ('todo', 'doing')) AS left"""
@@ -60,7 +60,7 @@ async def defer(n: int) -> list[int]:
 
 
 async def defer_many(n: int) -> list[int]:
-    """Defer 1,000 jobs per call."""
+    """Defer `CHUNK` jobs per call."""
     jobs: list[int] = []
     for first in range(0, n, CHUNK):
         jobs += await noop.batch_defer_async(*({"i": i} for i in range(first, min(n, first + CHUNK))))

@@ -4,6 +4,7 @@ import asyncio
 import json
 import subprocess
 import sys
+import threading
 
 import pytest
 
@@ -157,3 +158,35 @@ async def test_the_server_offers_workers_handlers_and_lists_and_drains_workers(c
         assert wsaios_command(cluster, "worker", "drain", worker.id, "--ledger", cluster.ledger).returncode == 0
         assert await asyncio.to_thread(worker.process.wait, 60) == 0, worker.output
         await until(lambda: not http.get("/workers").json()["items"])
+
+
+@pytest.mark.parametrize("in_file", [True, False])
+async def test_a_local_lane_that_replaces_a_remote_one_runs_both_kinds_of_function(tmp_path, in_file):
+    async def coroutine():
+        return threading.get_ident()
+
+    config = tmp_path / "wsaios.toml"
+    config.write_text("[lanes.remote]\nslots = 2\n" if in_file else "")
+    scheduler = wsaios.Scheduler(str(tmp_path / "work.db"), config=config, lanes=None if in_file else {"remote": 2})
+    scheduler.add_handler("coroutine", coroutine, lane="remote")
+    scheduler.add_handler("plain", lambda: threading.get_ident(), lane="remote")  # noqa: PLW0108
+    scheduler.add_handler("moved", lambda: "moved")
+    async with scheduler:
+        assert await (await scheduler.submit("coroutine")).result() == threading.get_ident()
+        assert await (await scheduler.submit("plain")).result() != threading.get_ident()
+        assert await (await scheduler.submit("moved", lane="remote")).result() == "moved"
+
+
+async def test_a_worker_names_the_handlers_and_triggers_that_it_waits_for_in_vain(cluster, capsys):
+    with (cluster.away / "jobs.py").open("a") as source:
+        source.write("\napp.cron('@daily', 'double', name='nightly')\napp.cron('@daily', 'double', name='known')\n")
+    worker = cluster.worker()
+    scheduler = cluster.scheduler()
+    scheduler.add_handler("double", lambda number=0: number)
+    scheduler.cron("@daily", "double", name="known")
+    async with scheduler:
+        await until(lambda: "triggers='nightly'" in worker.output)
+    assert "this worker gets no tasks of some handlers handlers='double'" in worker.output
+    assert "wsaios work --app jobs:app" in worker.output
+    # It does get the tasks of its other handlers.
+    assert "a worker gets no tasks" not in capsys.readouterr().err

@@ -1,0 +1,64 @@
+"""A folder with an application, its copies and a client."""
+
+import shutil
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+import wsaios
+from tests.servers.wsaios_copy import TIMEOUT_S, CopyProcess
+
+APP = "copied_app:scheduler"
+
+
+class Site(ExitStack):
+    def __init__(self, folder, url):
+        super().__init__()
+        self.folder = folder
+        self.url = url
+        shutil.copy(Path(__file__).with_name("copied_app.py"), folder)
+        self.client = self.enter_context(wsaios.Client(url))
+
+    def start(self, *arguments, env=None):
+        return self.enter_context(CopyProcess(self.folder, self.url, *arguments, env=env))
+
+    def copy(self, *arguments, env=None):
+        """Start a copy, and wait until it leads or stands by."""
+        return self.start("work", "--app", APP, *arguments, env=env).wait_for("working on")
+
+    def workers(self, count):
+        """Wait until this many workers have joined in all their lanes, and return them."""
+
+        def joined():
+            workers = [worker for worker in self.client.workers().items if worker.lane.count(",") == 3]
+            return workers if len(workers) == count else None
+
+        return until(joined)
+
+    def calls(self, prefix):
+        """Return the name and the copy of each call so far."""
+        path = self.folder / "calls"
+        lines = map(str.split, path.read_text().splitlines() if path.exists() else ())
+        return [(name, int(copy)) for name, copy in lines if name.startswith(prefix)]
+
+    def hold(self, handler, gate, count, *, started=None, **options):
+        """Submit tasks that wait for the file `gate`, and wait until they run."""
+        tasks = [self.client.submit(handler, {"name": f"{gate}-{number}"}, **options) for number in range(count)]
+        until(lambda: len(self.calls(gate)) >= (started or count))
+        return tasks
+
+    def release(self, gate, tasks=()):
+        (self.folder / gate).touch()
+        return [task.result(timeout_s=TIMEOUT_S) for task in tasks]
+
+    def run(self, handler, arguments=None):
+        return self.client.submit(handler, arguments).result(timeout_s=TIMEOUT_S)
+
+
+def until(check):
+    """Poll until `check` returns something true, and return that."""
+    until_s = time.monotonic() + TIMEOUT_S
+    while not (outcome := check()):
+        assert time.monotonic() < until_s
+        time.sleep(0.03)
+    return outcome
