@@ -9,7 +9,7 @@ from benchmarks.peers.protocol import CONFIG, describe, drive
 from wsaios import Client, Scheduler, errors
 
 WAIT_S = 120.0
-SPIN_STEPS = 400_000
+SPIN_STEPS = 300_000
 
 scheduler = Scheduler(CONFIG["url"])
 

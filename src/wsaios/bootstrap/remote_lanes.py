@@ -99,6 +99,7 @@ class RemoteLanes:
         for name in lanes:
             engine = self._add_engine(name, COPY_LANE, multiplexer.lane(name))
             engine.listen_s = LISTEN_S
+            engine.prefetches = True
             engine.on_supply = partial(self._shared_supplied, name)
             self._lanes[name] = self.shared.registration(name)
         self.engine.share({name: self._engines[name] for name in lanes}, self.shared.on_workers)

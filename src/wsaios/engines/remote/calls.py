@@ -136,7 +136,7 @@ class Calls:
     def apply(self, member: Member, report: Report) -> Report | None:
         """Account for a worker's report. Return what of it concerns attempts that this worker is known to hold."""
         if isinstance(report, Prefetch):
-            # A worker is never sent more calls than it has slots.
+            # It concerns one worker. The engine reports the sum over all of them, if its lane prefetches.
             return None
         if isinstance(report, WorkerLost):
             held = [ref for ref in report.held if (call := self.get(ref)) is not None and call.member is member]

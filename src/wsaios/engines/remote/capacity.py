@@ -21,6 +21,7 @@ class Capacity:
         resources: Millionths by unit. The label ``zone=eu`` is the unit ``zone=eu``, with one for each slot.
         limits: The most calls at a time, for the handlers that have such a limit.
         busy: The calls that hold a slot.
+        prefetch: By handler, how many short calls may wait on the worker beyond its slots.
         isolated: The `worker_deaths` of each isolated call that holds a slot.
     """
 
@@ -28,6 +29,7 @@ class Capacity:
         self.worker = worker
         self.load = Load()
         self.busy = 0
+        self.prefetch: dict[str, int] = {}
         self.isolated: list[int] = []
         self._used: Counter[str] = Counter()
         self._calls: Counter[str] = Counter()
@@ -57,7 +59,7 @@ class Capacity:
     def has_room(self, work: Work) -> bool:
         """Return whether a call that suits the worker can be sent to it now."""
         handler = work.handler
-        if self.busy >= self.slots:
+        if self.busy >= self.slots + self.prefetch.get(handler, 0):
             return False
         if self.isolated or work.worker_deaths >= ISOLATING_DEATHS:
             steps = max([work.worker_deaths, *self.isolated]) - ISOLATING_DEATHS + 1

@@ -2,7 +2,7 @@
 
 import asyncio
 import secrets
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Literal, NamedTuple
@@ -30,6 +30,7 @@ from wsaios.kernel.ports.engine import (
     Ended,
     Engine,
     OutcomeSink,
+    Prefetch,
     Receipt,
     Report,
     Resumed,
@@ -60,6 +61,7 @@ class RemoteEngine:
         dispatcher: Answers the requests of calls; set it before `start`.
         on_supply: Called whenever what the workers offer has changed.
         on_joined: Called with the id and registration of each worker that joins.
+        prefetches: Whether workers get short calls beyond their slots, as local lanes do.
         listen_s: How long a start listens for workers if attempts are recorded as running; see `Roster.open`.
     """
 
@@ -80,6 +82,8 @@ class RemoteEngine:
         self.on_supply: Callable[[Supply], None] = lambda _: None
         self.on_joined: Callable[[str, Registration], None] = lambda *_: None
         self.listen_s = 0.0
+        self.prefetches = False
+        self._prefetch: Counter[str] = Counter()
         self.dispatcher: CallDispatcher | None = None
         self._config = config
         self._now_us = now_us
@@ -114,6 +118,7 @@ class RemoteEngine:
         self._active = {}
         self._supply = Supply()
         self._models = None
+        self._prefetch = Counter()
         self._cancel_publishing()
         self._calls.clear()
         await self._roster.close()
@@ -238,12 +243,16 @@ class RemoteEngine:
             self._supply = supply
             self._offered.update(supply.handlers)
             self.on_supply(supply)
+        self._report(self._prefetch_changes())
         self._place()
 
     def reported(self, member: Member, reports: Sequence[Report]) -> Awaitable[None]:
         """Pass on a worker's reports about the attempts that it holds for this owner."""
         assert self._sink is not None  # noqa: S101  # the roster is closed first
         current = [known for report in reports if (known := self._calls.apply(member, report)) is not None]
+        if self.prefetches and (allowances := [report for report in reports if type(report) is Prefetch]):
+            member.capacity.prefetch.update((allowance.handler, allowance.rows) for allowance in allowances)
+            current += self._prefetch_changes()
         durable = self._sink(current)
         self._place()
         return durable
@@ -280,6 +289,14 @@ class RemoteEngine:
         # The scheduler must learn of the missing slots first, or it would fill them again.
         self.changed()
         self._report(reports)
+
+    def _prefetch_changes(self) -> list[Prefetch]:
+        """Sum up the active workers' allowances, and return a report for each handler whose sum has changed."""
+        before = self._prefetch
+        self._prefetch = totals = Counter[str]()
+        for member in self._active.values() if self.prefetches else ():
+            totals.update(member.capacity.prefetch)
+        return [Prefetch(self.lane, name, totals[name]) for name in totals | before if totals[name] != before[name]]
 
     def _cancel_publishing(self) -> None:
         if self._publishing is not None:

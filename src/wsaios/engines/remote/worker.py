@@ -38,6 +38,7 @@ from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,
     Ended,
+    Prefetch,
     ProgressReport,
     Receipt,
     Report,
@@ -97,6 +98,8 @@ class Worker:
         self._missed = config.missed_heartbeats + 1
         self._state: WorkerState = "active"
         self._load = Load()
+        self._prefetch: dict[str, Prefetch] = {}
+        """The engine reports only changes of these allowances, but every new owner needs them."""
         self._commands: asyncio.Queue[Command] = asyncio.Queue()
         self._channel: Channel | None = None
         self._newest: Command | None = None
@@ -278,6 +281,7 @@ class Worker:
             # Attempts of different ledgers can have the same ids.
             await self._engine.start(self._report)
             self._link = Link()
+            self._prefetch = {}
         self._open_session(command)
         return True
 
@@ -300,7 +304,7 @@ class Worker:
         self._missed = 0
         joined = Joined(self._heartbeat(), calls)
         self._send(self._link.add(joined), joined)
-        self._report([*reports, *self._engine.released_slots()])
+        self._report([*reports, *self._engine.released_slots(), *self._prefetch.values()])
         if self._channel is not None:
             self._channel.new_session()
 
@@ -330,6 +334,7 @@ class Worker:
             self.drain()
 
     def _report(self, reports: Sequence[Report]) -> Awaitable[None]:
+        self._prefetch.update((report.handler, report) for report in reports if type(report) is Prefetch)
         if reports and self._state != "stopped":
             self._send(self._link.add(reports), reports)
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()

@@ -28,6 +28,7 @@ _NAMED: Final = 3
 _QUEUED_STATES: Final = frozenset({"", "fill", "limit", "key"})
 _SCOPES: Final = {
     "lane": attrgetter("lane"),
+    "leader": attrgetter("lane"),
     "handler": attrgetter("shard.handler"),
     "tenant": attrgetter("shard.tenant"),
     "key": attrgetter("shard.concurrency_key"),

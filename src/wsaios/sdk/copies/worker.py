@@ -9,7 +9,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.shared_lanes import COPY_LANE
 from wsaios.engines.invoke.owner import IN_WORKER
 from wsaios.engines.invoke.schema import arguments_schema
@@ -71,7 +70,6 @@ class CopyWorker:
         if traces is not None:
             traces.start()
             traces.share()
-        TUNING.enter()
         IN_WORKER.set()
         try:
             runs = [asyncio.create_task(worker.run()) for worker in self._workers]
