@@ -1,15 +1,18 @@
 """``--reload``: run this command in a child process, and restart it whenever a Python file changes."""
 
 import asyncio
+import subprocess
 import sys
 from collections.abc import Iterable
-from contextlib import suppress
 from importlib.machinery import PathFinder
 from pathlib import Path
+from typing import Final
 
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import MissingExtra
 from wsaios.sdk.embedded.signals import Signals
+
+_POLL_MS: Final = 200
 
 
 async def run_reloading(folder: Path, names: Iterable[str]) -> int:
@@ -28,54 +31,41 @@ async def run_reloading(folder: Path, names: Iterable[str]) -> int:
     signals = Signals(stop.set)
     signals.listen()
     command = [sys.executable, "-P", "-m", "wsaios", *(argument for argument in sys.argv[1:] if argument != "--reload")]
-    run = _Run(command, stop)
+    paths = [folder, *_sources_outside(folder, names)]
+    # It also yields empty sets. The first shows that the watch is in place, so no edit after the start is missed.
+    changes = watchfiles.awatch(
+        *paths, watch_filter=watchfiles.PythonFilter(), stop_event=stop, rust_timeout=_POLL_MS, yield_on_timeout=True
+    )
+    process: subprocess.Popen[bytes] | None = None
+    is_running = False
     try:
-        paths = [folder, *_sources_outside(folder, names)]
-        # The first, empty set of changes shows that the watch is in place, so that no edit after the start is missed.
-        changes = watchfiles.awatch(
-            *paths, watch_filter=watchfiles.PythonFilter(), stop_event=stop, rust_timeout=200, yield_on_timeout=True
-        )
         async for changed in changes:
             if changed:
                 print_stderr(f"{min(path for _, path in changed)} changed; restarting")
-                await run.stop()
-            if run.process is None and not stop.is_set():
-                await run.start()
+                await _stop(process)
+            if stop.is_set():
+                break
+            if changed or process is None:
+                process = subprocess.Popen(command)  # noqa: ASYNC220, S603  # not every event loop has subprocesses
+                is_running = True
+            elif is_running and process.poll() is not None:
+                is_running = False
+                if process.returncode == 0:
+                    stop.set()
+                else:
+                    print_stderr("waiting for a change before the next start")
     finally:
-        status = await run.stop()
+        status = await _stop(process)
         signals.close()
     return status
 
 
-class _Run:
-    """The child process. `finished` is set if it ends by itself without an error."""
-
-    def __init__(self, command: list[str], finished: asyncio.Event) -> None:
-        self._command = command
-        self._finished = finished
-        self.process: asyncio.subprocess.Process | None = None
-        self._watching: asyncio.Task[None] | None = None
-
-    async def start(self) -> None:
-        self.process = await asyncio.create_subprocess_exec(*self._command)
-        self._watching = asyncio.create_task(self._watch(self.process))
-
-    async def stop(self) -> int:
-        process = self.process
-        self.process = None
-        if process is None or self._watching is None:
-            return 0
-        self._watching.cancel()
-        with suppress(ProcessLookupError):
-            process.terminate()
-        # A process that is still starting dies by the signal.
-        return max(0, await process.wait())
-
-    async def _watch(self, process: asyncio.subprocess.Process) -> None:
-        if await process.wait() == 0:
-            self._finished.set()
-        elif not self._finished.is_set():
-            print_stderr("waiting for a change before the next start")
+async def _stop(process: subprocess.Popen[bytes] | None) -> int:
+    """Stop the child gracefully, and return its exit status. One that was still starting dies by the signal."""
+    if process is None:
+        return 0
+    process.terminate()
+    return max(0, await asyncio.to_thread(process.wait))
 
 
 def _sources_outside(folder: Path, names: Iterable[str]) -> list[Path]:

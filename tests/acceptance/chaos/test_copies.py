@@ -10,7 +10,7 @@ import pytest
 
 import wsaios
 from tests.servers.wsaios_copy import TIMEOUT_S, CopyProcess
-from wsaios.sdk.remote.owner_lookup import live_owner
+from wsaios.bootstrap.ledgers import live_owner
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 

@@ -72,6 +72,9 @@ class Copy:
 
         `on_drained` is called if the worker stops for good by itself, as after ``wsaios worker drain``.
         """
+        if not self._lanes and self._view.role() == "standby":
+            reason = "the application has no functions of its own, and models run only in the leader"
+            self._view.log.warning("this copy runs no task until it takes over", reason=reason)
         supervising = asyncio.create_task(self._supervise(on_drained))
         warning = IdleWarning(self._url, self._application.name, self._view, self._relay, self._lanes)
         checking = asyncio.create_task(warning.run())

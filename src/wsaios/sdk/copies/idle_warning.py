@@ -5,12 +5,12 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from wsaios.bootstrap.ledgers import live_owner
 from wsaios.config.lanes import SECRET_VARIABLE
 from wsaios.kernel.errors import WsaiosError
 from wsaios.ledger.ownership import Holder
 from wsaios.sdk.copies.relay import Relay
 from wsaios.sdk.embedded.view import SchedulerView
-from wsaios.sdk.remote.owner_lookup import live_owner
 
 COPY_OF: Final = "copy of "
 """A copy's name as the ledger's owner is this, followed by its application."""

@@ -70,6 +70,7 @@ class CopyWorker:
         if traces is not None:
             traces.start()
             traces.share()
+        # The interpreter is not tuned as for a scheduler: its short switch interval makes busy threads twice as slow.
         IN_WORKER.set()
         try:
             runs = [asyncio.create_task(worker.run()) for worker in self._workers]

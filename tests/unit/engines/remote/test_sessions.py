@@ -12,7 +12,7 @@ from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.engine import Ownership, RemoteEngine
 from wsaios.engines.remote.messages import Codec, Command, Notice, Offer, Registration, Run
 from wsaios.engines.remote.worker import Worker
-from wsaios.kernel.ports.engine import Attempt, Ended, Work, WorkerLost
+from wsaios.kernel.ports.engine import Attempt, Ended, Prefetch, Work, WorkerLost
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 
 
@@ -56,10 +56,11 @@ class Lane:
             raise
         return n
 
-    async def owner(self, ownership, *, commits=True, config=None, joins=True):
+    async def owner(self, ownership, *, commits=True, config=None, joins=True, prefetches=False):
         """Start an owner, which displaces the previous one as a listener. Its reports are in `reports`."""
         engine = RemoteEngine("lane", config or self.config, self)
         engine.ownership, engine.reports = ownership, []
+        engine.prefetches = prefetches
         self.owners.append(engine)
 
         def sink(reports):
@@ -216,3 +217,15 @@ async def test_all_that_was_lost_is_sent_again_in_one_message():
         lane.gate.set()
         assert await owner.drain(60)
         assert (numbers - {0}, ended(owner)) == ({1}, list(range(8)))
+
+
+async def test_each_owner_of_a_lane_that_prefetches_sends_calls_beyond_the_slots():
+    async with Lane() as lane:
+        await lane.owner(Ownership("ledger", 1))
+        lane.worker._report([Prefetch("default", "h", 2)])  # noqa: SLF001  # as a lane of threads would
+        owner = await lane.owner(Ownership("ledger", 2), prefetches=True)
+        await until(lambda: Prefetch("lane", "h", 2) in owner.reports)
+        await owner.submit(works(*range(12)))
+        assert owner.workers()[0].running == 10
+        owner.drain_worker("w")
+        assert Prefetch("lane", "h", 0) in owner.reports
