@@ -20,6 +20,7 @@ _LEADER: Final = ""
 _POLL_S: Final = 2.0
 """A NOTIFY can be missed while the connection is replaced, so the table is also read this often."""
 _RETRY_S: Final = 0.5
+_CONNECT_S: Final = 5.0
 _CLOSE_S: Final = 2.0
 _EXPIRY_S: Final = 30.0
 _STALE_AT_START_S: Final = 2.0
@@ -43,6 +44,7 @@ class _Mailbox:
         self._connection = SharedConnection(url, heard=self._due.set, channel=_channel(recipient))
         self._outgoing: deque[tuple[str, bytes]] = deque()
         self._task: asyncio.Task[None] | None = None
+        self._tried = asyncio.Event()
         self._closing = False
         self._failing = False
         self._answered_s = float("-inf")
@@ -57,6 +59,12 @@ class _Mailbox:
         """Connect, unless that has been done."""
         if self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._run(), name="wsaios-worker-messages")
+
+    async def first_attempt(self) -> None:
+        """Wait until the table has been read once, or that has failed or takes too long."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_CONNECT_S):
+                await self._tried.wait()
 
     def send(self, recipient: str, message: bytes) -> None:
         """Queue a message for the next statement."""
@@ -113,11 +121,13 @@ class _Mailbox:
         )
         self._answered_s = time.monotonic()
         self._failing = False
+        self._tried.set()
         for _, body in rows:
             self._deliver(body)
 
     def _failed(self, error: WsaiosError) -> None:
         self._outgoing.clear()
+        self._tried.set()
         # An owner of an earlier release has no such table. The copy then says that it gets no tasks, and why.
         if not self._failing and not isinstance(error.__cause__, asyncpg.UndefinedTableError):
             self._warn("cannot exchange messages with the other copies; retrying", reason=str(error))
@@ -138,9 +148,10 @@ class TableSchedulerTransport:
         return self._mailbox is not None and self._mailbox.connected
 
     async def open(self, deliver: Deliver) -> None:
-        """Start to deliver the workers' messages."""
+        """Start to deliver the workers' messages, beginning with the heartbeats of the last seconds."""
         self._mailbox = _Mailbox(self._url, _LEADER, deliver, self._warn)
         self._mailbox.start()
+        await self._mailbox.first_attempt()
 
     def send(self, worker: str, message: bytes) -> None:
         """Send a message to one worker."""
