@@ -1,6 +1,7 @@
 """Read a saved e-mail: its main headers, its body and the names of its attachments."""
 
 import codecs
+import re
 from collections.abc import Iterator
 from email import message_from_bytes, policy
 from email.message import MIMEPart
@@ -16,6 +17,8 @@ from wsaios.tables.formats.rows import Findings
 MAX_LINES: Final = 2_000_000
 """The parser keeps each line as an object. The largest allowed file has half as many if it is base64."""
 MAX_PARTS: Final = 10_000
+_BOUNDARY: Final = re.compile(rb'boundary\s*=\s*(?:"([^"\r\n]+)"|([^\s;]+))', re.IGNORECASE)
+_DASHED_LINE: Final = re.compile(rb"\n--(.*)")
 _HEADERS: Final = ("From", "To", "Cc", "Date", "Subject")
 _BODY_TYPES: Final = ("text/plain", "text/html")
 _SIGNATURE_TYPES: Final = ("pgp-signature", "pkcs7-signature")
@@ -29,7 +32,8 @@ def read_mail(data: bytes, name: str, encoding: str | None, findings: Findings) 
     """
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"\0" in data[:2]:
         data = decoded(data, name, None, findings).encode()
-    if data.count(b"\n") + data.count(b"\r") - data.count(b"\r\n") > MAX_LINES or data.count(b"\n--") > MAX_PARTS:
+    line_count = data.count(b"\n") + data.count(b"\r") - data.count(b"\r\n")
+    if line_count > MAX_LINES or _has_too_many_parts(data):
         raise InputError(name, "", f"the e-mail has more than {MAX_LINES:,} lines or {MAX_PARTS:,} parts; split it")
     message = message_from_bytes(data.removeprefix(codecs.BOM_UTF8).lstrip(), policy=policy.default)
     parts = list(_shown_parts(message))
@@ -42,6 +46,14 @@ def read_mail(data: bytes, name: str, encoding: str | None, findings: Findings) 
         lines.append(f"Attachments (not read): {', '.join(attachments)}")
     text = "\n\n".join(filter(None, ["\n".join(lines), *bodies]))
     return Document(text, unread=amount(len(attachments), "attachment") if attachments else "")
+
+
+def _has_too_many_parts(data: bytes) -> bool:
+    """Count the lines that start a part. Others start with two hyphens too, such as comments in SQL."""
+    if data.count(b"\n--") <= MAX_PARTS:
+        return False
+    boundaries = {(quoted or plain).rstrip() for quoted, plain in _BOUNDARY.findall(data)}
+    return sum(match[1].rstrip() in boundaries for match in _DASHED_LINE.finditer(data)) > MAX_PARTS
 
 
 def _values(message: MIMEPart, header: str, encoding: str | None, findings: Findings) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 import io
 import logging
+import re
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import groupby
@@ -15,8 +16,12 @@ from wsaios.tables.documents.pdf_forms import is_dynamic_form, typed_lines, unpl
 from wsaios.tables.documents.pdf_pages import is_garbled, is_scanned, x_objects
 
 MAX_PAGES: Final = 5000
-MAX_PAGE_BYTES: Final = 16 << 20
-"""The limit on a page's drawing commands, for which pypdf takes up to 80 times as much memory."""
+MAX_PAGE_MEMORY_BYTES: Final = 1_600_000_000
+"""The limit on what pypdf takes for a page's drawing commands: 15 to 70 times their size, and 18 times for a map."""
+_OPERAND_BYTES: Final = 80
+_WORD_BYTES: Final = 140
+_OPERAND: Final = re.compile(rb"(?<![^\s\[\])>])[-+.\d]|[/(<\[]")
+_WORD: Final = re.compile(rb"(?<![^\s/\])>])[A-Za-z]")
 
 
 def read_pdf(data: bytes, name: str) -> Document:
@@ -60,14 +65,23 @@ def _opened(data: bytes, name: str) -> PdfReader:
     # Unpacking is fast and extracting is slow, so all pages are measured first.
     total_bytes = 0
     for number, page in enumerate(reader.pages, 1):
+        streams = []
         for stream in _streams(page):
-            size_bytes = len(stream.get_data())
-            total_bytes += size_bytes
+            streams.append(commands := stream.get_data())
+            total_bytes += len(commands)
             check_size(total_bytes, name)
-            if size_bytes > MAX_PAGE_BYTES:
-                reason = f"page {number} has more than {MAX_PAGE_BYTES >> 20} MiB of drawing commands; leave it out"
-                raise InputError(name, "", reason)
+        if _takes_too_much_memory(b"\n".join(streams)):
+            raise InputError(name, "", f"page {number} has too many drawing commands to read; leave it out")
     return reader
+
+
+def _takes_too_much_memory(commands: bytes) -> bool:
+    """Estimate this from the operands and the words, which are operators and names. Few commands need no count."""
+    if len(commands) * _WORD_BYTES <= MAX_PAGE_MEMORY_BYTES:
+        return False
+    operands = sum(1 for _ in _OPERAND.finditer(commands))
+    words = sum(1 for _ in _WORD.finditer(commands))
+    return operands * _OPERAND_BYTES + words * _WORD_BYTES > MAX_PAGE_MEMORY_BYTES
 
 
 def _streams(page: Any) -> Iterator[Any]:

@@ -7,8 +7,10 @@ from wsaios.kernel.errors import InputError
 from wsaios.tables.documents.formatting import LOWERED, RAISED, with_formatting
 
 MAX_TAGS: Final = 1_000_000
-"""Beautiful Soup takes about 600 bytes for each tag. A limit on bytes would refuse pages with embedded pictures."""
-MAX_ATTRIBUTES: Final = 2_000_000
+"""Counts both start and end tags. A limit on bytes would refuse pages with embedded pictures."""
+MAX_MEMORY_BYTES: Final = 1_500_000_000
+_ELEMENT_BYTES: Final = 1200
+_ATTRIBUTE_BYTES: Final = 200
 _ATTRIBUTE: Final = re.compile(r"\s[\w:-]{1,40}=")
 _MARKERS: Final = {"sup": RAISED, "sub": LOWERED}
 _CODE_TAGS: Final = ("pre", "code", "kbd", "samp")
@@ -28,8 +30,10 @@ def html_text(markup: str, name: str) -> str:
     remedy = "split it, or save its table as CSV"
     if markup.count("<") > MAX_TAGS:
         raise InputError(name, "", f"the page has more than {MAX_TAGS:,} tags; {remedy}")
-    if markup.count("=") > MAX_ATTRIBUTES and sum(1 for _ in _ATTRIBUTE.finditer(markup)) > MAX_ATTRIBUTES:
-        raise InputError(name, "", f"the page has more than {MAX_ATTRIBUTES:,} attributes; {remedy}")
+    elements = markup.count("<") - markup.count("</")
+    most = (MAX_MEMORY_BYTES - elements * _ELEMENT_BYTES) // _ATTRIBUTE_BYTES
+    if markup.count("=") > most and sum(1 for _ in _ATTRIBUTE.finditer(markup)) > most:
+        raise InputError(name, "", f"the page has too many tags and attributes to read; {remedy}")
     import lxml  # noqa: F401, PLC0415 - without it, Beautiful Soup raises no import error
     from bs4 import BeautifulSoup  # noqa: PLC0415 - an extra
     from markdownify import MarkdownConverter  # noqa: PLC0415

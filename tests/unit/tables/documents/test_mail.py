@@ -58,3 +58,9 @@ def test_headers_and_body_are_decoded(data, text):
 def test_a_message_that_cannot_be_read_is_refused(data, reason):
     with pytest.raises(InputError, match=reason):
         read("a.eml", data)
+
+
+def test_only_lines_with_a_boundary_count_as_parts():
+    assert read("a.eml", ALTERNATIVES + b"--b\n\n" + b"-- comment\n" * 10_001).text.count("comment") == 10_001
+    with pytest.raises(InputError, match="10,000 parts"):
+        read("a.eml", ALTERNATIVES + b"--b\r\n\r\nOne\r\n" * 10_001)

@@ -63,6 +63,11 @@ def test_a_damaged_field_does_not_cost_the_text():
 
 
 def test_a_page_that_would_take_too_much_memory_is_refused(monkeypatch):
-    monkeypatch.setattr(pdf, "MAX_PAGE_BYTES", 100)
-    with pytest.raises(InputError, match="page 2 has more than"):
-        read("a.pdf", drawn_pdf(typed("One"), typed("x" * 100)))
+    monkeypatch.setattr(pdf, "MAX_PAGE_MEMORY_BYTES", 100_000)
+    with pytest.raises(InputError, match="page 2 has too many drawing commands"):
+        read("a.pdf", drawn_pdf(typed("One"), "q Q " * 1000))
+
+
+def test_a_page_is_limited_by_its_commands_and_not_by_their_bytes(monkeypatch):
+    monkeypatch.setattr(pdf, "MAX_PAGE_MEMORY_BYTES", 100_000)
+    assert read("a.pdf", drawn_pdf(typed("Map") + "123.456 234.567 l\n" * 250)).text == "Map"

@@ -4,6 +4,7 @@ import pytest
 
 from tests.unit.tables.documents.reading import read
 from wsaios.kernel.errors import InputError
+from wsaios.tables.documents import web_page
 
 
 @pytest.mark.parametrize(
@@ -20,7 +21,14 @@ def test_raised_and_struck_out_digits_are_not_joined_to_a_number(markup, text):
     assert read("a.html", markup).text == text
 
 
-@pytest.mark.parametrize("piece, reason", [("<p>a", "1,000,000 tags"), (" a=1 b=2", "2,000,000 attributes")])
-def test_a_page_that_would_take_too_much_memory_is_refused(piece, reason):
-    with pytest.raises(InputError, match=f"more than {reason}"):
-        read("a.html", "<p" + piece * 1_000_001)
+def test_a_page_with_over_a_million_tags_is_refused():
+    with pytest.raises(InputError, match="more than 1,000,000 tags"):
+        read("a.html", "<p>a" * 1_000_001)
+
+
+def test_the_attributes_that_a_page_may_have_depend_on_its_elements(monkeypatch):
+    monkeypatch.setattr(web_page, "MAX_MEMORY_BYTES", web_page.MAX_MEMORY_BYTES // 1000)
+    start = "<p class=a height=20 width=64 align=right style=b>1"
+    assert read("a.html", f"{start}</p>" * 500).text.count("1") == 500
+    with pytest.raises(InputError, match="too many tags and attributes"):
+        read("a.html", start * 1000)

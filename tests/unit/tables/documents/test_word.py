@@ -5,6 +5,7 @@ import pytest
 from tests.doubles.documents import word_file
 from tests.unit.tables.documents.reading import read
 from wsaios.kernel.errors import InputError
+from wsaios.tables.documents.document import MAX_DOCUMENT_BYTES
 from wsaios.tables.documents.word import package
 
 RAISED = '<w:vertAlign w:val="superscript"/>'
@@ -160,3 +161,10 @@ def test_a_document_with_too_many_tags_is_refused(monkeypatch):
     monkeypatch.setattr(package, "MAX_NODES", 100)
     with pytest.raises(InputError, match="tags and attributes"):
         text_of("<w:p/>" * 100)
+
+
+def test_a_table_of_the_largest_allowed_size_does_not_have_too_many_tags(monkeypatch):
+    monkeypatch.setattr(package, "MAX_NODES", package.MAX_NODES // 1000)
+    cell = '<w:tc><w:tcPr><w:tcW w:type="dxa" w:w="864"/></w:tcPr><w:p><w:r><w:t>123</w:t></w:r></w:p></w:tc>'
+    cells = MAX_DOCUMENT_BYTES // 1000 // len(cell)
+    assert text_of(f"<w:tbl><w:tr>{cell * cells}</w:tr></w:tbl>").count("123") == cells

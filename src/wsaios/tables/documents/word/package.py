@@ -11,8 +11,8 @@ from lxml import etree
 from wsaios.kernel.errors import InputError
 from wsaios.tables.documents.document import check_size
 
-MAX_NODES: Final = 6_000_000
-"""The limit on tags and attributes, for each of which lxml takes up to 250 bytes."""
+MAX_NODES: Final = 12_000_000
+"""The limit on the nodes of lxml's trees, of about 128 bytes each. A table of 64 MiB has 8 million."""
 Element = Any
 """An element of lxml, which has no type annotations."""
 _OFF: Final = frozenset({"0", "false", "off"})
@@ -52,10 +52,19 @@ class Package:
 
     def _parsed(self, path: str) -> Element:
         data = self._archive.read(path)
-        self._nodes += data.count(b"<") + data.count(b'="') + data.count(b"='")
+        self._nodes += _count_nodes(data)
         if self._nodes > MAX_NODES:
-            raise InputError(self._name, "", f"the document has more than {MAX_NODES:,} tags and attributes; split it")
+            raise InputError(self._name, "", "the document has too many tags and attributes to read; split it")
         return etree.fromstring(data, etree.XMLParser(remove_blank_text=True, resolve_entities=False))
+
+
+def _count_nodes(xml: bytes) -> int:
+    """Estimate the nodes of a tree: one for each element and each text, and two for each attribute."""
+    tags = xml.count(b"<")
+    elements = tags - xml.count(b"</")
+    texts = tags - xml.count(b"><")
+    attributes = xml.count(b'="') + xml.count(b"='")
+    return elements + texts + 2 * attributes
 
 
 def tag_of(element: Element) -> str:
