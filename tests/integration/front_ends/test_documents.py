@@ -17,6 +17,7 @@ from wsaios.tables.files import documents
 
 RUN = ("batch", "run", "in", *ASK, "--out", "out.csv")
 PHOTO = b"\xff\xd8\xff\0photo"
+LONG_TEXT = "word " * 220_000
 MAIL = "Subject: Hello\nX-Spam: no\n\nBody"
 
 
@@ -143,3 +144,55 @@ def test_a_function_is_not_run_again_and_its_result_keeps_the_text_that_it_got(e
     assert sorted(Path("calls.log").read_text().split()) == ["one", "too"]
     assert "keeps its earlier text for 1 document" in capfd.readouterr().err
     assert wsaios.map("in", handler=logged, quiet=True, fresh=True)[1]["result"] == "two"
+
+
+def counted(answer: str) -> int:
+    with Path("calls.log").open("a") as log:
+        log.write("call\n")
+    return len(answer)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [{"reuse": False}, {"then": counted}], ids=["no reuse", "a later function"])
+def test_a_long_text_that_has_changed_is_not_shown_beside_the_earlier_answer(earlier_reader, provider, capfd, options):
+    provider.script = lambda _: chat("fine")
+    write({"in/changed.txt": LONG_TEXT + "two", "in/same.txt": LONG_TEXT})
+    wsaios.map("in", model="chat", prompt="Read {text}", quiet=True, **options)
+    earlier_reader.undo()
+    rows = wsaios.map("in", model="chat", prompt="Read {text}", quiet=True, **options)
+    assert [len(row["text"]) for row in rows] == [3, 3, 0, len(LONG_TEXT)]
+    assert [row["error"] for row in rows] == [None] * 4
+    assert len(provider.requests) == 4
+    assert "the column text is empty for 'changed.txt'\n" in capfd.readouterr().err
+
+
+@pytest.mark.slow
+def test_a_long_text_that_has_changed_is_counted_among_those_asked_again(earlier_reader, provider, capfd):
+    provider.script = lambda _: chat("fine")
+    write({"in/changed.txt": LONG_TEXT + "two"})
+    wsaios.map("in", model="chat", prompt="Read {text}", quiet=True)
+    earlier_reader.undo()
+    wsaios.map("in", model="chat", prompt="Read {text}", quiet=True)
+    assert len(provider.requests) == 5
+    assert "asking again for 2 documents" in capfd.readouterr().err
+
+
+@pytest.mark.slow
+def test_a_long_text_is_not_paid_for_again_when_another_text_changes(earlier_reader, provider):
+    provider.script = lambda _: chat("fine")
+    write({"in/same.txt": LONG_TEXT})
+    wsaios.map("in", model="chat", prompt="Read {text}", quiet=True)
+    earlier_reader.undo()
+    rows = wsaios.map("in", model="chat", prompt="Read {text}", quiet=True)
+    assert [row["result"] for row in rows] == ["fine"] * 3
+    assert sum(len(prompt) > len(LONG_TEXT) for prompt in provider.prompts) == 1
+
+
+@pytest.mark.slow
+def test_a_long_text_is_not_paid_for_again_when_a_file_is_added(command, provider):
+    provider.script = lambda _: chat("fine")
+    write({"in/same.txt": LONG_TEXT})
+    command(*RUN)
+    write({"in/new.txt": "new"})
+    assert "reusing 3 rows, paying for 1 row" in command(*RUN)
+    assert len(provider.requests) == 4

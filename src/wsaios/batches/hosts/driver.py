@@ -243,7 +243,8 @@ class BatchDriver:
         """Name the documents that are asked again because they are read differently, also if the folder has changed."""
         changes = self._changed_texts
         if changes is None and earlier is not None and TEXTS not in earlier.meta:
-            changes = await ChangedTexts.since(self._plan, self._host.ask, decode(earlier.id, "batch"), earlier.meta)
+            batch = decode(earlier.id, "batch")
+            changes = await ChangedTexts.since(self._plan, self._host.ask, batch, earlier.meta, is_same_request=False)
         if changes is not None and changes.can_ask_again:
             changes.note_asking_again()
 

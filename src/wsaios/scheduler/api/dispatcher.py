@@ -410,7 +410,7 @@ class Dispatcher:
         return await records.get(WRITTEN_FILES, request.keys) if request.keys else []
 
     async def _arguments(self, request: ArgumentsOf) -> bytes:
-        return await self._service.inspector.arguments(request.task)
+        return await self._service.inspector.arguments(request.task, first_stage=request.first_stage)
 
     async def _act(self, request: ActOn) -> str | int:
         check_integer("number", request.scope.number, 0, MAX_NUMBER)

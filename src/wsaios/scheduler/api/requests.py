@@ -334,9 +334,13 @@ class HistoryOf(Read[list[Transition]], frozen=True, tag="history"):
 
 
 class ArgumentsOf(Read[bytes], frozen=True, tag="arguments"):
-    """Return the arguments of a task as JSON; ``null`` for an online call."""
+    """Return the arguments of a task as JSON; ``null`` for an online call.
+
+    With `first_stage`, a row of a batch gives those of its first handler, also after it has moved to a later one.
+    """
 
     task: Number
+    first_stage: bool = False
 
 
 class WhyOf(Read[Why], frozen=True, tag="why"):

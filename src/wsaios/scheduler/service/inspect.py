@@ -8,6 +8,7 @@ import msgspec
 
 from wsaios.definitions.batch_options import changeable_part
 from wsaios.definitions.credentials import shown_arguments
+from wsaios.definitions.rendering import split_stored
 from wsaios.kernel.accounts import LINEAGE, NEEDS_PRICES, STARTED_WORK, lineage_in
 from wsaios.kernel.batch_definition import (
     DEFINITION,
@@ -85,18 +86,31 @@ class Inspector:
         payloads: dict[int, Payload] = await self._read(self._reads.payloads, numbers)
         return payloads
 
-    async def arguments(self, number: int) -> bytes:
+    async def arguments(self, number: int, *, first_stage: bool = False) -> bytes:
         """Return a task's arguments as a JSON object, or `NOT_KEPT` for an online call, even while it runs.
 
         A stored attachment is left as its reference, and credentials among a model's parameters are hidden.
-        A child of `Context.call` keeps none once it has succeeded.
+        A child of `Context.call` keeps none once it has succeeded. `first_stage` is as in `ArgumentsOf`.
 
         Raises:
             UnknownTask: no task has this id.
         """
         view = await self.view(number)
+        if first_stage:
+            return shown_arguments(await self._first_arguments(view))
         arguments = await self._arguments(view)
         return shown_arguments(arguments) if view.shard.handler.startswith(MODEL) else arguments
+
+    async def _first_arguments(self, view: TaskView) -> bytes:
+        """Return the arguments of a row's first handler. They are kept only if the batch stores its rows."""
+        shard = view.shard
+        batch = await self._read(self._reads.batch, shard.batch) if shard.batch else None
+        if batch is None or view.payload is None or view.payload.codec != Codec.RAW:
+            return NOT_KEPT
+        row, _ = split_stored(view.payload.data)
+        if batch.handler.startswith(MODEL):
+            row = await self.blobs.with_content(shard.tenant, row, attachments=False)
+        return rendered_json(definition_of(batch.meta), row, batch.handler, None)
 
     async def _arguments(self, view: TaskView) -> bytes:
         shard = view.shard

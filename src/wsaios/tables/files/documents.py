@@ -164,10 +164,10 @@ class DocumentTable(InputTable):
             has_text = has_text or bool(text)
         return digest.hexdigest() if has_text else None
 
-    def keep_text(self, number: int, text: str) -> None:
-        """Give a row the text with which an earlier batch has stored it. A row without any has failed there."""
-        self._texts.put(number - 1, Document(text))
-        if not text:
+    def keep_text(self, number: int, text: str | None) -> None:
+        """Give a row the text that an earlier batch has: empty if the row has failed there, and None if unknown."""
+        self._texts.put(number - 1, Document(text or ""))
+        if text == "":
             self.findings.failed_rows.add(number)
 
     def _detect(self) -> Kind:

@@ -9,9 +9,11 @@ import msgspec
 
 from wsaios.definitions.cascade_options import embeds
 from wsaios.definitions.rendering import render_payload
+from wsaios.kernel import blobs
 from wsaios.kernel.accounts import lineage_in
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.cascade import cascade_of
+from wsaios.kernel.chunks import chunk_keys, tenant_key
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.ledger import (
     BatchById,
@@ -21,6 +23,7 @@ from wsaios.kernel.ports.ledger import (
     LastOccurrences,
     Payload,
     Reads,
+    RecordsByKey,
 )
 from wsaios.kernel.reuse import FoundRow, LookUp, Sources
 from wsaios.kernel.states import State
@@ -43,7 +46,11 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     requests: dict[int, Request] = {}
     schemas: dict[str | None, Schema] = {}  # by digest, since each row's arguments have a copy of their own
     for task in look_up.tasks:
-        arguments = _arguments(look_up, payloads.get(task))
+        payload = payloads.get(task)
+        arguments = _arguments(look_up, payload)
+        if arguments is None and payload is not None and blobs.MARK in payload.data:
+            # A large row has its arguments in a blob. Other rows count by their references, as the index has them.
+            arguments = _arguments(look_up, _with_large_values(reads, shard.tenant, payload))
         if arguments is None:
             matches.append((FoundRow(task, None), None))
             continue
@@ -183,6 +190,17 @@ def _take_roles(reads: Reads, rows: Sequence[FoundRow]) -> None:
         before = earlier.get(source.task)
         if cascade is not None and not cascade.abandoned and before is not None and before.key:
             row.role = before.training
+
+
+def _with_large_values(reads: Reads, tenant: str, payload: Payload) -> Payload:
+    """Return a payload with the values that were moved to blobs, apart from attachments."""
+    contents = {}
+    for name in blobs.names_in(payload.data, attachments=False):
+        keys = tuple(chunk_keys(tenant_key(tenant, name), blobs.size_of(name)))
+        chunks = {record.key: record.value for record in reads.asked(RecordsByKey(blobs.CHUNKS, keys, 0)).records}
+        if len(chunks) == len(keys):
+            contents[name] = b"".join(chunks[key] for key in keys)
+    return Payload(payload.id, payload.codec, blobs.resolved(payload.data, contents))
 
 
 def _arguments(look_up: LookUp, payload: Payload | None) -> object:
