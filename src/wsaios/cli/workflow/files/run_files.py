@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from wsaios.bootstrap.ledgers import live_owner
 from wsaios.cli.workflow.files.inputs import InputFiles
 from wsaios.cli.workflow.files.options import FileOptions
 from wsaios.cli.workflow.files.output import OutputFile
@@ -13,7 +14,6 @@ from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.registry.working_dir import ledger_from
-from wsaios.sdk.remote.owner_lookup import live_owner
 from wsaios.sdk.workflow_loader import name_in
 
 
