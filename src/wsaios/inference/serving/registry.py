@@ -140,9 +140,9 @@ def _with_key_path(settings: _Keyed, folder: Path) -> _Keyed:
 
     if settings.api_key_file is not None:
         return msgspec.structs.replace(settings, api_key_file=whole(settings.api_key_file))
-    words: tuple[str, ...] | None = settings.api_key_command
-    if words is not None and Path(words[0]).name != words[0]:
-        return msgspec.structs.replace(settings, api_key_command=(whole(words[0]), *words[1:]))
+    program, *arguments = settings.api_key_command or ("",)
+    if Path(program).name != program:
+        return msgspec.structs.replace(settings, api_key_command=(whole(program), *arguments))
     return settings
 
 
