@@ -19,6 +19,7 @@ from tests.acceptance.docs.documents import (
     name,
 )
 from tests.acceptance.docs.following import follow, normalised
+from tests.acceptance.docs.invoices import read_invoice
 from tests.acceptance.model_service import model_service
 from tests.servers.gpt_service import enforce_rules
 
@@ -38,7 +39,7 @@ def test_following_a_document_prints_what_it_says(
 ) -> None:
     followed = 0
     with model_service(refuses=3) as service:
-        service.script = enforce_rules
+        service.script = lambda request: enforce_rules(request) or read_invoice(request)
         for variable, value in service.environment.items():
             monkeypatch.setenv(variable, value)
         for outcome in follow(blocks(document), tmp_path):

@@ -78,15 +78,12 @@ class AnswerClass:
         if not isinstance(kind, str):  # fields or choices, by name
             return {name: self._without_validators(inner) for name, inner in part.items()}
         copy = {key: inner if key in _NO_SCHEMAS else self._without_validators(inner) for key, inner in part.items()}
-        if kind in {"model", "dataclass"}:
-            return self._with_stand_in(copy)
+        if kind == "default":
+            copy["validate_default"] = False  # it may be an instance of a class that has a stand-in
         if kind in _FUNCTIONS and (name := _own_name(part["function"]["function"])):
             self.validators[name] = None
-            inner = copy.get("schema", {})
-            # A function that sees a field's value first may convert it, so nothing is known of the value's type.
-            keeps_type = kind == "function-after" or inner.get("type") in _RECORDS
-            return (inner if keeps_type else {"type": "any"}) | ({"ref": part["ref"]} if "ref" in part else {})
-        return copy
+            return _without_function(copy)
+        return self._with_stand_in(copy) if kind in {"model", "dataclass"} else copy
 
     def _with_stand_in(self, record: dict[str, Any]) -> dict[str, Any]:
         original = record["cls"]
@@ -114,6 +111,15 @@ class AnswerClass:
             return _by_key(value, {}) if isinstance(value, _StandIn) else str(value)
 
         return self._core.to_jsonable_python(default, inf_nan_mode="null", bytes_mode="base64", fallback=unknown)
+
+
+def _without_function(part: dict[str, Any]) -> dict[str, Any]:
+    """Return what a core schema with a validator demands without it."""
+    inner: dict[str, Any] = part.get("schema", {})
+    # A function that sees a field's value first may convert it, so nothing is known of the value's type.
+    if part["type"] != "function-after" and inner.get("type") not in _RECORDS:
+        inner = {"type": "any"}
+    return inner | {"ref": part["ref"]} if "ref" in part else inner
 
 
 def _is_added(key: object, value: dict[str, Any], checked: dict[Any, Any]) -> bool:

@@ -160,10 +160,10 @@ class Grader(msgspec.Struct, frozen=True, omit_defaults=True):
             return truth_of(answer) == truth_of(expected)
         if isinstance(answer, int | float) or (declared.is_decimal and number_of(answer) is not None):
             return number_of(answer) == amount_of(expected, decimal_comma=self.decimal_comma)
-        if isinstance(expected, int | float):
-            return number_of(answer, decimal_comma=self.decimal_comma) == number_of(expected)
         if declared.kind == "date" and (dates := dates_of(expected, day_first=self.day_first)):
             return not dates.isdisjoint(dates_of(answer, day_first=None))
+        if isinstance(expected, int | float):
+            return number_of(answer, decimal_comma=self.decimal_comma) == number_of(expected)
         # pandas stores a date as its midnight.
         given, right = (as_text(side).removesuffix("T00:00:00") for side in (answer, expected))
         return find_label(given, [right]) is not None

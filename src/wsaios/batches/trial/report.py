@@ -1,6 +1,7 @@
 """Grade the results of a trial, and describe them in its summary."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from os.path import commonprefix
 from typing import Final
 
 import msgspec
@@ -18,7 +19,7 @@ EXAMPLES: Final = 3
 SHOWN_LABELS: Final = 8
 WRONG_FIELDS: Final = "wrong_fields"
 """The column that names a row's wrong fields, if several are graded."""
-_CONFUSIONS_OF_A_FIELD: Final = 2
+_CONFUSIONS_OF_A_FIELD: Final = 3
 _MATRIX_COLUMNS: Final = 15
 _SHOWN_CHARS: Final = 60
 
@@ -138,9 +139,17 @@ def _share_text(accuracy: Accuracy) -> str:
 
 def _confusion_lines(confusions: Sequence[Confusion], indent: str) -> Iterator[str]:
     for confusion in confusions:
-        expected = _shortened(confusion.expected) or "nothing"
-        outcome = "failed" if confusion.answer is None else f"got {_shortened(confusion.answer) or 'nothing'}"
-        yield f"{indent}{amount(confusion.rows, 'row')}: expected {expected}, {outcome}"
+        expected, answer = _where_they_differ(confusion.expected, confusion.answer or "")
+        outcome = "failed" if confusion.answer is None else f"got {answer or 'nothing'}"
+        yield f"{indent}{amount(confusion.rows, 'row')}: expected {expected or 'nothing'}, {outcome}"
+
+
+def _where_they_differ(expected: str, answer: str) -> tuple[str, str]:
+    """Shorten two texts. If they would then look the same, show them from shortly before their first difference."""
+    if _shortened(expected) != _shortened(answer) or len(expected) <= _SHOWN_CHARS:
+        return _shortened(expected), _shortened(answer)
+    start = max(0, len(commonprefix([expected, answer])) - _SHOWN_CHARS // 3)  # noqa: RUF071  # no paths
+    return _shortened(f"...{expected[start:]}"), _shortened(f"...{answer[start:]}")
 
 
 def _items_text(items: ItemFigures) -> str:

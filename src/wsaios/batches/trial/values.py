@@ -5,7 +5,7 @@ import re
 import unicodedata
 from collections.abc import Iterable
 from contextlib import suppress
-from datetime import date
+from datetime import date, timedelta
 from decimal import Decimal, InvalidOperation
 from math import isnan
 from typing import Any, Final, NamedTuple
@@ -22,6 +22,9 @@ _BOOLEANS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": 
 _BETWEEN_ITEMS: Final = re.compile("[;\uff1b\n]")
 _CURRENCY_CODE: Final = re.compile(r"^[A-Z]{3}\b|\b[A-Z]{3}$")
 _ORDINAL: Final = re.compile(r"(?<=\d)(?:st|nd|rd|th)\b")
+_SERIAL_DAY: Final = re.compile(r"\d{5}(?:\.0+)?")
+"""A date in a spreadsheet's cell that has lost its format: the number of days since `_SERIAL_START`."""
+_SERIAL_START: Final = date(1899, 12, 30)
 _MONTHS: Final = 12
 _MAX_LITERAL_CHARS: Final = 100_000
 
@@ -92,6 +95,8 @@ def items_of(cell: object) -> Items:
 def dates_of(cell: object, *, day_first: bool | None) -> set[date]:
     """Return the dates that a cell may mean. Without `day_first`, ``3/2/2026`` has two. So has ``3.2.26``."""
     text = _ORDINAL.sub("", as_text(cell))
+    if _SERIAL_DAY.fullmatch(text):
+        return {_SERIAL_START + timedelta(int(float(text)))}
     orders = (True, False) if day_first is None else (day_first,)
     dates = {day for order in orders if (day := _date_in(text, day_first=order)) is not None}
     if len(date_parts(text).get("year", "")) == len("26"):

@@ -1,13 +1,15 @@
 from datetime import date
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Generic, Literal, TypeVar
 
 import pydantic
 import pytest
 from pydantic import BaseModel, Field
 
 from wsaios.batches.results.answer_class import AnswerClass
+
+T = TypeVar("T")
 
 
 class Item(BaseModel):
@@ -84,3 +86,33 @@ def test_a_root_model_and_an_answer_with_logprobs_get_defaults_too():
     result = {"role": "assistant", "content": {"a": [{"price": 5}]}, "logprobs": {}}
     completed, _ = AnswerClass(pydantic.RootModel[dict[str, list[Item]]], validate=False).apply(result)
     assert completed == result | {"content": {"a": [{"price": 5, "Unit": "piece"}]}}
+
+
+class Card(BaseModel):
+    kind: Literal["card"]
+    brand: str = "any"
+
+
+class Cash(BaseModel):
+    kind: Literal["cash"]
+    _counted: bool = False
+
+    @pydantic.model_validator(mode="wrap")
+    @classmethod
+    def count(cls, value, handler):
+        return handler(value)
+
+
+class Payment(BaseModel, Generic[T], validate_default=True, extra="allow", frozen=True):
+    way: Card | Cash = Field(discriminator="kind")
+    amount: T | None = None
+    fallback: Card = Card(kind="card")
+    note: Annotated[str, pydantic.PlainValidator(str.strip)] = ""
+    site: pydantic.HttpUrl | None = None
+
+
+@pytest.mark.parametrize("way, completed", [({"kind": "card"}, {"brand": "any"}), ({"kind": "cash"}, {})])
+def test_unions_generics_and_defaults_that_are_models_work_without_their_validators(way, completed):
+    answer = {"way": way, "site": "https://example.org", "more": 1}
+    defaults = {"way": way | completed, "fallback": {"kind": "card", "brand": "any"}, "note": "", "amount": None}
+    assert AnswerClass(Payment[int], validate=False).apply(answer) == (answer | defaults, None)

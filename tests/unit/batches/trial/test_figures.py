@@ -90,3 +90,11 @@ def test_the_whole_summary_has_the_confusion_table():
         "  a                  1  0  1",
         "  b                  1  0  0",
     ]
+
+
+def test_long_answers_are_shown_where_they_differ():
+    clause = "This agreement is to be read and enforced under the laws of the State of {}."
+    score = Score(Grader.of("right"))
+    score.add(clause.format("Texas"), clause.format("Utah"))
+    _, mistake = trial_lines((), score.accuracy(), None)
+    assert mistake == "  1 row: expected ...aws of the State of Texas., got ...aws of the State of Utah."
