@@ -24,7 +24,7 @@ async def right_calls_pass(client: wsaios.Client, async_client: wsaios.AsyncClie
 
 
 def wrong_calls_are_found(client: wsaios.Client) -> None:
-    client.enqueue(send_mail)  # type: ignore[arg-type]
+    client.enqueue(send_mail)  # type: ignore[call-overload]
     client.enqueue(send_mail, too="ada")  # type: ignore[call-overload]
-    client.enqueue(send_mail, to=1)  # type: ignore[arg-type]
-    client.with_options(priority=1).enqueue(summarize, text=1)  # type: ignore[arg-type]
+    client.enqueue(send_mail, to=1)  # type: ignore[call-overload]
+    client.with_options(priority=1).enqueue(summarize, text=1)  # type: ignore[call-overload]

@@ -81,7 +81,7 @@ class FunctionCalls(Generic[R]):
         except TypeError:  # as in `remember`
             return ()
 
-    def _handler_of(self, function: Callable[..., Any]) -> Registered:
+    def _handler_of(self, function: object) -> Registered:
         if not callable(function):
             reason = f"must be a handler's function, not {function!r:.80}; to give its name, use submit"
             raise InvalidInput("function", reason)

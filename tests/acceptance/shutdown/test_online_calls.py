@@ -16,6 +16,7 @@ from tests.acceptance.model_service import USAGE, Reply, chat, delta, events, mo
 from tests.integration.openai_api.batch_helpers import client_of, refused, until
 from tests.integration.openai_api.online_provider import Provider
 from tests.integration.service.helpers import all_pages, finished, ok
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
 pytestmark = pytest.mark.slow
@@ -85,7 +86,7 @@ def test_calls_that_outlast_the_drain_time_get_errors_in_the_format_of_their_api
             with unfinished.makefile("rb") as answer:
                 assert b" 503 " in answer.readline()
                 assert b"may or may not have taken effect" in answer.read()
-        assert "Traceback" not in server.output
+        assert not has_crash(server.output)
     with Served(tmp_path, env=ENV) as server:
         assert [task["state"] for task in all_pages(server.http, "/tasks")] == ["cancelled"] * 3
         (usage,) = ok(server.http.get("/usage"))["items"]
@@ -172,7 +173,7 @@ def test_a_rolling_restart_loses_no_answer_and_usage_equals_the_bill(tmp_path, p
         gates.open[other].set()
         calls[1].result()
         assert leaving.process.wait() == 0
-        assert "Traceback" not in leaving.output
+        assert not has_crash(leaving.output)
         until(lambda: staying.http.get(f"{staying.url}/readyz").json() == {"role": "owner"})
         return deployment.start()
 

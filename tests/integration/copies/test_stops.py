@@ -8,6 +8,7 @@ from collections import Counter
 import pytest
 
 from tests.integration.copies.helpers import TIMEOUT_S, until
+from tests.servers.output import has_crash
 from tests.servers.process_groups import gone
 
 pytestmark = pytest.mark.slow
@@ -58,7 +59,7 @@ def test_a_call_that_outlasts_the_grace_period_is_queued_again(sqlite_site):
     assert copy.exit_status() == 0
     status = task.status()
     assert (status.state, status.attempt) == ("ready", 0)
-    assert "Traceback" not in copy.output
+    assert not has_crash(copy.output)
 
 
 def test_a_drained_copy_finishes_its_calls_and_exits(sqlite_site):

@@ -7,6 +7,7 @@ import pytest
 
 from tests.acceptance.two_models import PRICES
 from tests.servers.batch_apis import OpenAiBatchService, batch_service
+from tests.servers.output import has_crash
 from tests.servers.postgres import lacking
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import Served
@@ -69,7 +70,7 @@ def served(tmp_path_factory, provider):
         (folder / "wsaios.toml").write_text(CONFIG.format(broker=redis.url, port=refusing.getsockname()[1]) + models)
         with Served(folder, "--app", "tests.integration.dashboard.app:scheduler", env=provider.environment) as server:
             yield server
-    assert "Traceback" not in server.output, server.output
+    assert not has_crash(server.output), server.output
 
 
 @pytest.fixture(scope="module")

@@ -9,6 +9,7 @@ import pytest
 
 from tests.integration.front_ends.ways import CONFIG
 from tests.selection import sampled
+from tests.servers.output import has_crash
 from tests.servers.ray import INSIDE, check_isolated
 from tests.servers.wsaios_serve import Served
 from tests.servers.wsaios_worker import WorkerProcess
@@ -40,7 +41,7 @@ def served_in(lane, folder, fixture):
         if lane == "celery":
             stack.enter_context(WorkerProcess(folder, "--slots", _SLOTS, env=env))
         yield (running := stack.enter_context(Served(folder, env=env)))
-    assert "Traceback" not in running.output, running.output
+    assert not has_crash(running.output), running.output
 
 
 @asynccontextmanager

@@ -4,6 +4,7 @@ import pytest
 
 from tests.integration.handler_features import suite
 from tests.integration.handler_features.sites import started, with_remote_lane
+from tests.servers.output import has_crash
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_worker import WorkerProcess
 
@@ -17,7 +18,7 @@ def scheduler(tmp_path_factory):
         made = with_remote_lane(folder, f'engine = "celery"\nbroker = "{redis.url}"\n')
         with WorkerProcess(folder, "--app", "features:scheduler", "--slots", 2) as worker, started(made, workers=1):
             yield made
-    assert "Traceback" not in worker.output, worker.output
+    assert not has_crash(worker.output), worker.output
 
 
 class TestCelery(suite.EveryLane, suite.OutsideTheScheduler):

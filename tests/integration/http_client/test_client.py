@@ -15,6 +15,7 @@ from typer.testing import CliRunner
 from tests.integration.service.helpers import unique
 from tests.integration.transport import test_operations as local
 from tests.servers.certificates import server_context
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import AsyncClient, Client, Limit, Rate, Scheduler
 from wsaios.cli.root import app
@@ -35,7 +36,7 @@ WORKFLOW = {
 def served(tmp_path_factory):
     with Served(tmp_path_factory.mktemp("served"), *APP) as server:
         yield server
-    assert "Traceback" not in server.output, server.output
+    assert not has_crash(server.output), server.output
 
 
 @pytest.fixture

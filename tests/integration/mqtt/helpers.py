@@ -11,6 +11,7 @@ from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
 from tests.integration.service.helpers import APP, all_pages, unique
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 
 TIMEOUT_S = 60
@@ -46,7 +47,7 @@ def subscribed(folder, *arguments, **options):
     with Served(folder, *(arguments or APP), **options) as served:
         until(lambda: metric(served, "connected"))
         yield served
-    assert "Traceback" not in served.output, served.output
+    assert not has_crash(served.output), served.output
 
 
 class Sender:

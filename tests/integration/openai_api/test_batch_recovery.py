@@ -20,6 +20,7 @@ from tests.integration.openai_api.batch_helpers import (
     upload,
 )
 from tests.integration.service.helpers import ok
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 from wsaios import Client, Scheduler, Settings
 
@@ -39,7 +40,7 @@ def serving(folder, *arguments, **env):
             yield server, client
         if "CRASH_AT" in env:
             assert server.process.wait(60) == -signal.SIGKILL, server.output
-    assert "Traceback" not in server.output, server.output
+    assert not has_crash(server.output), server.output
 
 
 def query(folder, sql):

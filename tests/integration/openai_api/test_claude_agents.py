@@ -11,6 +11,7 @@ import pytest
 from tests.integration.service.helpers import unique
 from tests.servers.anthropic_service import anthropic_service, events_of, stream
 from tests.servers.claude_service import CALLS, ClaudeService
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, ROOT, Served
 from wsaios import Scheduler
 
@@ -47,7 +48,7 @@ def server(tmp_path_factory, claude):
     (folder / "wsaios.toml").write_text(CONFIG)
     with Served(folder, env=claude.environment | {"NO_PROXY": "127.0.0.1"}) as served:
         yield served
-    assert "Traceback" not in served.output, served.output
+    assert not has_crash(served.output), served.output
 
 
 def new_tenant(server):

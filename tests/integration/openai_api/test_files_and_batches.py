@@ -31,6 +31,7 @@ from tests.integration.openai_api.batch_helpers import (
     upload,
 )
 from tests.integration.service.helpers import ok, unique
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client
 from wsaios.kernel.errors import Forbidden
@@ -56,7 +57,7 @@ def server(tmp_path_factory):
     (folder / "wsaios.toml").write_text(CONFIG)
     with Served(folder, *APP) as served:
         yield served
-    assert "Traceback" not in served.output, served.output
+    assert not has_crash(served.output), served.output
 
 
 @pytest.fixture

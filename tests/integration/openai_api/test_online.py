@@ -14,6 +14,7 @@ import pytest
 from tests.integration.openai_api.batch_helpers import chat, client_of, create, poll, refused, until
 from tests.integration.openai_api.online_provider import EXTRAS, KEY, TOOL_CALL, USAGE, Provider
 from tests.integration.service.helpers import ok, unique
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
 # Recent clients mark the completions API as deprecated.
@@ -56,7 +57,7 @@ def server(tmp_path_factory, provider):
     (folder / "wsaios.toml").write_text(CONFIG.format(url=provider.url))
     with Served(folder, env=ENV) as served:
         yield served
-    assert "Traceback" not in served.output, served.output
+    assert not has_crash(served.output), served.output
 
 
 @pytest.fixture

@@ -5,6 +5,7 @@ import pytest
 from tests.integration.models.test_anthropic import TOOLS
 from tests.integration.openai_api.batch_helpers import client_of
 from tests.servers.anthropic_service import THINKING, anthropic_service, events_of, stream
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 
 ASKED = {"role": "user", "content": "green tea"}
@@ -23,7 +24,7 @@ def server(tmp_path_factory, claude):
     environment = claude.environment | {"NO_PROXY": "127.0.0.1"}
     with Served(folder, env=environment) as served:
         yield served
-    assert "Traceback" not in served.output, served.output
+    assert not has_crash(served.output), served.output
 
 
 @pytest.fixture(scope="module")

@@ -10,6 +10,7 @@ import pytest
 from tests.integration.openai_api.batch_helpers import client_of, create, jsonl, lines_of, poll, refused
 from tests.integration.openai_api.responses_provider import KEY, USAGE, Provider
 from tests.integration.service.helpers import finished, ok, unique
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 from wsaios.inference.formats.chunks import stream_writer
 
@@ -60,7 +61,7 @@ def server(tmp_path_factory, provider):
     (folder / "wsaios.toml").write_text(CONFIG.format(url=provider.url))
     with Served(folder, env=ENV) as served:
         yield served
-    assert "Traceback" not in served.output, served.output
+    assert not has_crash(served.output), served.output
 
 
 @pytest.fixture

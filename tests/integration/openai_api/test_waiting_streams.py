@@ -6,6 +6,7 @@ from tests.integration.openai_api.batch_helpers import chat, client_of, refused
 from tests.integration.openai_api.online_provider import Provider
 from tests.integration.openai_api.test_online import ENV, ask, text_of
 from tests.integration.service.helpers import ok, unique
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 
 HANDLER = ("--handler", "tests.integration.openai_api.short_keep_alive:handler")
@@ -33,7 +34,7 @@ def server(tmp_path_factory, provider):
     (folder / "wsaios.toml").write_text(CONFIG.format(url=provider.url))
     with Served(folder, *HANDLER, env=ENV) as served:
         yield served
-    assert "Traceback" not in served.output, served.output
+    assert not has_crash(served.output), served.output
 
 
 @pytest.fixture

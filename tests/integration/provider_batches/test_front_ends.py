@@ -15,6 +15,7 @@ from tests.acceptance import two_models
 from tests.acceptance.model_service import error
 from tests.integration.openai_api import batch_helpers
 from tests.integration.provider_batches.helpers import HANDLER, LEDGER, outcome, rows_of
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from tests.unit.batches.bench import request_with
 from wsaios import Scheduler
@@ -202,4 +203,4 @@ def test_our_own_batch_api_serves_as_provider_and_rest_takes_the_option(openai, 
         rows = wsaios.map(rows_of(4), model="chat", provider_batch=True, ledger="sqlite:///client.db", quiet=True)
         assert ([each["result"] for each in rows], len(openai.online)) == (ANSWERS, 4)
         assert server.http.get(f"{server.url}/v1/files").json()["data"] == []
-    assert "Traceback" not in server.output, server.output
+    assert not has_crash(server.output), server.output

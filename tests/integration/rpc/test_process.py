@@ -9,6 +9,7 @@ import grpc
 import pytest
 
 from tests.integration.rpc.helpers import GRPC_APP, Caller, channel_to, pb, refused
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 
 pytestmark = pytest.mark.slow
@@ -85,4 +86,4 @@ def test_a_standby_serves_and_sigterm_ends_its_streams(tmp_path):
         assert standby.stop() == 0
         with refused("UNAVAILABLE", "the server is stopping"):
             list(updates)
-    assert "Traceback" not in standby.output
+    assert not has_crash(standby.output)

@@ -14,6 +14,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from tests.integration.rpc.helpers import GRPC_APP, Caller, address_of, channel_to, pb, refused, until
 from tests.integration.service.helpers import ok, unique, waiting_workflow, workflow
+from tests.servers.output import has_crash
 from tests.servers.postgres import lacking
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
@@ -24,7 +25,7 @@ METHODS = [each.name for each in pb.DESCRIPTOR.services_by_name["WorkflowService
 def served(tmp_path_factory):
     with Served(tmp_path_factory.mktemp("grpc"), *GRPC_APP) as server:
         yield server
-    assert "Traceback" not in server.output, server.output
+    assert not has_crash(server.output), server.output
 
 
 @pytest.fixture(scope="module")

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.integration.service.helpers import APP
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 
 
@@ -10,7 +11,7 @@ from tests.servers.wsaios_serve import Served
 def served(tmp_path_factory):
     with Served(tmp_path_factory.mktemp("served"), *APP) as server:
         yield server
-    assert "Traceback" not in server.output, server.output
+    assert not has_crash(server.output), server.output
 
 
 @pytest.fixture

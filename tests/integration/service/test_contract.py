@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.service.helpers import APP, events, ok, problem, submit, unique, waiting_workflow
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
 HOOKS = Path(__file__).with_name("fuzz_hooks.py")
@@ -183,4 +184,4 @@ def test_schemathesis_finds_no_server_error_and_no_undocumented_answer(tmp_path)
         environment = os.environ | {"NO_PROXY": "127.0.0.1", "SCHEMATHESIS_HOOKS": str(HOOKS)}
         done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout[-20_000:] + done.stderr
-    assert "Traceback" not in server.output, server.output
+    assert not has_crash(server.output), server.output

@@ -9,6 +9,7 @@ import pytest
 
 from tests.integration.rpc.helpers import GRPC_APP, Caller, channel_to, refused
 from tests.integration.service.helpers import finished, ok, unique
+from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client
 from wsaios.kernel.errors import Forbidden, InvalidDefinition, UnknownHandler
@@ -53,7 +54,7 @@ def served(tmp_path_factory):
             assert client.run_workflow("outer").result(60) == "you\n"
         yield server
     assert not (server.folder / "made").exists()
-    assert "Traceback" not in server.output, server.output
+    assert not has_crash(server.output), server.output
 
 
 @pytest.fixture(scope="module", params=["global admin", "tenant"])

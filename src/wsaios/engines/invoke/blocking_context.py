@@ -56,7 +56,10 @@ class BlockingContext:
         # because the journal compares the items of a list with those of earlier attempts.
         if not isinstance(rows, list | tuple):
             rows = iter(list(rows))
-        return self._wait(self._context.call_many(name, handler, rows, result_type=result_type, **options))
+        results: list[Any] = self._wait(
+            self._context.call_many(name, handler, rows, result_type=result_type, **options)
+        )
+        return results
 
     def sleep(self, name: str, seconds: float) -> None:
         """Sleep as a step; see `Context.sleep`."""

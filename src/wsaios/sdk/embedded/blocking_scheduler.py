@@ -37,7 +37,8 @@ class BlockingScheduler(BlockingOperations[Any], FunctionCalls[BlockingTask]):
 
     def submit_many(self, handler: str, rows: Iterable[Mapping[str, object]], /, **options: Any) -> BlockingBatch:
         """Submit a batch; see `Scheduler.submit_many`. All rows are read first, in the calling thread."""
-        listed = list(rows) if isinstance(rows, Iterable) else rows
+        given: object = rows  # the scheduler refuses anything else
+        listed = list(given) if isinstance(given, Iterable) else given
         return BlockingBatch(self._wait(self._inner.submit_many(handler, listed, **options)), self._runner)
 
     def run_workflow(self, definition: Definition, /, **options: Any) -> BlockingRun:
