@@ -13,6 +13,7 @@ from wsaios.definitions.triggers import declare
 from wsaios.definitions.triggers.cron import Cron, zone_of
 from wsaios.definitions.triggers.declare import Arguments
 from wsaios.definitions.triggers.validate import compile_trigger
+from wsaios.engines.invoke.unawaited import watched
 from wsaios.kernel.errors import InvalidInput, NotRunning, Unacknowledged
 from wsaios.kernel.trigger import OnCron, OnTime, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.views import moment
@@ -45,9 +46,12 @@ class Triggers:
     - `workflow`: run this published workflow instead of a handler, with `input`, `priority`, `tenant` and `callback`.
     """
 
+    _watched_as = "triggers"
+
     def __init__(self, question: AskTriggers) -> None:
         self._send = question
 
+    @watched
     async def cron(
         self,
         expression: str,
@@ -61,24 +65,28 @@ class Triggers:
         """Declare a trigger that fires on a cron schedule, or update the one of that name; see `Scheduler.cron`."""
         return await self.add(declare.declared(declare.cron(expression, tz, options), handler, arguments, options))
 
+    @watched
     async def at(
         self, moment: datetime | float, handler: str | None = None, arguments: Arguments = None, /, **options: Any
     ) -> TriggerView:
         """Declare a trigger that fires once, at `moment`; see `Scheduler.at`."""
         return await self.add(declare.declared(declare.time(moment), handler, arguments, options))
 
+    @watched
     async def on_event(
         self, event: str, handler: str | None = None, arguments: Arguments = None, /, *, where: str = "", **options: Any
     ) -> TriggerView:
         """Declare a trigger that fires on each event of this name; see `Scheduler.on_event`."""
         return await self.add(declare.declared(declare.event(event, where), handler, arguments, options))
 
+    @watched
     async def on_change(
         self, key: str, handler: str | None = None, arguments: Arguments = None, /, *, where: str = "", **options: Any
     ) -> TriggerView:
         """Declare a trigger that fires when the value of a state key changes; see `Scheduler.on_change`."""
         return await self.add(declare.declared(declare.change(key, where), handler, arguments, options))
 
+    @watched
     async def add(self, spec: TriggerSpec) -> TriggerView:
         """Declare a trigger from its specification.
 
@@ -104,18 +112,22 @@ class Triggers:
         (view,) = await self._send(requests.ListTriggers(name))
         return view
 
+    @watched
     async def pause(self, name: str) -> TriggerView:
         """Stop a trigger from firing until `resume`. Times and events that occur meanwhile are skipped."""
         return await self._act("pause", name)
 
+    @watched
     async def resume(self, name: str) -> TriggerView:
         """Let a paused trigger fire again."""
         return await self._act("resume", name)
 
+    @watched
     async def remove(self, name: str) -> TriggerView:
         """Delete a trigger and its queued firings. Work that it has started continues."""
         return await self._act("remove", name)
 
+    @watched
     async def fire(self, name: str) -> TriggerView:
         """Fire a trigger now, in addition to its schedule.
 

@@ -79,6 +79,7 @@ async def test_blocking_forms_are_refused_on_an_event_loop(scheduler):
         ("scheduler.submit_many('double', []) and 1", "scheduler.blocking.submit_many("),
         ("scheduler.with_options(priority=1).enqueue(double, 1) and 1", "scheduler.blocking.enqueue("),
         ("scheduler.emit('signed up') and 1", "scheduler.blocking.emit("),
+        ("scheduler.triggers.fire('report') and 1", "scheduler.blocking.triggers.fire("),
         ("str(context.call('ask', 'model/chat', {'prompt': 'hi'}))", "context.blocking.call("),
         ("context.call('ask', 'model/chat', {'prompt': 'hi'})['label']", "context.blocking.call("),
         ("context.step('count', len, '') and 1", "context.blocking.step("),

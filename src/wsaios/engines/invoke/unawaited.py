@@ -24,6 +24,7 @@ _PRUNE_INTERVAL: Final = 100
 _ADVICE: Final = {
     "context": "write context.blocking.{method}(…)",
     "scheduler": "write scheduler.blocking.{method}(…)",
+    "triggers": "write scheduler.blocking.triggers.{method}(…)",
     "client": "use a wsaios.Client in place of the AsyncClient",
 }
 
