@@ -36,7 +36,7 @@ def learn_limits(table: TaskTable, events: Sequence[Event]) -> None:
             _learn_from_failure(table, reservation, end, failed)
         elif ref == reservation.refs[0]:
             for limiter, adaptive in slots.limiters.learning(reservation):
-                adaptive.succeeded(limiter.running + limiter.reserved, reservation.since_us)
+                adaptive.succeeded(limiter.running, reservation.since_us, unused=limiter.unused_reserve)
 
 
 def _learn_from_failure(table: TaskTable, reservation: Reservation, end: Ended, failed: Collection[Ref]) -> None:
@@ -51,9 +51,9 @@ def _learn_from_failure(table: TaskTable, reservation: Reservation, end: Ended, 
         before = adaptive.allowed
         if end.cause == Cause.OVERLOAD:
             alone = limiter.running <= len(failed) and all(call.refs[0] in failed for call in limiter.reservations)
-            adaptive.overloaded(reservation.since_us, now_us, asked_us, alone=alone)
+            adaptive.overloaded(reservation.since_us, now_us, asked_us, unused=limiter.unused_reserve, alone=alone)
         else:
-            adaptive.rate_limited(reservation.since_us, now_us, asked_us)
+            adaptive.rate_limited(reservation.since_us, now_us, asked_us, unused=limiter.unused_reserve)
         if adaptive.allowed < before and adaptive.report_cut(now_us):
             message = "a service refuses calls, so fewer run at a time"
             table.warn(message, limit=limiter.name, running=adaptive.allowed, before=before)

@@ -17,11 +17,11 @@ CHAT = task("chat", priority=100)
 
 
 class Service:
-    """A handler with 8 calls, whose test says how each call ends."""
+    """A handler whose test says how each call ends."""
 
-    def __init__(self, reserved=0):
-        limit = Limit(LIMIT, {"tasks": 8}, learn=Learn(start=8, most=8))
-        spec = HandlerSpec("chat", "default", limit=limit, reserved_share=reserved / 8)
+    def __init__(self, reserved=0, running=8):
+        limit = Limit(LIMIT, {"tasks": running}, learn=Learn(start=running, most=running))
+        spec = HandlerSpec("chat", "default", limit=limit, reserved_share=reserved / running)
         self.rig = Rig((LaneSpec("default", 100), spec))
         self.calls = self.rig.works
         self.logged = []
@@ -125,9 +125,35 @@ def test_the_reserved_calls_stay_free_after_a_cut_even_beside_rows_that_started_
     service = Service(reserved=4)
     service.rig.submit(*[ROW] * 200)
     service.end(Cause.RATE_LIMIT)
-    assert (service.allowed, len(service.calls)) == (5, 3)
+    assert (service.allowed, len(service.calls)) == (6, 3)
     service.rig.submit(*[CHAT] * 6)
     assert len(service.calls) == 3 + 4
+
+
+def test_reserved_calls_that_nobody_uses_do_not_slow_a_batch_at_a_server_with_fewer_slots():
+    slots = 6
+
+    def finished_rows(reserved):
+        service = Service(reserved, running=16 + reserved)
+        service.rig.submit(*[ROW] * 400)
+        finished = 0
+        for _ in range(40):
+            service.wait(1)
+            for _ in range(min(slots, len(service.calls))):
+                while len(service.calls) > slots:
+                    service.end(Cause.RATE_LIMIT, place=-1)
+                service.end()
+                finished += 1
+        return finished
+
+    assert finished_rows(reserved=32) >= 0.95 * finished_rows(reserved=0)
+
+
+def test_a_refusal_halves_the_limit_when_chats_use_the_reserved_calls():
+    service = Service(reserved=2)
+    service.rig.submit(*[CHAT] * 8)
+    service.end(Cause.RATE_LIMIT)
+    assert service.allowed == 4
 
 
 @pytest.mark.parametrize("running, reserved", [(1, 0), (3, 0), (4, 1), (15, 1), (16, 2), (32, 4)])

@@ -35,6 +35,8 @@ class AdaptiveLimit:
 
     A service that reports an overload although it serves none of our calls has an outage, as while it loads a model.
     That says nothing about its capacity, so the cuts since its first overload are undone.
+
+    Reserved calls that are `unused` put no load on the service, so cuts and rounds count only the rest of the limit.
     """
 
     __slots__ = (
@@ -82,26 +84,27 @@ class AdaptiveLimit:
         """Return the time before which no call may start beside `running` others."""
         return max(self.closed_us, self._probing_until_us) if running else self.closed_us
 
-    def succeeded(self, running: int, began_us: int) -> None:
+    def succeeded(self, running: int, began_us: int, *, unused: int) -> None:
         """Record that a call which started at `began_us` succeeded while `running` calls were in flight."""
         # A service that shuts down still finishes its older calls, so those do not end a series of overloads.
         if self._before is not None and began_us >= self._before.since_us:
             self._end_overloads()
-        if running + _ROOM_LEFT >= self._allowed:
-            growth = _NEAR_GROWTH if _NEAR * self._refused_level <= self._allowed < self._refused_level + 1 else 1.0
-            self._allowed = min(float(self.how.most), self._allowed + growth / max(1, self.allowed))
+        if running + unused + _ROOM_LEFT >= self._allowed:
+            near_level = unused + _NEAR * (self._refused_level - unused)
+            growth = _NEAR_GROWTH if near_level <= self._allowed < self._refused_level + 1 else 1.0
+            self._allowed = min(float(self.how.most), self._allowed + growth / max(1, self.allowed - unused))
 
-    def rate_limited(self, began_us: int, now_us: int, wait_us: int) -> None:
+    def rate_limited(self, began_us: int, now_us: int, wait_us: int, *, unused: int) -> None:
         """Record that the service refused a call that started at `began_us`, and asked to wait `wait_us`."""
         self._end_overloads()
-        self._cut(began_us, now_us, wait_us)
+        self._cut(began_us, now_us, wait_us, unused)
 
-    def overloaded(self, began_us: int, now_us: int, wait_us: int, *, alone: bool) -> None:
+    def overloaded(self, began_us: int, now_us: int, wait_us: int, *, unused: int, alone: bool) -> None:
         """Record a refusal such as status 503. It is `alone` if the service is serving no other call of this limit."""
         if self._before is None:
             self._before = _BeforeOverload(now_us, self._allowed, self._refused_level)
         if not (alone or self._in_outage):
-            self._cut(began_us, now_us, wait_us)
+            self._cut(began_us, now_us, wait_us, unused)
             return
         if self._in_outage and began_us >= self._cut_us:
             # A single refusal may be chance. This one shows that the outage lasts.
@@ -127,14 +130,14 @@ class AdaptiveLimit:
         for name in self.__slots__ if old.how == self.how else ("closed_us",):
             setattr(self, name, getattr(old, name))
 
-    def _cut(self, began_us: int, now_us: int, wait_us: int) -> None:
+    def _cut(self, began_us: int, now_us: int, wait_us: int, unused: int) -> None:
         if not wait_us and self._allowed <= self._least:
             # The limit is already at its minimum. Pause instead, or each waiting task would be refused in turn.
             wait_us = _PAUSE_US
         self.closed_us = max(self.closed_us, now_us + wait_us)
         if began_us > self._cut_us:
             self._refused_level = self._allowed
-            self._allowed = max(float(self._least), self._allowed * self.how.cut)
+            self._allowed = max(float(self._least), unused + (self._allowed - unused) * self.how.cut)
             self._cut_us = now_us
 
     def _end_overloads(self) -> None:

@@ -129,6 +129,11 @@ class Limiter:
             allowed = max(allowed, self._below_interactive + self.reserved)
         return min(self._tasks, allowed)
 
+    @property
+    def unused_reserve(self) -> int:
+        """The number of reserved calls that are free."""
+        return max(0, min(self.reserved, self.most - self.running))
+
     def capacity(self, unit: str) -> int | None:
         """Return the capacity of a resource, or None if this limit does not restrict it."""
         return self.capacities.get(unit)
