@@ -18,7 +18,10 @@ _SHARED = {"id": "chatcmpl-theirs", "created": 1, "model": "theirs"}
 
 
 class Provider(ThreadingHTTPServer):
-    """`hold NAME` waits for `signal("release", NAME)`; it signals "held" and, if its caller leaves, "left"."""
+    """`hold NAME` waits for `signal("release", NAME)`; it signals "held" and, if its caller leaves, "left".
+
+    `raw TEXT` sends the text as the body of a stream.
+    """
 
     request_queue_size = 128
 
@@ -72,6 +75,9 @@ class _Request(BaseHTTPRequestHandler):
         self.send_response(200)
         self.send_header("content-type", "text/event-stream")
         self.end_headers()
+        if command == "raw":
+            self.wfile.write(name.encode())
+            return
         self._delta({"role": "assistant", "content": ""})
         if command == "tools":
             function = TOOL_CALL["function"]

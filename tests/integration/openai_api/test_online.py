@@ -363,3 +363,31 @@ def test_a_route_that_does_not_exist_answers_with_those_that_do(server, rest, me
 def test_a_stream_keeps_reasoning_and_unknown_fields(client):
     (chunk,) = [chunk.to_dict() for chunk in ask(client, "extras", stream=True) if "timings" in chunk.to_dict()]
     assert (chunk["timings"], chunk["choices"][0]["delta"]) == (EXTRAS["timings"], EXTRAS["choices"][0]["delta"])
+
+
+def event(**choice):
+    return f"data: {json.dumps({'choices': [{'index': 0, **choice}]})}\n\n"
+
+
+def raw_stream(client, *events):
+    client._strict_response_validation = False
+    return ask(client, f"raw {''.join(events)}data: [DONE]\n\n", stream=True)
+
+
+@pytest.mark.parametrize("last", ["", event(finish_reason="stop"), event(delta=None, finish_reason="stop")])
+def test_an_ending_like_the_start_of_the_key_arrives_without_a_last_delta(client, last):
+    assert text_of(raw_stream(client, event(delta={"content": "two cats"}), last)) == "two cats"
+
+
+@pytest.mark.parametrize("first", ["", event(delta={"content": "half"})])
+def test_an_error_in_a_field_of_its_own_fails_the_stream(client, first):
+    import openai  # noqa: PLC0415  # slow to import
+
+    error = 'error: {"code": 400, "message": "the context is full", "type": "invalid_request_error"}\n\n'
+    with pytest.raises(openai.APIError, match="the context is full"):
+        list(raw_stream(client, first, error))
+
+
+@pytest.mark.parametrize("events", ["", 'data: {"choices": []}\n\n'])
+def test_a_stream_without_an_answer_is_the_model_servers_failure(client, events):
+    refused(502, raw_stream, client, events)

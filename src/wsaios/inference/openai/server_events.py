@@ -54,6 +54,9 @@ class EventReader:
         for line in lines:
             if line.startswith(b"data:"):
                 self._data_lines.append(line[len(b"data:") :].strip())
+            elif line.startswith(b"error:"):
+                # Until late 2025, llama.cpp sent an error in this field, and then ended the stream as usual.
+                events.append(b'{"error":%s}' % line[len(b"error:") :])
             elif not line.strip():
                 if any(self._data_lines):
                     events.append(b"\n".join(self._data_lines))

@@ -68,7 +68,7 @@ async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
     async with AsyncExitStack() as unless_streamed:
         unless_streamed.push_async_callback(chunks.aclose)
         try:
-            first = await _unless_disconnected(call.request.receive, anext(chunks))
+            first = await _unless_disconnected(call.request.receive, anext(chunks, []))
         except TaskFailed as error:
             drop_tracebacks(error)
             status, document = _failure(error)
