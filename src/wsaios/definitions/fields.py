@@ -5,8 +5,9 @@ from collections.abc import Mapping
 from difflib import get_close_matches
 from typing import Any, Final, NamedTuple
 
-from wsaios.kernel.codec.text import storable
+from wsaios.kernel.codec.text import listed, storable
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 
 _TYPES: Final[dict[str, dict[str, Any]]] = {
     "text": {"type": "string"},
@@ -53,7 +54,7 @@ class _Field(NamedTuple):
         return f"{head}: {self.description}" if self.description else head
 
 
-def check_fields(option: str, value: object) -> list[str]:
+def check_fields(option_name: str, value: object) -> list[str]:
     """Return each field as ``NAME [TYPE][: DESCRIPTION]`` in its standard spelling.
 
     Raises:
@@ -61,12 +62,12 @@ def check_fields(option: str, value: object) -> list[str]:
     """
     declarations = [value] if isinstance(value, str) else value
     if not isinstance(declarations, list | tuple) or not declarations:
-        raise InvalidInput(option, f"must be a list of texts of the form {_FORM}, not {value!r:.80}")
+        raise InvalidInput(option_name, f"must be a list of texts of the form {_FORM}, not {value!r:.80}")
     fields: dict[str, _Field] = {}
     for declaration in declarations:
-        field = _parse(option, declaration)
+        field = _parse(option_name, declaration)
         if field.name.casefold() in fields:
-            raise InvalidInput(option, f"the field {field.name!r:.80} is given twice")
+            raise InvalidInput(option_name, f"the field {field.name!r:.80} is given twice")
         fields[field.name.casefold()] = field
     return list(map(str, fields.values()))
 
@@ -84,20 +85,20 @@ def schema_of_fields(declarations: list[str]) -> dict[str, Any]:
     return {"type": "object", "properties": properties, "required": list(properties), "additionalProperties": False}
 
 
-def _parse(option: str, declaration: object) -> _Field:
+def _parse(option_name: str, declaration: object) -> _Field:
     if isinstance(declaration, Mapping) and len(declaration) == 1:
         # YAML reads `- total number: with tax` as a mapping.
         ((head, description),) = declaration.items()
         declaration = f"{head}: {'' if description is None else description}"
     if not isinstance(declaration, str) or storable(declaration) != declaration:
-        raise InvalidInput(option, f"each field must be valid text of the form {_FORM}, not {declaration!r:.80}")
+        raise InvalidInput(option_name, f"each field must be valid text of the form {_FORM}, not {declaration!r:.80}")
     head, *rest = _COLON.split(declaration, maxsplit=1)
     name, *type_words = head.split() or [""]
     if not name or _NOT_IN_NAME.search(name + "".join(type_words)):
-        raise InvalidInput(option, f"{declaration!r:.80} is not of the form {_FORM}; give each field separately")
+        raise InvalidInput(option_name, f"{declaration!r:.80} is not of the form {_FORM}; give each field separately")
     type_name = " ".join(type_words).lower() or "text"
     if type_name not in _TYPES:
-        raise InvalidInput(option, f"the field {name!r:.80} has " + _unknown_type(type_name))
+        raise InvalidInput(option_name, f"the field {name!r:.80} has " + _unknown_type(type_name))
     return _Field(name, type_name, " ".join("".join(rest).split()))
 
 
@@ -118,6 +119,15 @@ def listed_fields(schema: object) -> tuple[str, ...]:
     if not unknown:
         return ()
     return tuple(key for key, value in schema.items() if key in unknown or (key in _OTHER_KEYWORDS and _is_type(value)))
+
+
+def schema_warning(schema: object) -> str | None:
+    """Return the warning about a schema that has `listed_fields`, or None."""
+    if not (names := listed_fields(schema)):
+        return None
+    problem = f"the schema is no JSON Schema, so it is read as the fields {listed(names)}"
+    effect = "an answer must have them, but their types are not checked"
+    return f"{problem}; {effect}; for that, use " + option("fields") + ", which asks every row again"
 
 
 def _is_type(value: object) -> bool:

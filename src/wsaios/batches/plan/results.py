@@ -7,12 +7,10 @@ from wsaios.batches.results.kept_columns import KeptColumns
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE
 from wsaios.batches.trial.report import flags_of
 from wsaios.batches.trial.trial import Trial
-from wsaios.definitions.fields import listed_fields
+from wsaios.definitions.fields import schema_warning
 from wsaios.definitions.json_schema import schema_fields
 from wsaios.definitions.schema_types import type_of
 from wsaios.inference.serving.registry import Models
-from wsaios.kernel.codec.text import listed
-from wsaios.kernel.message import option
 from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.output.nested import list_to_explode
 
@@ -37,7 +35,5 @@ def plan_layout(request: BatchRequest, schema: object, kept: KeptColumns | None,
 def warn_of_listed_fields(request: BatchRequest, models: Models, warn: Callable[[str], None]) -> None:
     """Warn if the batch, or one of its models, has an object of field names in place of a JSON Schema."""
     schemas = (request.schema, *(model.config.schema for model in models.served.values()))
-    for names in dict.fromkeys(filter(None, map(listed_fields, schemas))):
-        problem = f"the schema is no JSON Schema, so it is read as the fields {listed(names)}"
-        effect = "an answer must have them, but their types are not checked"
-        warn(f"warning: {problem}; {effect}; for that, use " + option("fields") + ", which asks every row again")
+    for warning in dict.fromkeys(filter(None, map(schema_warning, schemas))):
+        warn("warning: " + warning)

@@ -12,12 +12,13 @@ from starlette.datastructures import FormData, UploadFile
 
 from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS, check_options, identity_of
 from wsaios.definitions.credentials import misplaced
+from wsaios.definitions.fields import schema_warning
 from wsaios.definitions.row_checks import first_calls
 from wsaios.engines.turns import in_turn, turn
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
-from wsaios.kernel.message import option
+from wsaios.kernel.message import option, spell
 from wsaios.kernel.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.blob_upload import upload_blob
@@ -137,7 +138,9 @@ async def submit_batch(call: Call, body: NewBatch) -> AcceptedBatch:
     size_bytes = await in_thread(call, sum, map(len, map(msgspec.json.encode, body.rows)))
     call.guard.expect_upload(len(body.rows), size_bytes)
     digest = partial(_digest, body.handler, body.rows, (), identity_of(options))
-    return await _submit(call, body.handler, body, options, body.rows, digest)
+    accepted = await _submit(call, body.handler, body, options, body.rows, digest)
+    warning = schema_warning(options.get("schema"))
+    return accepted if warning is None else msgspec.structs.replace(accepted, notes=(*accepted.notes, spell(warning)))
 
 
 @routes.add(
