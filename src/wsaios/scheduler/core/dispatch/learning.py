@@ -54,6 +54,9 @@ def _learn_from_failure(table: TaskTable, reservation: Reservation, end: Ended, 
             adaptive.overloaded(reservation.since_us, now_us, asked_us, unused=limiter.unused_reserve, alone=alone)
         else:
             adaptive.rate_limited(reservation.since_us, now_us, asked_us, unused=limiter.unused_reserve)
+        if table.commands.restriction is not None:
+            # For a command, finding the provider's limit is ordinary progress, and no operator reads a log.
+            continue
         if adaptive.allowed < before and adaptive.report_cut(now_us):
             message = "a service refuses calls, so fewer run at a time"
             table.warn(message, limit=limiter.name, running=adaptive.allowed, before=before)
