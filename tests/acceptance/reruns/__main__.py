@@ -11,6 +11,7 @@ from tempfile import TemporaryDirectory
 
 from tests.acceptance.reruns.provider import BillingProvider
 from tests.acceptance.reruns.sequence import run_sequence
+from tests.acceptance.reruns.workflow_sequence import run_workflow_sequence
 from tests.servers.batch_apis import batch_service
 from tests.servers.postgres import missing, served
 
@@ -24,6 +25,7 @@ def main():
     parser.add_argument("--seeds", type=int, default=500, help="how many sequences to run")
     parser.add_argument("--first", type=int, default=0, help="the first seed")
     parser.add_argument("--ledger", choices=("sqlite", "postgres"), default="sqlite")
+    parser.add_argument("--workflows", action="store_true", help="run the sequences of workflows in two terminals")
     parser.add_argument("--timeout", type=int, default=120, help="the seconds after which a sequence fails")
     options = parser.parse_args()
     on_postgres, counts, failed = options.ledger == "postgres", Counter(), []
@@ -35,7 +37,11 @@ def main():
             signal.alarm(options.timeout)
             with TemporaryDirectory(prefix="wsaios-") as folder:
                 try:
-                    counts += run_sequence(seed, provider, Path(folder), server and server.fresh())
+                    url = server and server.fresh()
+                    if options.workflows:
+                        counts += run_workflow_sequence(seed, Path(folder), url)
+                    else:
+                        counts += run_sequence(seed, provider, Path(folder), url)
                 except Exception:  # noqa: BLE001  # the other seeds still run
                     failed.append(seed)
                     traceback.print_exc(limit=-3)

@@ -1,7 +1,6 @@
 """One seeded sequence of runs, changes, edits, caps, kills, deletions and restorations, checked after each step."""
 
 import json
-import multiprocessing
 import os
 import random
 import signal
@@ -22,6 +21,7 @@ from tests.acceptance.reruns.command import (
     with_other_rows,
 )
 from tests.acceptance.reruns.provider import CANDIDATE, PRICES
+from tests.acceptance.reruns.terminals import PROCESSES
 from tests.acceptance.reruns.user_data import Edits, check_erased
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Client
@@ -49,8 +49,6 @@ _FAILPOINTS = {
     "batch.before_rename": 1,
 }
 """Where a run is killed, and at which hit at the latest."""
-_PROCESSES = multiprocessing.get_context("forkserver")
-_PROCESSES.set_forkserver_preload([__name__, "wsaios.cli.batch.run", "wsaios.sdk.map_function"])
 
 
 class Sequence:
@@ -180,7 +178,7 @@ class Sequence:
         self._note("failpoint", f"{failpoint} in {front_end} {command}")
         self._killed_texts.update(command.texts)
         arguments = front_end, self._prepared(command), Path.cwd(), os.environ | {"WSAIOS_FAILPOINT": failpoint}
-        others, child = self._provider.connections, _PROCESSES.Process(target=front_ends.run_in_child, args=arguments)
+        others, child = self._provider.connections, PROCESSES.Process(target=front_ends.run_in_child, args=arguments)
         child.start()
         try:
             child.join()

@@ -1,0 +1,172 @@
+"""``workflow run`` when it is stopped, corrected or repeated, and beside other commands."""
+
+import json
+import signal
+import sys
+
+import pytest
+
+from tests.acceptance.reruns.terminals import answer, declare, two_terminals, until
+
+pytestmark = pytest.mark.slow
+TEXTS = [f"text {number}" for number in range(6)]
+EACH = {"id": "each", "model": "chat", "foreach": "input.texts", "args": {"prompt": "${item}"}, "max_attempts": 1}
+BROKEN = {"id": "last", "model": "chat", "args": {"prompt": "FAIL"}, "depends_on": ["each"], "max_attempts": 1}
+MENDED = BROKEN | {"args": {"prompt": "last"}}
+
+
+@pytest.fixture
+def terminals(tmp_path):
+    with two_terminals(tmp_path) as both:
+        yield both
+
+
+@pytest.fixture
+def left(terminals):
+    return terminals[0]
+
+
+def workflow(terminal, *steps, texts=TEXTS, name="flow", **top):
+    """Write a definition, and return the command that runs it."""
+    definition = {"name": name, "input": {"texts": {"type": "array"}}, "steps": list(steps), **top}
+    (terminal.folder / f"{name}.json").write_text(json.dumps(definition))
+    return "workflow", "run", f"{name}.json", "--input", f"texts={json.dumps(texts)}"
+
+
+def batch(terminal, texts=TEXTS, out="out.jsonl"):
+    (terminal.folder / "in.csv").write_text("\n".join(["text", *texts]))
+    return "batch", "run", "in.csv", "--model", "chat", "--prompt", "{text}", "--out", out
+
+
+def bought_by(terminal, *words, status=0):
+    """Run a command, and return what it bought, sorted, and what it said."""
+    before = len(terminal.bought)
+    command = terminal.run(*words, status=status)
+    return sorted(terminal.bought[before:]), command.out + command.err
+
+
+def test_a_corrected_command_pays_only_for_what_changed_and_an_unchanged_one_asks_again(left):
+    assert bought_by(left, *workflow(left, EACH, BROKEN), status=1)[0] == TEXTS
+    bought, said = bought_by(left, *workflow(left, EACH, BROKEN), status=1)
+    assert bought == TEXTS
+    assert "the same command has failed before" in said
+    assert bought_by(left, *workflow(left, EACH, BROKEN, texts=[*TEXTS, "new"]), status=1)[0] == ["new"]
+    assert bought_by(left, *workflow(left, EACH, BROKEN), "--tenant", "acme", status=1)[0] == TEXTS
+    assert bought_by(left, *workflow(left, EACH | {"reuse": False}, BROKEN), status=1)[0] == TEXTS
+    assert bought_by(left, *workflow(left, EACH, BROKEN | {"priority": 1}), "--fresh", status=1)[0] == TEXTS
+    assert bought_by(left, *workflow(left, EACH, MENDED))[0] == ["last"]
+    assert bought_by(left, *workflow(left, EACH, MENDED, texts=TEXTS[:2]))[0] == ["last", *TEXTS[:2]]
+
+
+def test_two_steps_that_ask_the_same_do_not_share_an_earlier_answer(left):
+    first = {"id": "each", "model": "chat", "args": {"prompt": "a poem"}}
+    left.run(*workflow(left, first, BROKEN), status=1)
+    assert bought_by(left, *workflow(left, first, first | {"id": "second"}))[0] == ["a poem"]
+
+
+def test_reuse_at_the_top_covers_every_model_step_that_does_not_opt_out(left):
+    own = {"id": "own", "model": "chat", "args": {"prompt": "own"}, "reuse": False}
+    words = workflow(left, EACH, MENDED, own, reuse=True)
+    everything = ["last", "own", *TEXTS]
+    assert bought_by(left, *words)[0] == everything
+    assert bought_by(left, *words)[0] == ["own"]
+    assert bought_by(left, *words, "--fresh")[0] == everything
+
+
+def test_one_failed_element_is_counted_alone(left):
+    step = EACH | {"max_parallel": 1}
+    command = left.run(*workflow(left, step, texts=["FAIL", *TEXTS]), status=1)
+    assert "1 of 7, 1 failed, 6 cancelled" in command.out
+    assert "on_failure: continue" in command.err
+
+
+def test_a_cap_that_could_not_count_is_not_added(left):
+    (left.folder / "wsaios.toml").write_text('[models.chat]\nmodel = "small"\nrunning = 1\n')
+    left.stopped_at_call(1, signal.SIGINT, *workflow(left, EACH))
+    bought, said = bought_by(left, *workflow(left, EACH), "--max-cost", "1", status=2)
+    assert (bought, "has no price" in said) == ([], True)
+    left.run(*workflow(left, EACH))
+    assert sorted(left.bought) == TEXTS
+
+
+@pytest.mark.parametrize("kind", ["workflow", "batch"])
+def test_a_service_names_interrupted_work_and_continues_it_when_told(left, kind):
+    left.stopped_at_call(1, signal.SIGINT, *(workflow(left, EACH) if kind == "workflow" else batch(left)))
+    with left.serving() as service, left.client() as client:
+        name = (client.runs() or client.batches())[0].id
+        service.wait_for(f"wsaios {kind} resume {name}")
+        assert len(left.bought) < len(TEXTS)
+        left.run(kind, "resume", name)
+        until(lambda: client.batches()[0].finished)
+    assert sorted(left.bought) == TEXTS
+
+
+def test_pausing_an_interrupted_batch_keeps_its_command_from_resuming_it(left):
+    left.stopped_at_call(1, signal.SIGINT, *batch(left))
+    with left.client() as client:
+        client.pause(client.batches()[0].id)
+    bought, said = bought_by(left, *batch(left), status=2)
+    assert (bought, "wsaios batch resume" in said) == ([], True)
+
+
+def test_a_killed_run_waits_for_its_model_and_a_summary_says_when_two_were_mixed(left):
+    words = workflow(left, EACH)
+    left.stopped_at_call(4, signal.SIGKILL, *words)
+    declare(left.folder, "large")
+    with left.serving(), left.client() as client:
+        bought, said = bought_by(left, "workflow", "run", client.runs()[0].id, status=75)
+        assert (bought, "had another model or server for model/chat" in said) == ([], True)
+    assert "has mixed the answers of two models or servers" in left.run(*words).err
+
+
+def test_a_batch_that_moved_to_another_server_says_so(terminals):
+    left, right = terminals
+    left.stopped_at_call(1, signal.SIGINT, *batch(left))
+    assert "has mixed the answers of two models or servers" in right.run(*batch(right)).out
+
+
+def test_a_workflow_and_a_batch_with_the_same_model_join_each_other(left):
+    owner = left.start(*batch(left, ["HOLD"]))
+    until(lambda: left.bought)
+    assert "joined 'batch run" in left.run(*workflow(left, EACH)).err
+    left.gate.set()
+    owner.end()
+
+    owner = left.start(*workflow(left, {"id": "ok", "wait_for": {"event": "ok"}}, name="waits"), "--json")
+    with left.client() as client:
+        until(lambda: client.runs(["running"]))
+        assert "joined 'workflow run'" in left.run(*batch(left, ["row"], "other.jsonl")).err
+        queued = left.run(*workflow(left, EACH, texts=["queued"]), "--detach").out.split()[0]
+        assert client.run_result(queued) == {"each": [answer("queued")]}
+        left.run("workflow", "signal", client.runs(["running"])[0].id, "ok", "--data", "1")
+    assert owner.end().json["result"] == {"ok": 1}
+
+
+@pytest.mark.parametrize("on_postgres", [False, True])
+def test_commands_with_another_server_wait_for_a_workflow(tmp_path, request, on_postgres):
+    url = request.getfixturevalue("postgres").fresh() if on_postgres else None
+    with two_terminals(tmp_path, url) as (left, right):
+        owner = left.start(*workflow(left, EACH, texts=["HOLD"], name="first"))
+        until(lambda: left.bought)
+        waiting = [right.start(*workflow(right, EACH)), right.start(*batch(right))]
+        for command in waiting:
+            command.wait_for("waiting for 'workflow run'")
+        left.gate.set()
+        for command in (owner, *waiting):
+            command.end()
+        assert (left.bought, set(right.bought)) == (["HOLD"], set(TEXTS))
+
+
+@pytest.mark.parametrize("on_postgres", [False, True])
+def test_a_command_that_a_step_starts_never_waits_for_its_parent(tmp_path, request, on_postgres):
+    url = request.getfixturevalue("postgres").fresh() if on_postgres else None
+    with two_terminals(tmp_path, url) as (left, right):
+        wsaios = [sys.executable, "-m", "wsaios"]
+        inner = {"id": "inner", "command": [*wsaios, *workflow(left, EACH, name="inner")]}
+        rows = {"id": "rows", "command": [*wsaios, *batch(left, ["row"])]}
+        elsewhere = rows | {"id": "elsewhere", "on_failure": "continue", "max_attempts": 1}
+        elsewhere["env"] = {"OPENAI_BASE_URL": right.environment["OPENAI_BASE_URL"]}
+        steps = left.run(*workflow(left, inner, rows, elsewhere), "--json").json["steps"]
+        assert [step["state"] for step in steps] == ["succeeded", "succeeded", "failed"]
+        assert "has another server or key" in steps[2]["failure"]["message"]
+        assert (sorted(left.bought), right.bought) == (["row", *TEXTS], [])
