@@ -169,8 +169,9 @@ format: $(READY) ## apply the fixes and the formatting of ruff and Biome
 crash: $(READY) ## kill a scheduler ROUNDS times and look for lost or repeated work; LEDGER=sqlite or postgres
 	$(PY) -m tests.acceptance.crash --rounds $(ROUNDS) --ledger $(or $(LEDGER),sqlite)
 
-reruns: $(READY) ## run SEQUENCES seeded series of changed, killed and deleted batches, and check the bill; LEDGER=sqlite or postgres
+reruns: $(READY) ## run SEQUENCES seeded series of changed, killed and deleted batches and workflows, and check the bill; LEDGER=sqlite or postgres
 	$(PY) -m tests.acceptance.reruns --seeds $(or $(SEQUENCES),500) --ledger $(or $(LEDGER),sqlite)
+	$(PY) -m tests.acceptance.reruns --workflows --seeds $(or $(WORKFLOW_SEQUENCES),50) --ledger $(or $(LEDGER),sqlite)
 
 chaos: $(READY) ## inject server, network and process faults for MINUTES, then into a cluster; LEDGER=sqlite, postgres or both
 	$(PY) -m tests.acceptance.chaos --minutes $(or $(MINUTES),10) --ledger $(or $(LEDGER),both)

@@ -14,6 +14,7 @@ VARIABLES = {
     "WSAIOS_ETCD_CACERT": "The authority that etcd's certificate is verified against.",
     "WSAIOS_LOG_FORMAT": "With `json`, commands that keep running write one JSON object for each line of their log.",
     "WSAIOS_MODELS": "A folder in which to look for `all-MiniLM-L6-v2` before the Hugging Face cache.",
+    "WSAIOS_PARENTS": "Set by commands for the programs that they start, so that those never wait for them.",
     "WSAIOS_FAILPOINT WSAIOS_FAILPOINT_TRACE": "For crash tests only: where the process exits on purpose.",
     "OPENAI_API_KEY OPENAI_BASE_URL": "The default key and server of models with the backend `openai`.",
     "ANTHROPIC_API_KEY ANTHROPIC_BASE_URL": "The default key and server of models with the backend `anthropic`.",

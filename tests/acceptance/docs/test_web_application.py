@@ -17,7 +17,7 @@ from tests.acceptance.docs.following import commands
 from tests.acceptance.docs.test_killed_batch import environment
 from tests.acceptance.model_service import USAGE, model_service
 from wsaios import Client
-from wsaios.sdk.remote.owner_lookup import live_owner
+from wsaios.bootstrap.ledgers import live_owner
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 

@@ -1,6 +1,7 @@
 """A sample of the sequences that ``make reruns`` runs, and proof that their checks can fail."""
 
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 
@@ -8,6 +9,7 @@ from tests.acceptance.reruns.accounts import Accounts
 from tests.acceptance.reruns.provider import BillingProvider, Purchase, Question
 from tests.acceptance.reruns.sequence import run_sequence
 from tests.acceptance.reruns.user_data import RESULTS, Edits, check_absent
+from tests.acceptance.reruns.workflow_sequence import check_purchases, run_workflow_sequence
 from tests.servers.batch_apis import batch_service
 
 SEEDS = (2, 4, 6, 10, 11, 13)
@@ -30,6 +32,21 @@ def test_rows_have_their_answers_and_nothing_is_bought_twice(seed, provider, tmp
 @pytest.mark.slow
 def test_the_same_holds_on_postgres(provider, postgres, tmp_path):
     run_sequence(6, provider, tmp_path, postgres.fresh())
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("seed", [4, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(20, 25))])
+def test_workflows_pay_once_and_on_their_own_servers(seed, tmp_path):
+    run_workflow_sequence(seed, tmp_path)
+
+
+def test_a_foreign_prompt_and_a_repeated_one_are_noticed():
+    job = SimpleNamespace(prompts=["own"], paid=set(), may_lose=0)
+    with pytest.raises(AssertionError, match="no command of this terminal asked"):
+        check_purchases(["other"], [job])
+    with pytest.raises(AssertionError, match="bought twice"):
+        check_purchases(["own", "own"], [job])
 
 
 @pytest.mark.parametrize("had_limit, limit, is_repeat", [(4, 4, True), (4, 50, False), (50, None, True)])

@@ -119,6 +119,28 @@ def test_a_killed_run_waits_for_its_model_and_a_summary_says_when_two_were_mixed
     assert "has mixed the answers of two models or servers" in left.run(*words).err
 
 
+def test_ctrl_c_on_a_command_that_only_watches_leaves_the_run_going(left):
+    owner = left.start(*workflow(left, EACH, texts=["HOLD"]))
+    until(lambda: left.bought)
+    with left.client() as client:
+        run = client.runs()[0].id
+        # The cap shows that the second command has got as far as the run.
+        watcher = left.start("workflow", "run", run, "--max-cost", "5")
+        until(lambda: client.run_status(run).max_cost)
+        watcher.send(signal.SIGINT)
+        watcher.end(130)
+        assert client.run_status(run).state == "running"
+    left.gate.set()
+    owner.end()
+
+
+def test_a_corrected_workflow_reuses_the_answers_of_its_child(left):
+    left.run("workflow", "publish", workflow(left, EACH, name="child")[2])
+    child = {"id": "each", "workflow": "child", "args": {"texts": "${input.texts}"}}
+    assert bought_by(left, *workflow(left, child, BROKEN), status=1)[0] == TEXTS
+    assert bought_by(left, *workflow(left, child, MENDED))[0] == ["last"]
+
+
 def test_a_batch_that_moved_to_another_server_says_so(terminals):
     left, right = terminals
     left.stopped_at_call(1, signal.SIGINT, *batch(left))

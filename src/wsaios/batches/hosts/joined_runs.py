@@ -87,6 +87,12 @@ class JoinedRuns:
         self.follow(run, Scope("batch", batch.id))
         return notes
 
+    def follow_resumed(self, run: object, batch: Batch) -> None:
+        """Let a command's batch start that a client has resumed without joining, as the command of a step does."""
+        core = self._wiring.loop.core
+        if "out" in batch.meta or (core is not None and encode(batch.id, "batch") in core.table.commands.work):
+            self.follow(run, Scope("batch", batch.id))
+
     async def is_followed(self, request: requests.IsRunFollowed) -> bool:
         """Return whether any command follows a workflow run."""
         return any(Scope("run", request.run) in scopes for scopes in self._followed.values())
@@ -150,8 +156,7 @@ class RunDispatcher(Dispatcher):
             raise self._refusal()
         answer = await super().ask(request)
         if isinstance(request, requests.BatchResume) and isinstance(answer, Batch) and not has_joined:
-            # A client's `map`, or a ``batch run`` that a step has started, uses this like any running scheduler.
-            self._joined.follow(self, Scope("batch", answer.id))
+            self._joined.follow_resumed(self, answer)
         return answer
 
     def quick(self, request: requests.Request[Any]) -> "tuple[asyncio.Future[Any], Callable[[Any], Any]] | None":

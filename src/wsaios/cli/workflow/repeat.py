@@ -58,7 +58,8 @@ async def continue_run(run_id: str, max_cost: float | None, host: WorkflowHost) 
     view = await host.run_status(run_id)
     if max_cost is not None:
         await host.update_run(run_id, max_cost=max_cost)
-    await _resume(view, await host.follow(run_id), host)
+    changed_models = await host.follow(run_id, only_watches=await host.is_followed(run_id))
+    await _resume(view, changed_models, host)
     return run_id
 
 

@@ -291,9 +291,10 @@ def _stored_command(
     url = ledger_from(origin, ledger)
     file, models = _configured(config, origin)
     plans = cache(partial(read_plans, url))
-    if _may_run_here(url, detach=detach):
-        require_models(plans(), models)
-    return WorkflowCommand(origin, file, plans, detach=detach)
+    if not _may_run_here(url, detach=detach):
+        return WorkflowCommand(origin, file, plans, detach=detach)
+    require_models(plans(), models)
+    return WorkflowCommand(origin, file, plans, is_idle=not plans())
 
 
 def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, Begin]":

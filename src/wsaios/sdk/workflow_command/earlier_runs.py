@@ -1,7 +1,7 @@
 """Find the earlier runs of a ``workflow run`` command, and check that this process can continue a stored run."""
 
-from collections.abc import AsyncIterator, Collection, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -121,8 +121,7 @@ def plans_of_run(
     ledger: str | None, run_id: str, *, retrying: bool = False, latest: bool = False
 ) -> list[WorkflowPlan]:
     """Return the plan with which a stored run goes on; none if it has nothing left to do."""
-    # The caller reports an unknown run or an unreachable ledger when it opens the run.
-    with suppress(UnknownRun, UnknownWorkflow, LedgerUnavailable), Client(ledger) as client:
+    with _unless_unknown(), Client(ledger) as client:
         view = client.run_status(run_id)
         if retrying or not view.ended:
             version = client.published(view.workflow).latest.version if latest else view.version
@@ -132,11 +131,22 @@ def plans_of_run(
 
 def plans_of_name(ledger: str | None, name: str) -> list[WorkflowPlan]:
     """Return the plans of the versions of a published workflow that get new runs; none if it is not known."""
-    with suppress(UnknownWorkflow, LedgerUnavailable), Client(ledger) as client:
+    with _unless_unknown(), Client(ledger) as client:
         published = client.published(name)
         versions = (known.version for known in published.versions if known.number in published.route)
         return [plan_of(client.run_definition(version)) for version in versions]
     return []
+
+
+@contextmanager
+def _unless_unknown() -> Iterator[None]:
+    """End the block if the ledger lacks what it reads. The command reports that when it asks for the run."""
+    try:
+        with suppress(UnknownRun, UnknownWorkflow):
+            yield
+    except LedgerUnavailable as error:
+        if not error.unmade:
+            raise
 
 
 def require_models(plans: Iterable[WorkflowPlan], declared: Collection[str]) -> None:

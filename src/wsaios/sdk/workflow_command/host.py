@@ -37,6 +37,7 @@ class WorkflowCommand(NamedTuple):
         config: Its configuration file, if it has one.
         plans: Returns the definitions that its run may have. It may read the ledger, and so blocks.
         detach: Whether it only submits the run, and never acts as a scheduler.
+        is_idle: Whether it has no step to run, and so need not wait for another command.
     """
 
     origin: Path
@@ -44,6 +45,7 @@ class WorkflowCommand(NamedTuple):
     plans: Callable[[], list[WorkflowPlan]]
     has_callback: bool = False
     detach: bool = False
+    is_idle: bool = False
 
 
 class _Client:
@@ -74,6 +76,7 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         self._note = note
         self._described: Needs | None = None
         self._followed = 0
+        self._only_watches = False
 
     def start(self) -> None:
         """Begin to reach a scheduler. The first request waits for that, and raises its errors."""
@@ -96,8 +99,12 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         """Return whether another command follows a run, which then goes on without this one."""
         return await self.is_of_command() and await self.ask(IsRunFollowed(number_of(run_id, "run")))
 
-    async def follow(self, run_id: str) -> list[str]:
-        """Let a run start, here and on any later scheduler. Return the handlers whose models have changed."""
+    async def follow(self, run_id: str, *, only_watches: bool = False) -> list[str]:
+        """Let a run start, here and on any later scheduler. Return the handlers whose models have changed.
+
+        A command that `only_watches` the run of another one does not pause it.
+        """
+        self._only_watches = only_watches
         self._followed = number_of(run_id, "run")
         return await self._repeated(self._follow_on)
 
@@ -116,7 +123,9 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
     @property
     def outlasts_command(self) -> bool:
         """Whether the run goes on when this command ends."""
-        return self._host is not None and not _is_of_command(self._host)
+        if self._host is None or self.own is not None:
+            return False
+        return self._only_watches or not _is_of_command(self._host)
 
     async def ask(self, request: Request[A], /) -> A:
         """Return the answer to a request."""
@@ -135,7 +144,9 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         return await asyncio.wait_for(self._send(waiting), timeout_s)
 
     def _shares_with(self, holder: Holder) -> bool:
-        return not self._command.detach and (is_batch_command(holder) or is_other_workflow_command(holder))
+        if self._command.detach or self._command.is_idle:
+            return False
+        return is_batch_command(holder) or is_other_workflow_command(holder)
 
     def _tries_again(self, holder: Holder | None) -> bool:
         return holder is None or not is_parent(holder)

@@ -72,9 +72,9 @@ class CommandScheduler(Scheduler):
         """Say which work is paused by an interrupt, and how to resume it. `ledger` is as the user has named it."""
         core = self._wiring.loop.core
         names = [] if core is None else sorted(filter(core.table.commands.is_interrupted, core.table.commands.work))
-        advice = "repeat its command to resume it, or leave it to a running scheduler with"
         return [
-            f"{name} was interrupted and stays paused; {advice} `{resume_command(name)}{ledger_flag(ledger)}`"
+            f"{name} was interrupted and stays paused until you repeat its command, cancel it, or hand it to a running "
+            f"scheduler with `{resume_command(name)}{ledger_flag(ledger)}`"
             for name in names
         ]
 

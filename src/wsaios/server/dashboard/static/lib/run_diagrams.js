@@ -42,7 +42,7 @@ export function graph(steps) {
         "text",
         { x: 12, y: 40, class: "state" },
         t(step.state),
-        step.items !== null && ` ${step.done}/${step.items}`,
+        step.items !== null && ` ${step.done - step.cancelled}/${step.items}`,
       ),
     );
   });
