@@ -41,7 +41,7 @@ def test_a_vector_takes_at_most_one_and_a_half_times_its_size(embeddings, option
     empty_bytes = Path("work.db").stat().st_size
     first = run(ROWS)
     assert (Path("work.db").stat().st_size - empty_bytes) / len(ROWS) < 1.5 * copies * 4 * len(VECTOR)
-    assert first[0] == pytest.approx(VECTOR, rel=2**-24, abs=0)
+    assert first[0] == pytest.approx(VECTOR, rel=2**-23, abs=0)
     calls = len(embeddings.requests)
     assert run(ROWS) == run(ROWS[::-1]) == first
     assert len(embeddings.requests) == calls

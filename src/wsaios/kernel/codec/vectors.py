@@ -6,6 +6,7 @@ inside the text that surrounds it. It is `MARK`, a `_HEADER` and the numbers, al
 
 import math
 import struct
+from enum import IntEnum
 from typing import Final
 
 import msgspec
@@ -14,27 +15,45 @@ MARK: Final = b"\xfff32"
 """JSON text never contains this, because its first byte does not occur in UTF-8."""
 MIN_BYTES: Final = 128
 """Shorter lists are left as they are."""
-_HEADER: Final = struct.Struct("<I?")
-"""The count of the numbers, and whether they are rounded to `_DECIMALS` places when they are read."""
-_DECIMALS: Final = 7
-"""Below 1, float32 tells apart all numbers with this many places. The built-in model's vectors have such numbers."""
+_HEADER: Final = struct.Struct("<IB")
+"""The count of the numbers, and their `_Digits`."""
 _MIN_NUMBERS: Final = 16
 _NUMBER_BYTES: Final = 4
 _FIRST_NUMBER_BYTES: Final = 32
 _decode: Final = msgspec.json.Decoder(list[float]).decode
 
 
+class _Digits(IntEnum):
+    """Which digits of a float32 are kept when it is read. The values are stored."""
+
+    ALL = 0
+    SEVEN_PLACES = 1
+    """Below 1, float32 tells apart all such numbers. The built-in model's vectors have them."""
+    SIGNIFICANT = 2
+    """Enough to tell a number from its neighbours in float32: about nine, where `ALL` prints 17."""
+
+
+def _scale(top_byte: int) -> float:
+    """Return the power of ten that makes the significant digits of a float32 whole, by its most significant byte."""
+    lowest_exponent = 2 * (top_byte & 0x7F) - 127
+    smallest_step = 2.0 ** (lowest_exponent - 24)
+    return float(10 ** max(0, math.ceil(-math.log10(smallest_step))))
+
+
+_SCALES: Final = tuple(map(_scale, range(256)))
+
+
 def as_float32(vector: object) -> object:
     """Return a long list of floats rounded to float32, if `packed` needs that. Any other value stays as it is."""
     if not isinstance(vector, list) or len(vector) < _MIN_NUMBERS or set(map(type, vector)) != {float}:
         return vector
-    layout = f"<{len(vector)}f"
     try:
-        rounded = struct.unpack(layout, struct.pack(layout, *vector))
+        data = struct.pack(f"<{len(vector)}f", *vector)
     except OverflowError:
         return vector
-    fits_as_it_is = all(round(near, _DECIMALS) == number for near, number in zip(rounded, vector, strict=True))
-    return vector if fits_as_it_is or not math.isfinite(sum(rounded)) else list(rounded)
+    if not math.isfinite(sum(vector)) or _digits_of(vector, data) is not None:
+        return vector
+    return _numbers(data, _Digits.SIGNIFICANT)
 
 
 def packed(text: bytes) -> bytes:
@@ -49,10 +68,10 @@ def packed(text: bytes) -> bytes:
         data = struct.pack(f"<{len(numbers)}f", *numbers)
     except (msgspec.MsgspecError, OverflowError):
         return text
-    for is_rounded in (False, True):
-        if _as_json(data, is_rounded=is_rounded) == written:
-            return b"".join((text[:start], MARK, _HEADER.pack(len(numbers), is_rounded), data, text[end:]))
-    return text
+    digits = _digits_of(numbers, data)
+    if digits is None or msgspec.json.encode(numbers) != written:
+        return text
+    return b"".join((text[:start], MARK, _HEADER.pack(len(numbers), digits), data, text[end:]))
 
 
 def unpacked(stored: bytes) -> bytes:
@@ -62,16 +81,29 @@ def unpacked(stored: bytes) -> bytes:
     parts: list[bytes] = []
     done = 0
     while 0 <= (at := stored.find(MARK, done)) <= len(stored) - len(MARK) - _HEADER.size:
-        count, is_rounded = _HEADER.unpack_from(stored, at + len(MARK))
+        count, digits = _HEADER.unpack_from(stored, at + len(MARK))
         first = at + len(MARK) + _HEADER.size
         end = first + count * _NUMBER_BYTES
         if end > len(stored):
             break
-        parts += (stored[done:at], _as_json(stored[first:end], is_rounded=is_rounded))
+        parts += (stored[done:at], msgspec.json.encode(_numbers(stored[first:end], digits)))
         done = end
     return b"".join((*parts, stored[done:]))
 
 
-def _as_json(data: bytes, *, is_rounded: bool) -> bytes:
+def _digits_of(numbers: list[float], data: bytes) -> _Digits | None:
+    """Return how `data` must be read to give exactly `numbers`; None if no way does."""
+    start = data[: _MIN_NUMBERS * _NUMBER_BYTES]
+    likely = (digits for digits in _Digits if _numbers(start, digits) == numbers[:_MIN_NUMBERS])
+    return next((digits for digits in likely if _numbers(data, digits) == numbers), None)
+
+
+def _numbers(data: bytes, digits: int) -> list[float]:
     numbers = struct.unpack(f"<{len(data) // _NUMBER_BYTES}f", data)
-    return msgspec.json.encode([round(number, _DECIMALS) for number in numbers] if is_rounded else numbers)
+    if digits == _Digits.SEVEN_PLACES:
+        return [round(number, 7) for number in numbers]
+    if digits == _Digits.SIGNIFICANT:
+        # This is several times faster than formatting each number, or giving `round` a number of places.
+        scales = map(_SCALES.__getitem__, data[_NUMBER_BYTES - 1 :: _NUMBER_BYTES])
+        return [number and round(number * scale) / scale for number, scale in zip(numbers, scales, strict=True)]
+    return list(numbers)
