@@ -115,25 +115,28 @@ def priced(
     charges: Sequence[Charge],
     price_of: Callable[[str], PriceList | None],
     now_us: int,
-    takes_dollars: Callable[[], bool] = lambda: True,
+    currencies: Callable[[], set[str | None]] = set,
 ) -> Spend:
     """Return `spend` with the cost of the requests that it sums up.
 
-    `price_of` takes the handler of a model. A cost that a server states counts if it is higher, but only beside other
-    dollars. For a model without a price, `takes_dollars` returns whether all other costs are in dollars.
+    `price_of` takes the handler of a model. A cost that a server states counts if it is higher, unless the prices name
+    another currency than dollars. For a model without a price, `currencies` returns those of the other models' prices.
     """
     nanocost = nanodollars = unpriced = 0
     for charge in charges:
         price = price_of(charge.handler)
         cost = price.nanocost(charge, now_us) if price is not None and charge.counted else None
         is_dollars = price is not None and price.currency == USD
-        has_dollars = charge.stated_nanodollars is not None or charge.published_nanodollars is not None
-        if has_dollars and (is_dollars or ((price is None or price.free) and takes_dollars())):
+        if charge.stated_nanodollars is not None or charge.published_nanodollars is not None:
+            lacks_price = price is None or (price.free and not is_dollars)
+            beside = currencies() if price is None or lacks_price else {price.currency}
             is_declared = price is not None and not price.source
-            if charge.published_nanodollars is not None and not is_declared:
+            if charge.published_nanodollars is not None and not is_declared and beside <= {USD}:
                 cost = charge.published_nanodollars
-            cost = max(cost or 0, charge.stated_nanodollars or 0)
-            is_dollars = True
+                is_dollars = True
+            if charge.stated_nanodollars is not None and beside <= {USD, None}:
+                cost = max(cost or 0, charge.stated_nanodollars)
+                is_dollars |= lacks_price
         if cost is None:
             unpriced += 1
             continue

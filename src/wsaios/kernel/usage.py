@@ -57,7 +57,7 @@ class Usage(_Totals, frozen=True, kw_only=True):
         cost_usd: The part of `cost` that is known to be in US dollars. It is usually either 0 or equal to `cost`. It
             lies in between only if the currency of the prices has changed, or was not always declared.
         stated_cost_usd: What servers have said that the calls cost, in US dollars. `cost` includes it, unless the
-            prices are not declared to be in dollars.
+            prices name another currency.
     """
 
     cached_input_tokens: int = 0
@@ -279,7 +279,7 @@ def describe_stated_cost(stated_cost_usd: float, cost_usd: float) -> str:
     """Say what servers have billed, if the recorded dollars leave some of it out. Otherwise return an empty text."""
     if round(stated_cost_usd - cost_usd, 9) <= 0:
         return ""
-    return f"the server states {format_cost(stated_cost_usd)} {USD}, which counts only beside prices in {USD}"
+    return f"the server states {format_cost(stated_cost_usd)} {USD}, which counts unless prices are in another currency"
 
 
 def _with_parts(total: int, direction: str, parts: Mapping[str, int]) -> str:

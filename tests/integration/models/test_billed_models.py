@@ -4,6 +4,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+import wsaios
 from tests.acceptance.model_service import Reply
 from tests.integration.models.backend import loaded, question
 from wsaios import Scheduler
@@ -89,21 +90,39 @@ def test_a_price_is_found_under_a_clouds_form_of_the_name(url, model, entry):
 
 
 @pytest.mark.parametrize(
-    "settings, stated, cost, is_only_shown",
+    "settings, stated, cost, is_shown",
     [
         ({}, 0.5, 0.5, False),
         ({"price": {"input": 1, "currency": "USD"}}, 0.5, 0.5, False),
         ({"price": {"input": 1, "currency": "USD"}}, 0.01, 0.1, False),
         ({"price": {"input": 1, "currency": "EUR"}}, 0.5, 0.1, True),
         ({"beside": {"input": 1, "currency": "EUR"}}, 0.5, 0, True),
+        ({"price": {"input": 1}}, 0.5, 0.5, True),
+        ({"price": {"input": 1}}, 0.01, 0.1, False),
+        ({"beside": {"input": 1}}, 0.5, 0.5, False),
+        ({}, {"request_cost": 0.4, "total_cost": 0.5}, 0.5, False),
         ({}, "free", 0, False),
         ({}, -1, 0, False),
     ],
 )
-async def test_a_stated_cost_counts_if_it_is_higher_and_beside_dollars(service, settings, stated, cost, is_only_shown):
+async def test_a_stated_cost_counts_if_it_is_higher_and_no_price_is_in_euros(service, settings, stated, cost, is_shown):
     answer(service, cost=stated)
     usage = await usage_of_one_call(base_url=service.url, **settings)
-    assert (usage.cost, "the server states 0.50 USD" in format_usage(usage)) == (cost, is_only_shown)
+    assert (usage.cost, "the server states 0.50 USD" in format_usage(usage)) == (cost, is_shown)
+
+
+@pytest.mark.parametrize("is_byok, cost", [(True, 0.5), (False, 0.1)])
+async def test_a_call_with_the_users_own_key_also_costs_what_its_provider_bills(service, is_byok, cost):
+    answer(service, cost=0.1, is_byok=is_byok, cost_details={"upstream_inference_cost": 0.4})
+    assert (await usage_of_one_call(base_url=service.url)).cost == cost
+
+
+def test_a_stated_cost_reaches_a_cap_whose_price_has_no_currency(service):
+    answer(service, prompt_tokens=100, cost=0.0051)
+    rows = [{"text": f"row {n}"} for n in range(200)]
+    with pytest.raises(wsaios.BatchStopped):
+        wsaios.map(rows, model="m", base_url=service.url, prompt="{text}", price=(1, 1), max_cost=0.05, quiet=True)
+    assert len(service.requests) <= 12
 
 
 @pytest.mark.parametrize(

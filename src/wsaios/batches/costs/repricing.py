@@ -30,7 +30,7 @@ def at_current_price(plan: BatchPlan, spent: Spend) -> Spend:
     parts = spent.cached_input_tokens, spent.cache_write_tokens, spent.reasoning_tokens
     total = Charge(request.callee, spent.input_tokens, spent.output_tokens, *parts)
     cost = replace(rates, requests=rates.requests * spent.calls).nanocost(total) // (2 if price.is_halved(tier) else 1)
-    if price.currency == USD:
+    if price.currency in {USD, None}:
         cost = max(cost, spent.stated_nanodollars)
     return replace(spent, nanocost=cost, nanodollars=cost if price.currency == USD else 0, unpriced=0)
 

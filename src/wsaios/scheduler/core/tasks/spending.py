@@ -13,7 +13,7 @@ from wsaios.kernel.prices import PriceList, charges_of, priced
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Shard, Task
-from wsaios.kernel.usage import BY_BATCH, BY_TENANT, DAY_US, NOTHING, TOKENS, USD, Charge, Spend, Subtotal
+from wsaios.kernel.usage import BY_BATCH, BY_TENANT, DAY_US, NOTHING, TOKENS, Charge, Spend, Subtotal
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.state.lineages import is_capped
@@ -114,11 +114,11 @@ class Spending:
         if not charges and spend.tokens and self._price_of(handler) is not None:
             # A worker of release 0.2.0 reports totals, with a cost at its own prices.
             charges = charges_of(handler, spend)
-        return priced(spend, charges, self._price_of, self._table.now_us, self._takes_dollars) if charges else spend
+        return priced(spend, charges, self._price_of, self._table.now_us, self._currencies) if charges else spend
 
-    def _takes_dollars(self) -> bool:
+    def _currencies(self) -> set[str | None]:
         prices = (spec.price for spec in self._table.executor.handlers.values())
-        return all(price is None or price.currency == USD or price.free for price in prices)
+        return {price.currency for price in prices if price is not None and not price.free}
 
     def _price_of(self, handler: str) -> PriceList | None:
         spec = self._table.executor.handlers.get(handler)
