@@ -69,6 +69,7 @@ class OpenAiModel(Backend, Instance):
         self.on_allowance = lambda _: None
         self._batch_tokens = config.batch_tokens or ENDPOINT_TOKENS
         self._name = name
+        self._has_reported_reading = False
         self._provider = PROVIDERS[config.backend]
         self._timeout_s = config.timeout_s or TIMEOUT_S
         self._warn = warn
@@ -96,14 +97,22 @@ class OpenAiModel(Backend, Instance):
             return instance
         written.key_function = self.key_function
         written.on_allowance = self.on_allowance
-        return EitherReading(instance, await written.create(0), self._may_lack_key, written._report_reading)  # noqa: SLF001
+        return EitherReading(instance, await written.create(0), self.may_lack_key, written.report_reading)
 
-    def _may_lack_key(self) -> bool:
+    def may_lack_key(self) -> bool:
         """Return whether no key is set, or the declared one may only be in the wrong header for the server."""
         usual = describe_variable(self._provider.key_variable, "api_key_env")
-        return any(server.lacks_key or server.key_setting != usual for server in self._servers)
+        return any(server.lacks_key or server.key_setting != usual for server in self._servers or self.servers())
 
-    def _report_reading(self) -> None:
+    def has_worked(self) -> bool:
+        """Return whether a server has accepted an online call."""
+        return any(server.key.has_worked for server in self._servers)
+
+    def report_reading(self) -> None:
+        """Tell the user, once, that this model is the reading as written, and that it is in use."""
+        if self._has_reported_reading:
+            return
+        self._has_reported_reading = True
         names = " and ".join(self.names)
         message = (
             f"the server takes {names} as written, through OpenAI's API; " + 'set backend = "openai" to settle that'

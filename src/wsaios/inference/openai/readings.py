@@ -101,7 +101,7 @@ class EitherReading(Instance):
         if self._is_lacking(outcome):
             second = await self._try(self._as_written, call)
             # If the server has neither, the error about the usual reading is the one that helps.
-            if not _lacks_route_or_model(_error_in(second)):
+            if not lacks_route_or_model(_error_in(second)):
                 outcome = second
         if isinstance(outcome, Exception):
             raise outcome
@@ -120,13 +120,7 @@ class EitherReading(Instance):
 
     def _is_lacking(self, outcome: Sequence[Answer] | Exception) -> bool:
         """Return whether the server seems to lack the implied reading, which no other call has found to work."""
-        if self._chosen is self._implied:
-            return False
-        error = _error_in(outcome)
-        if isinstance(error, ApiError) and error.status_code in KEY_REFUSALS and self._may_lack_key():
-            return True
-        # An invalid request is one that has no translation to Anthropic's API.
-        return isinstance(error, InvalidRequest) or _lacks_route_or_model(error)
+        return self._chosen is not self._implied and may_need_other_reading(_error_in(outcome), self._may_lack_key)
 
     def _choose(self, reading: Instance) -> None:
         if self._chosen is None:
@@ -144,7 +138,16 @@ def _error_in(outcome: Sequence[Answer] | Exception) -> Exception | None:
     return first if isinstance(first, Exception) else None
 
 
-def _lacks_route_or_model(error: Exception | None) -> bool:
+def may_need_other_reading(error: Exception | None, may_lack_key: Callable[[], bool]) -> bool:
+    """Return whether an error under the usual reading can mean that the declaration is meant as written."""
+    if isinstance(error, ApiError) and error.status_code in KEY_REFUSALS and may_lack_key():
+        return True
+    # An invalid request is one that has no translation to Anthropic's API.
+    return isinstance(error, InvalidRequest) or lacks_route_or_model(error)
+
+
+def lacks_route_or_model(error: Exception | None) -> bool:
+    """Return whether an error says that the server does not have the request's route or model."""
     if not isinstance(error, ApiError):
         return False
     text = str(error.body)

@@ -5,7 +5,7 @@ import hashlib
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -24,6 +24,7 @@ from wsaios.inference.provider_batches.gemini_api import KEY_HEADER, GeminiBatch
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.inference.provider_batches.openai_api import OpenAiBatches
 from wsaios.inference.provider_batches.queue_quota import QueueQuotas
+from wsaios.inference.provider_batches.readings import Readings
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of
@@ -57,9 +58,8 @@ class Account(NamedTuple):
     origin: Origin | None
 
 
-def adapter_of(model: ServedModel) -> Adapter:
+def adapter_of(backend: OpenAiModel) -> Adapter:
     """Return what prepares the requests to the endpoint that gets the batches of a model with a batch API."""
-    backend = cast("OpenAiModel", model.backend)
     return backend.adapters.of(next(endpoint for endpoint in backend.endpoints if endpoint.weight))
 
 
@@ -80,6 +80,7 @@ class Host:
         self.stopping = False
         self.quotas = QueueQuotas(records)
         self.http = BatchHttp()
+        self.readings = Readings(log)
         self._models = models
         self._renewed_keys: dict[str, ApiKey] = {}
         self._changed = asyncio.Event()
@@ -92,7 +93,8 @@ class Host:
     def endpoints(self, handler: str) -> list[EndpointConfig]:
         """Return the endpoints of a handler's model, those that are only for failover last."""
         model = self.model(handler)
-        return [] if model is None else sorted(model.backend.endpoints, key=lambda endpoint: not endpoint.weight)
+        endpoints = [] if model is None else self.readings.of(model).endpoints
+        return sorted(endpoints, key=lambda endpoint: not endpoint.weight)
 
     def account(self, handler: str, backend: str, endpoint: EndpointConfig) -> Account:
         """Return an endpoint's batch API. Raises `ModelUnavailable` if its key is missing."""
