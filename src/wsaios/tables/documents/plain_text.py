@@ -21,6 +21,12 @@ _SUPERSETS: Final = {
 }
 
 
+def codec_of(charset: str) -> str:
+    """Return the codec in which a browser reads this charset. Raises `LookupError` or `ValueError` if there is none."""
+    name = codecs.lookup(charset.lower().replace("windows-", "cp").replace("8859-8-i", "8859-8")).name
+    return _SUPERSETS.get(name, name)
+
+
 def declared_encoding(data: bytes, charset: str | None) -> str | None:
     """Return the encoding that `charset` names, unless the data is invalid in it or was since saved as Unicode."""
     with suppress(UnicodeError):
@@ -29,8 +35,7 @@ def declared_encoding(data: bytes, charset: str | None) -> str | None:
             return None
     if charset:
         with suppress(LookupError, ValueError):
-            name = codecs.lookup(charset.lower().replace("windows-", "cp")).name
-            name = _SUPERSETS.get(name, name)
+            name = codec_of(charset)
             data.decode(name)
             return None if name.startswith("utf") else name
     return None
