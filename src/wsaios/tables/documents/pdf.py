@@ -12,12 +12,13 @@ from pypdf import PdfReader
 
 from wsaios.kernel.errors import InputError
 from wsaios.tables.documents.document import Document, check_size
-from wsaios.tables.documents.pdf_forms import is_dynamic_form, typed_lines, unplaced_field_lines
+from wsaios.tables.documents.pdf_forms import is_dynamic_form, typed_lines, unplaced_field_lines, unread_marks
 from wsaios.tables.documents.pdf_pages import is_garbled, is_scanned, x_objects
 
 MAX_PAGES: Final = 5000
 MAX_PAGE_MEMORY_BYTES: Final = 1_600_000_000
 """The limit on what pypdf takes for a page's drawing commands: 15 to 70 times their size, and 18 times for a map."""
+_UNREADABLE: Final = frozenset({"garbled", "scanned", "damaged"})
 _OPERAND_BYTES: Final = 80
 _WORD_BYTES: Final = 140
 _OPERAND: Final = re.compile(rb"(?<![^\s\[\])>])[-+.\d]|[/(<\[]")
@@ -29,7 +30,7 @@ def read_pdf(data: bytes, name: str) -> Document:
     reader = _opened(data, name)
     texts = []
     unread_pages = defaultdict[str, list[int]](list)
-    seen_fields = set[int]()
+    seen_fields: dict[int, bool] = {}
     for number, page in enumerate(reader.pages, 1):
         text = page.extract_text().strip()
         lines = [text] if text else []
@@ -39,6 +40,8 @@ def read_pdf(data: bytes, name: str) -> Document:
             elif is_scanned(page, text):
                 unread_pages["scanned"].append(number)
             lines += typed_lines(page, seen_fields)
+            for kind in unread_marks(page):
+                unread_pages[kind].append(number)
         except Exception:  # noqa: BLE001 - pypdf passes on whatever its parsers raise, and the text is still of use
             unread_pages["damaged"].append(number)
         texts.append("\n".join(lines))
@@ -48,9 +51,11 @@ def read_pdf(data: bytes, name: str) -> Document:
             texts.append("\n".join(unplaced_field_lines(reader)))
         if is_dynamic_form(reader):
             unread.append("an XFA form")
+        if "/Collection" in reader.root_object:
+            unread.append("the files of a portfolio")
     except Exception:  # noqa: BLE001 - as above
         unread.append("a damaged form")
-    return Document("\n\n".join(texts), unread=" and ".join(unread), is_scan=bool(unread_pages))
+    return Document("\n\n".join(texts), unread=" and ".join(unread), is_scan=not _UNREADABLE.isdisjoint(unread_pages))
 
 
 def _opened(data: bytes, name: str) -> PdfReader:

@@ -4,33 +4,40 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from pypdf import PdfReader
-from pypdf.generic import BooleanObject, NameObject, StreamObject, create_string_object
+from pypdf.generic import BooleanObject, NameObject, NullObject, StreamObject, create_string_object
 
 from wsaios.tables.documents.pdf_pages import dictionary_at, value_at
 
 _HIDDEN_FLAG: Final = 2
+_PASSWORD_FLAG: Final = 1 << 13
+_MARKS: Final = {"/Stamp": "the stamps on", "/StrikeOut": "the strike-outs on"}
 _MAX_FIELD_DEPTH: Final = 32
 
 
-def typed_lines(page: Any, seen_fields: set[int]) -> Iterator[str]:
-    """Yield a line for each filled field and text box of a page. A field that is shown twice is read once."""
-    annotations = value_at(page, "/Annots")
-    for reference in annotations if isinstance(annotations, list) else ():
-        annotation = reference.get_object()
-        if not isinstance(annotation, dict):
-            continue
-        is_shown = not int(value_at(annotation, "/F") or 0) & _HIDDEN_FLAG
+def typed_lines(page: Any, seen_fields: dict[int, bool]) -> Iterator[str]:
+    """Yield a line for each filled field and text box of a page.
+
+    `seen_fields` records whether each field has given its line, so that one that is shown twice is read once.
+    """
+    for annotation in _annotations(page):
+        is_shown = not _flags(value_at(annotation, "/F")) & _HIDDEN_FLAG
         kind = annotation.get("/Subtype")
-        line = ""
-        if kind == "/FreeText":
-            line = _text(value_at(annotation, "/Contents"))
+        if kind == "/FreeText" and is_shown:
+            if line := _text(value_at(annotation, "/Contents")):
+                yield line
         elif kind == "/Widget":
             lineage = _lineage(annotation)
             field = next((holder for holder in lineage if "/T" in holder), annotation)
-            line = "" if id(field) in seen_fields else _field_line(lineage)
-            seen_fields.add(id(field))
-        if line and is_shown:
-            yield line
+            was_read = seen_fields.setdefault(id(field), False)
+            if is_shown and not was_read and (line := _field_line(lineage)):
+                seen_fields[id(field)] = True
+                yield line
+
+
+def unread_marks(page: Any) -> list[str]:
+    """Return the kinds of marks on a page that change its meaning and are not read, such as ``the stamps on``."""
+    kinds = [annotation.get("/Subtype") for annotation in _annotations(page)]
+    return [words for kind, words in _MARKS.items() if kind in kinds]
 
 
 def unplaced_field_lines(reader: PdfReader) -> Iterator[str]:
@@ -43,6 +50,17 @@ def is_dynamic_form(reader: PdfReader) -> bool:
     """Return whether a PDF is an XFA form that a viewer lays out. Its pages only ask for such a viewer."""
     needs_rendering = value_at(reader.root_object, "/NeedsRendering")
     return isinstance(needs_rendering, BooleanObject) and bool(needs_rendering.value)
+
+
+def _annotations(page: Any) -> Iterator[dict[str, Any]]:
+    references = value_at(page, "/Annots")
+    for reference in references if isinstance(references, list) else ():
+        if isinstance(annotation := reference.get_object(), dict):
+            yield annotation
+
+
+def _flags(value: Any) -> int:
+    return 0 if value is None or isinstance(value, NullObject) else int(value)
 
 
 def _lineage(widget: dict[str, Any]) -> list[dict[str, Any]]:
@@ -62,13 +80,27 @@ def _field_line(lineage: list[dict[str, Any]]) -> str:
     chosen = inherited("/V")
     values = [_text(value) for value in (chosen if isinstance(chosen, list) else [chosen])]
     is_button = inherited("/FT") == "/Btn"
-    if is_button and values == ["Off"]:
+    if is_button:
+        values = [_button_value(lineage[0], _text(chosen))]
+    elif _flags(inherited("/Ff")) & _PASSWORD_FLAG:
         return ""
     labels = _option_labels(inherited("/Opt"), is_button=is_button)
     shown = ", ".join(labels.get(value, value) for value in values if value).strip()
     # The tooltip is written for people, and the name often is not.
-    name = _text(inherited("/TU")) or _text(inherited("/T"))
+    full_name = ".".join(_text(holder["/T"]) for holder in reversed(lineage) if "/T" in holder)
+    name = _text(inherited("/TU")) or full_name
     return f"{name.removesuffix(':')}: {shown}" if name and shown else shown
+
+
+def _button_value(widget: dict[str, Any], chosen: str) -> str:
+    """Return the value of a button, or "" if it is off. `chosen` is the value of its group, which all inherit."""
+    if (state := _text(value_at(widget, "/AS"))) not in {"", "Off"}:
+        return state
+    appearances = dictionary_at(dictionary_at(widget, "/AP"), "/N")
+    is_another_chosen = (
+        bool(appearances) and not isinstance(appearances, StreamObject) and f"/{chosen}" not in appearances
+    )
+    return "" if chosen == "Off" or is_another_chosen else chosen
 
 
 def _option_labels(options: Any, *, is_button: bool) -> dict[str, str]:

@@ -21,6 +21,15 @@ def widget(entries):
         (widget("/FT /Btn /T (agreed) /V /Yes"), "\nagreed: Yes"),
         (widget("/FT /Ch /T (land) /V [(de) (fr)] /Opt [[(de) (Germany)] [(fr) (France)]]"), "\nland: Germany, France"),
         (widget("/Parent 5 0 R") * 2, "\nsize: large"),
+        (widget("/Parent 5 0 R /F 2") + widget("/Parent 5 0 R /F null"), "\nsize: large"),
+        (
+            widget("/Parent 5 0 R /TU (S) /AP << /N << /0 4 0 R >> >>")
+            + widget("/Parent 5 0 R /TU (L) /AP << /N << /1 4 0 R >> >>"),
+            "\nL: large",
+        ),
+        (widget("/FT /Btn /T (agreed) /AS /Yes"), "\nagreed: Yes"),
+        (widget("/FT /Tx /T (name) /V (Ann) /Parent << /T (buyer) >>"), "\nbuyer.name: Ann"),
+        (widget("/FT /Tx /T (password) /Ff 8192 /V (x)"), ""),
         ("<< /Subtype /FreeText /Contents (Paid) >> << /Subtype /Link /Contents (x) >>", "\nPaid"),
     ],
 )
@@ -55,6 +64,15 @@ def test_pages_without_readable_text_are_named(pages, unread):
 
 def test_a_form_that_only_a_viewer_lays_out_is_named():
     assert read("a.pdf", drawn_pdf(typed("Please wait"), catalog="/NeedsRendering true")).unread == "an XFA form"
+
+
+def test_the_files_of_a_portfolio_are_named():
+    assert read("a.pdf", drawn_pdf(typed("Cover"), catalog="/Collection << >>")).unread == "the files of a portfolio"
+
+
+def test_stamps_and_strike_outs_are_named():
+    document = read("a.pdf", drawn_pdf(typed("30"), annotations="<< /Subtype /Stamp >> << /Subtype /StrikeOut >>"))
+    assert (document.text, document.unread) == ("30", "the stamps on page 1 and the strike-outs on page 1")
 
 
 def test_a_damaged_field_does_not_cost_the_text():
