@@ -14,7 +14,9 @@ _SIGNS: Final = {RAISED: "^", LOWERED: "_"}
 _MARKER: Final = re.compile(f"[{RAISED}{LOWERED}{STRUCK}]")
 _RAISED_OR_LOWERED: Final = re.compile(f"([{RAISED}{LOWERED}])(.*?)\\1", re.DOTALL)
 _STRUCK_OUT: Final = re.compile(f"{STRUCK}(.*?){STRUCK}", re.DOTALL)
-_EXPONENT: Final = re.compile(r"\**[-+\u2212\u2013]?(?:\d|[knx]\b)")
+_EXPONENT: Final = re.compile(r"\**[-+\u2212\u2011\u2013]?(?:\.?\d|[knx]\b)")
+_OPERATION: Final = re.compile(r"\w ?[-+/\u2212\u2011\u2013] ?\w")
+_FRACTION_AFTER_NUMBER: Final = re.compile(f"(?<=\\d){RAISED}(\\d+){RAISED}([/\u2044]){LOWERED}(\\d+){LOWERED}")
 
 
 def with_formatting(marked: str) -> str:
@@ -26,6 +28,7 @@ def with_formatting(marked: str) -> str:
         return marked
     for marker in (STRUCK, RAISED, LOWERED):
         marked = marked.replace(marker * 2, "")  # joins neighbours with the same formatting
+    marked = _FRACTION_AFTER_NUMBER.sub(r" \1\2\3", marked)
     text = _STRUCK_OUT.sub(_struck_out, _RAISED_OR_LOWERED.sub(_raised_or_lowered, marked))
     return _MARKER.sub("", text)
 
@@ -36,6 +39,8 @@ def _raised_or_lowered(match: re.Match[str]) -> str:
     before = match.string[max(0, match.start() - 4) : match.start()].rstrip("*")[-1:]
     after = match.string[match.end() : match.end() + 1]
     sign = _SIGNS[marker] if before.isdecimal() and _EXPONENT.match(text) else ""
+    if sign and _OPERATION.search(text):
+        text = text.replace(text.strip(), f"({text.strip()})", 1)
     space = " " if after.isdecimal() and text[-1:].isdecimal() else ""
     return sign + text + space
 

@@ -1,7 +1,7 @@
 """Convert HTML to Markdown, which keeps its headings, lists and tables, but without addresses and images."""
 
 import re
-from typing import Final
+from typing import Any, Final
 
 from wsaios.kernel.errors import InputError
 from wsaios.tables.documents.formatting import LOWERED, RAISED, with_formatting
@@ -13,6 +13,13 @@ _ELEMENT_BYTES: Final = 1200
 _ATTRIBUTE_BYTES: Final = 200
 _ATTRIBUTE: Final = re.compile(r"\s[\w:-]{1,40}=")
 _MARKERS: Final = {"sup": RAISED, "sub": LOWERED}
+_STYLES: Final = {
+    ("s", "strike", "del"): re.compile(r"text-decoration[\w-]*\s*:[^;]*line-through", re.IGNORECASE),
+    ("sup",): re.compile(r"vertical-align\s*:\s*super", re.IGNORECASE),
+    ("sub",): re.compile(r"vertical-align\s*:\s*sub", re.IGNORECASE),
+}
+"""The inline styles that have the effect of some tags."""
+_MAX_SPAN: Final = 1000
 _CODE_TAGS: Final = ("pre", "code", "kbd", "samp")
 _CHARSET: Final = re.compile(rb"<(?:meta|\?xml)[^>]{0,200}(?:charset|encoding)\s*=[\s\"']*([\w-]+)", re.IGNORECASE)
 _INSTRUCTION: Final = re.compile(r"<\?[^<>]*>")
@@ -47,6 +54,9 @@ def html_text(markup: str, name: str) -> str:
         sub_symbol=LOWERED,
     )
     page = BeautifulSoup(_INSTRUCTION.sub("", markup), "lxml")  # with lxml 5, `<?xml ...?>` would become text
+    _turn_styles_into_tags(page)
+    for table in page.find_all("table"):
+        _fill_below_merged_cells(page, table)
     for tag in page.find_all(["strike", *_MARKERS]):
         if tag.name == "strike":  # markdownify knows only the newer names
             tag.name = "s"
@@ -54,3 +64,36 @@ def html_text(markup: str, name: str) -> str:
             tag.insert(0, _MARKERS[tag.name])
             tag.append(_MARKERS[tag.name])
     return _BLANK_LINES.sub("\n\n", with_formatting(converter.convert_soup(page)))
+
+
+def _turn_styles_into_tags(page: Any) -> None:
+    """Rename each span that a style raises, lowers or strikes out, unless such a tag is around it or inside it."""
+    for span in page.find_all(["span", "font"], style=True):
+        for names, style in _STYLES.items():
+            if style.search(span["style"]) and span.text.strip() and not (span.find_parent(names) or span.find(names)):
+                span.name = names[0]
+
+
+def _fill_below_merged_cells(page: Any, table: Any) -> None:
+    """Add empty cells where a cell spans rows, so that the later ones stay in their columns."""
+    for group in (table, *table.find_all(["thead", "tbody", "tfoot"], recursive=False)):
+        merged: dict[int, tuple[int, int]] = {}  # by first column: the next column, and the first row below
+        for number, row in enumerate(group.find_all("tr", recursive=False)):
+            column = 0
+            for cell in row.find_all(["td", "th"], recursive=False):
+                start = column
+                while column in merged and merged[column][1] > number and column - start < _MAX_SPAN:
+                    column = merged[column][0]
+                if column > start:
+                    cell.insert_before(page.new_tag(cell.name, colspan=str(column - start)))
+                next_column = column + _span(cell, "colspan")
+                if (rows := _span(cell, "rowspan")) > 1:
+                    merged[column] = (next_column, number + rows)
+                column = next_column
+
+
+def _span(cell: Any, name: str) -> int:
+    try:
+        return max(1, min(int(cell.get(name, 1)), _MAX_SPAN))
+    except ValueError:
+        return 1

@@ -14,11 +14,21 @@ from wsaios.tables.documents import web_page
         ("<b>10</b><sup>6</sup>", "**10**^6"),
         ("1<sup>st</sup> m<sup>2</sup> 1990<sup><a href=x>[1]</a></sup>", "1st m2 1990[1]"),
         ("<strike>30</strike>60", "~~30~~60"),
+        ('<span style="text-decoration: line-through">30</span>60', "~~30~~60"),
+        ('<s><span style="text-decoration:line-through">30</span></s>60', "~~30~~60"),
+        ('10<span style="vertical-align:super">6</span>', "10^6"),
+        ('10<sup><span style="vertical-align:super">6</span></sup>', "10^6"),
         ("<pre>10<sup>6</sup></pre>", "```\n10^6\n```"),
     ],
 )
 def test_raised_and_struck_out_digits_are_not_joined_to_a_number(markup, text):
     assert read("a.html", markup).text == text
+
+
+def test_cells_stay_in_their_columns_beside_a_merged_one():
+    rows = "<tr><th>a<th>b<th>c<tr><td rowspan=2 colspan=2>x<td>1<tr><td>2<tr><td>y<td>z<td rowspan=2>3<tr><td>v<td>w"
+    lines = read("a.html", f"<table>{rows}</table>").text.replace(" ", "").splitlines()
+    assert lines[2:] == ["|x||1|", "|||2|", "|y|z|3|", "|v|w|"]
 
 
 def test_a_page_with_over_a_million_tags_is_refused():

@@ -43,6 +43,11 @@ def text_of(body, **parts):
     [
         (run("10") + run("6", RAISED), "10^6"),
         (run("10") + run("-", RAISED) + run("12", RAISED), "10^-12"),
+        (run("2") + run("n-1", RAISED) + run(" 8") + run("1/3", RAISED), "2^(n-1) 8^(1/3)"),
+        (run("10") + run(".5", RAISED) + run(" 10") + run("\u20116", RAISED), "10^.5 10^\u20116"),
+        (run("2") + run("1", RAISED) + run("/") + run("2", LOWERED), "2 1/2"),
+        (run("10") + run("6", '<w:position w:val="6"/>') + run(" 1") + run("0", '<w:position w:val="1"/>'), "10^6 10"),
+        (run("12") + "<w:r><w:ptab/></w:r>" + run("34"), "12\t34"),
         (run("101") + run("2", LOWERED), "101_2"),
         (run("3", RAISED) + run("40 cases"), "3 40 cases"),
         (run("1") + run("st", RAISED) + run(" H") + run("2", LOWERED) + run("O"), "1st H2O"),
@@ -139,12 +144,24 @@ def term(text):
         (math("sSub", e="x", sub="1") + term("2"), "x_1 2"),
         (math("rad", e="x") + term("+") + math("rad", deg="3", e="y"), "√(x)+(y)^(1/3)"),
         (math("nary", sub="0", sup="1", e="x"), "∫_0^1 x"),
+        (math("f", fPr="<m:ctrlPr><w:del/></m:ctrlPr>", num="<w:del/>", den="<w:del/>") + term("x"), "x"),
         (math("func", fName="sin", e=math("f", num="nx", den="L")), "sin((nx)/L)"),
     ],
     ids=lambda value: "" if "<" in value else value,
 )
 def test_a_formula_keeps_its_structure(formula, text):
     assert text_of(paragraph(f"<m:oMath>{formula}</m:oMath>")) == text
+
+
+def test_a_fraction_is_not_joined_to_the_number_before_its_formula():
+    half = f"<m:oMath>{math('f', num='1', den='2')}</m:oMath>"
+    assert text_of(paragraph(run("3") + half + run(" or ") + half)) == "3(1/2) or 1/2"
+
+
+@pytest.mark.parametrize("size, unread", [("width:6.5in;height:700.5pt", "1 large picture"), ("width:90pt", "")])
+def test_a_large_picture_of_the_old_kind_is_named(size, unread):
+    picture = f'<w:r><w:pict><w:shape style="{size}"><w:imagedata/></w:shape></w:pict></w:r>'
+    assert read("a.docx", word_file(paragraph(run("Cover") + picture))).unread == unread
 
 
 def test_what_has_no_text_is_named_unless_it_is_a_small_picture():

@@ -36,9 +36,11 @@ class Formula:
         }
 
     def text(self, element: Element) -> str | None:
-        """Return the text of a structure such as a fraction, or None for any other element."""
+        """Return the text of a structure such as a fraction, or None for a deleted one and any other element."""
         writer = self._writers.get(tag_of(element))
-        return None if writer is None else writer(element)
+        if writer is None or child_of(element, f"{tag_of(element)}Pr", "ctrlPr", "del") is not None:
+            return None
+        return writer(element)
 
     def _part(self, element: Element, name: str) -> str:
         part = child_of(element, name)
@@ -54,7 +56,7 @@ class Formula:
         sign = " choose " if attribute(child_of(element, "fPr", "type")) == "noBar" else "/"
         fraction = _grouped(self._part(element, "num")) + sign + _grouped(self._part(element, "den"))
         # Without brackets, 1/2 before x would read as 1/2x, and after 3 as 31/2.
-        has_neighbour = self._touches(element.getprevious(), -1) or self._touches(element.getnext(), 0)
+        has_neighbour = self._touches(_before(element), -1) or self._touches(element.getnext(), 0)
         return f"({fraction})" if has_neighbour else fraction
 
     def _touches(self, neighbour: Element | None, edge: int) -> bool:
@@ -109,6 +111,14 @@ class Formula:
 def is_math(element: Element) -> bool:
     """Return whether an element is a formula or a part of one."""
     return "/math}" in str(element.tag)
+
+
+def _before(element: Element) -> Element | None:
+    """Return what precedes a structure. At the start of a formula, that is the paragraph's ordinary text."""
+    if (previous := element.getprevious()) is not None:
+        return previous
+    formula = element.getparent()
+    return next(formula.itersiblings("{*}r", preceding=True), None) if tag_of(formula) == "oMath" else None
 
 
 def _character(element: Element, name: str, default: str) -> str:

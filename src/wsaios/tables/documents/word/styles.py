@@ -4,9 +4,11 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from wsaios.tables.documents.formatting import LOWERED, RAISED
-from wsaios.tables.documents.word.package import Element, attribute, child_of, is_on
+from wsaios.tables.documents.word.package import Element, attribute, child_of, is_on, number_of
 
 _POSITIONS: Final = {"superscript": RAISED, "subscript": LOWERED}
+_MIN_SHIFT: Final = 6
+"""In half points. Text that is moved less from its line is only being aligned."""
 
 
 class Format(NamedTuple):
@@ -56,5 +58,7 @@ def _overridden(inherited: Format, properties: Element | None) -> Format:
         is_struck = any(map(is_on, strikes))
     if (alignment := attribute(child_of(properties, "vertAlign"))) is not None:
         position = _POSITIONS.get(alignment, "")
+    if not position and abs(shift := number_of(child_of(properties, "position"), 0)) >= _MIN_SHIFT:
+        position = RAISED if shift > 0 else LOWERED
     font = attribute(child_of(properties, "rFonts"), "ascii") or font
     return Format(is_hidden, is_struck, position, font)

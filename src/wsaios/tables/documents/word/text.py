@@ -1,6 +1,7 @@
 """Read the text of a Word document as it is shown, with tracked changes accepted."""
 
 import io
+import re
 import zipfile
 from collections import Counter
 from collections.abc import Iterator
@@ -17,12 +18,14 @@ from wsaios.tables.documents.word.styles import Format, Styles
 from wsaios.tables.documents.word.symbols import UNKNOWN, in_font, inserted_symbol
 
 _NOTE_MARKS: Final = {"footnote": "^", "endnote": "^e"}
-_CHARACTERS: Final = {"tab": "\t", "br": "\n", "cr": "\n", "noBreakHyphen": "-"}
+_CHARACTERS: Final = {"tab": "\t", "ptab": "\t", "br": "\n", "cr": "\n", "noBreakHyphen": "-"}
 # Formatting, deletions, and copies for old programs.
 _SKIPPED: Final = frozenset({"pPr", "rPr", "del", "moveFrom", "Fallback"})
 _UNREAD: Final = {"chart": "chart", "relIds": "diagram", "OLEObject": "embedded object", "altChunk": "embedded file"}
 _MIN_PICTURE_AREA: Final = 0.3 * 7_560_000 * 10_692_000
 """Three tenths of an A4 page, in Word's units. A picture of this size may be a scan or a table."""
+_WORD_UNITS: Final = {"pt": 12_700, "in": 914_400, "cm": 360_000, "mm": 36_000}
+_SIDE: Final = re.compile(r"(?<![\w-])(width|height):\s*(\d*\.?\d+)(pt|in|cm|mm)")
 
 
 def read_word(data: bytes, name: str) -> Document:
@@ -127,7 +130,7 @@ class _Walker:
             text = _form_field(element)
         elif tag in _UNREAD:
             self.unread[_UNREAD[tag]] += 1
-        elif tag in {"inline", "anchor"}:
+        elif tag in {"inline", "anchor", "pict"}:
             self.unread["large picture"] += _is_large_picture(element)
         elif is_math(element):
             text = Formula(partial(self._text, text_format=text_format)).text(element)
@@ -178,6 +181,10 @@ def _form_field(field: Element) -> str:
 
 
 def _is_large_picture(drawing: Element) -> bool:
+    if child_of(drawing, "shape", "imagedata") is not None:  # the old kind, whose size is written as in CSS
+        style = attribute(child_of(drawing, "shape"), "style") or ""
+        sides = {side: float(length) * _WORD_UNITS[unit] for side, length, unit in _SIDE.findall(style)}
+        return sides.get("width", 0) * sides.get("height", 0) >= _MIN_PICTURE_AREA
     extent = child_of(drawing, "extent")
     is_picture = child_of(drawing, "graphic", "graphicData", "pic") is not None
     return is_picture and number_of(extent, 0, "cx") * number_of(extent, 0, "cy") >= _MIN_PICTURE_AREA
