@@ -91,6 +91,17 @@ async def test_a_probe_counts_in_the_usage_and_changes_no_result(service):
     assert (len(service.requests), usage.calls, usage.tokens) == (62, 2, sum(service.bill))
 
 
+async def test_a_batch_that_has_no_request_to_repeat_says_so(service, capfd):
+    service.script = lambda request: None if "good" in str(request.body) else error(400, "Upstream error.")
+    async with wsaios.Scheduler("sqlite:///work.db") as scheduler:
+        scheduler.add_model("m", base_url=service.url, running=1)
+        scheduler.add_handler("length", length)
+        rows = [{"prompt": "good"}] * 5 + [{"prompt": "bad"}] * 60
+        batch = await scheduler.submit_many("model/m", rows, then=["length"])
+        assert (await batch.wait()).ended == {"succeeded": 5, "failed": 60}
+    assert capfd.readouterr().err.count("With store_columns") == 1
+
+
 async def test_an_unknown_status_for_all_of_the_first_rows_stops_the_batch(service):
     service.script = lambda _: error(418, "Unheard of.")
     async with wsaios.Scheduler("sqlite:///work.db") as scheduler:

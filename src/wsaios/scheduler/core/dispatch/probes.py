@@ -27,6 +27,10 @@ _BAD_ANSWERS: Final = frozenset({"UnusableAnswer", "BrokenOffAnswer", "SchemaMis
 """These failures quote the answer, so they count as alike whatever their messages are."""
 _SAYS_NOTHING: Final = frozenset({Cause.RATE_LIMIT, Cause.OVERLOAD, Cause.OUTAGE, Cause.ACCOUNT})
 """A probe that fails for one of these causes has not reached the model. The circuit breakers deal with those."""
+_NO_REQUEST: Final = (
+    "many rows fail alike, and no earlier request is stored to check the provider with; going on. "
+    "With store_columns, the batch would stop if the provider is at fault"
+)
 _FIRST_FENCE: Final = 1 << 30
 """A probe is an attempt of a row that has succeeded, under a fence that no attempt of its own can have."""
 _FENCES_PER_EPOCH: Final = 1 << 15
@@ -223,6 +227,11 @@ class Probes:
         if batch is None or self.series.get(key) is not series or not held:
             return
         stages_left = len(held[0][0].body.then)
+        # Unless a batch stores its rows' columns, each stage replaces the arguments of the one before.
+        if stages_left and not definition_of(batch.meta).renders:
+            self._table.warn(_NO_REQUEST, batch=encode(batch.id, "batch"))
+            self._blame_rows(key, series)
+            return
         answered = next((row for row in rows if self._has_passed(row, batch, stages_left)), None)
         if answered is not None:
             series.request = (answered.id, stages_left - len(answered.body.then))
@@ -239,15 +248,13 @@ class Probes:
         self._choose_request(key, series, page, [*rest, *unread[1:]])
 
     def _has_passed(self, row: Task | Outcome, batch: Batch, stages_left: int) -> bool:
-        """Return whether the model before the last `stages_left` stages has answered a row whose request is stored."""
+        """Return whether the model before the last `stages_left` stages has answered a row."""
         shard = self._table.shards.get(row.shard)
         is_answered = row.state == State.SUCCEEDED or len(row.body.then) < stages_left
         if shard is None or shard.batch != batch.id or not is_answered:
             return False
         is_first_stage = stages_left == len(handlers_of(batch)) - 1
-        # Unless a batch stores its rows' columns, each stage replaces the arguments of the one before.
-        is_stored = not stages_left or definition_of(batch.meta).renders
-        return is_stored and not (is_first_stage and is_kept(row.body.cascade))
+        return not (is_first_stage and is_kept(row.body.cascade))
 
     def _stop(self, key: _Key, series: _Series, answer: Answer) -> None:
         batch = self._table.batches.get(key[0])
