@@ -1,12 +1,14 @@
 """``workflow run`` when it is stopped, corrected or repeated, and beside other commands."""
 
 import json
+import re
 import signal
 import sys
 
 import pytest
 
 from tests.acceptance.reruns.terminals import answer, declare, two_terminals, until
+from tests.servers.wsaios_serve import ADMIN_KEY
 
 pytestmark = pytest.mark.slow
 TEXTS = [f"text {number}" for number in range(6)]
@@ -89,6 +91,14 @@ def test_a_cap_that_could_not_count_is_not_added(left):
     assert sorted(left.bought) == TEXTS
 
 
+def test_a_command_that_is_refused_has_started_no_queued_work(left):
+    words = workflow(left, EACH)
+    with left.client() as client:
+        client.run_workflow(left.folder / words[2], input={"texts": TEXTS})
+    bought, said = bought_by(left, *words, "--max-cost", "1", status=2)
+    assert (bought, "was started without one" in said) == ([], True)
+
+
 @pytest.mark.parametrize("kind", ["workflow", "batch"])
 def test_a_service_names_interrupted_work_and_continues_it_when_told(left, kind):
     left.stopped_at_call(1, signal.SIGINT, *(workflow(left, EACH) if kind == "workflow" else batch(left)))
@@ -98,6 +108,22 @@ def test_a_service_names_interrupted_work_and_continues_it_when_told(left, kind)
         assert len(left.bought) < len(TEXTS)
         left.run(kind, "resume", name)
         until(lambda: client.batches()[0].finished)
+    assert sorted(left.bought) == TEXTS
+
+
+def test_a_higher_cap_continues_a_run_on_a_service_that_is_named_by_its_url(left):
+    left.environment["WSAIOS_API_KEY"] = ADMIN_KEY
+    with left.serving() as service:
+        words = (*workflow(left, EACH), "--ledger", re.search(r"http://[\d.:]+", service.out + service.err)[0])
+        left.run(*words, "--max-cost", "0.03", status=75)
+        assert "resuming unfinished" in left.run(*words, "--max-cost", "1").err
+    assert sorted(left.bought) == TEXTS
+
+
+def test_sigterm_records_no_pause(left):
+    assert left.stopped_at_call(1, signal.SIGTERM, *workflow(left, EACH)).process.exitcode == -signal.SIGTERM
+    with left.serving(), left.client() as client:
+        assert client.run_end(client.runs()[0].id).state == "succeeded"
     assert sorted(left.bought) == TEXTS
 
 

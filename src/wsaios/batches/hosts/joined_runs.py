@@ -38,7 +38,8 @@ class OwnerHandlers(Protocol):
 class JoinedRuns:
     """The commands that use one command's scheduler, and the work that each follows.
 
-    With `queued`, that scheduler also starts all work that is no command's.
+    With `queued`, that scheduler also starts all work that is no command's. It begins that only once some work is
+    followed, so that a command which is refused has paid for nothing.
 
     Attributes:
         has_run_others: Whether work of another command has been let start.
@@ -48,7 +49,8 @@ class JoinedRuns:
         self._wiring = wiring
         self._url = url
         self._owner_handlers = handlers
-        self._queued = queued
+        self._may_start_queued = queued
+        self._starts_queued = False
         self.has_run_others = False
         self._handlers: dict[object, list[str]] = {}
         self._followed: dict[object, set[Scope]] = {}
@@ -108,6 +110,7 @@ class JoinedRuns:
 
     def follow(self, run: object, scope: Scope) -> None:
         """Let a batch or a workflow run start, until the command leaves. The owner's own `run` is this object."""
+        self._starts_queued = self._may_start_queued
         self.has_run_others |= run is not self
         self._followed.setdefault(run, set()).add(scope)
         self.restrict()
@@ -129,7 +132,7 @@ class JoinedRuns:
         followed = [scope for scopes in self._followed.values() for scope in scopes]
         batches = frozenset(scope.number for scope in followed if scope.kind == "batch")
         runs = frozenset(scope.number for scope in followed if scope.kind == "run")
-        self._wiring.loop.post(RestrictToWork(batches, runs, self._queued))
+        self._wiring.loop.post(RestrictToWork(batches, runs, self._starts_queued))
 
 
 class RunDispatcher(Dispatcher):

@@ -131,11 +131,12 @@ def plans_of_run(
 
 def plans_of_name(ledger: str | None, name: str) -> list[WorkflowPlan]:
     """Return the plans of the versions of a published workflow that get new runs; none if it is not known."""
+    plans: list[WorkflowPlan] = []
     with _unless_unknown(), Client(ledger) as client:
         published = client.published(name)
         versions = (known.version for known in published.versions if known.number in published.route)
-        return [plan_of(client.run_definition(version)) for version in versions]
-    return []
+        plans = [plan_of(client.run_definition(version)) for version in versions]
+    return plans
 
 
 @contextmanager
