@@ -121,7 +121,8 @@ def plans_of_run(
     ledger: str | None, run_id: str, *, retrying: bool = False, latest: bool = False
 ) -> list[WorkflowPlan]:
     """Return the plan with which a stored run goes on; none if it has nothing left to do."""
-    with _unless_unknown(), Client(ledger) as client:
+    # The command reports an unknown run when it asks for it.
+    with suppress(UnknownRun, UnknownWorkflow), _unless_missing(), Client(ledger) as client:
         view = client.run_status(run_id)
         if retrying or not view.ended:
             version = client.published(view.workflow).latest.version if latest else view.version
@@ -131,20 +132,18 @@ def plans_of_run(
 
 def plans_of_name(ledger: str | None, name: str) -> list[WorkflowPlan]:
     """Return the plans of the versions of a published workflow that get new runs; none if it is not known."""
-    plans: list[WorkflowPlan] = []
-    with _unless_unknown(), Client(ledger) as client:
+    with suppress(UnknownWorkflow), _unless_missing(), Client(ledger) as client:
         published = client.published(name)
         versions = (known.version for known in published.versions if known.number in published.route)
-        plans = [plan_of(client.run_definition(version)) for version in versions]
-    return plans
+        return [plan_of(client.run_definition(version)) for version in versions]
+    return []
 
 
 @contextmanager
-def _unless_unknown() -> Iterator[None]:
-    """End the block if the ledger lacks what it reads. The command reports that when it asks for the run."""
+def _unless_missing() -> Iterator[None]:
+    """End the block without an error if the ledger does not exist yet."""
     try:
-        with suppress(UnknownRun, UnknownWorkflow):
-            yield
+        yield
     except LedgerUnavailable as error:
         if not error.unmade:
             raise
