@@ -18,6 +18,8 @@ Cells = Mapping[str, object]
 class Answers:
     """The answers of one candidate. `results`, `errors` and `not_in_source` are by row number.
 
+    `checked_rows` counts the results that were looked for in their rows' texts, and `unchecked_rows` those without one.
+
     With several `graders`, their fields take the place of labels: a row has each field for which an answer is
     expected, and the candidate gives it if it has that field right.
     """
@@ -29,6 +31,8 @@ class Answers:
         self.results: dict[int, Any] = {}
         self.errors: dict[int, str] = {}
         self.not_in_source: dict[int, Sequence[str]] = {}
+        self.checked_rows = 0
+        self.unchecked_rows = 0
         self.projections: list[Projection] = []
         self._wrong_fields: dict[int, Sequence[str]] = {}
         # Without expected answers, whole results are compared with each other.
@@ -39,6 +43,9 @@ class Answers:
         self.results.update(zip(rows, results.values, strict=True))
         self.errors.update(_present(rows, results.errors))
         self.not_in_source.update(_present(rows, results.flagged(NOT_IN_SOURCE)))
+        if results.not_in_source is not None:
+            self.checked_rows += results.not_in_source.checked
+            self.unchecked_rows += results.not_in_source.unchecked
         self._wrong_fields.update(_present(rows, results.flagged(WRONG_FIELDS)))
 
     @property

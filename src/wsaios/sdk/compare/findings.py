@@ -120,6 +120,8 @@ def _candidate(rounds: Rounds, at: int) -> CandidateResult:
         options=candidate.options,
         rows=len(answers.results),
         not_in_source=len(answers.not_in_source) if rounds.request.verbatim else None,
+        checked_rows=answers.checked_rows,
+        unchecked_rows=answers.unchecked_rows,
         failed=len(answers.errors),
         first_error=next(map(one_line, answers.errors.values()), None),
         accuracy=score.accuracy(None),

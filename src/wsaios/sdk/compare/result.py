@@ -28,6 +28,7 @@ class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
         projected_cost: What the whole input would cost; None if that is unknown.
         dropped: Whether it was shown to be worse than another.
         not_in_source: Its rows with a value that does not occur in their text; None without `verbatim`.
+        checked_rows, unchecked_rows: The answers that `verbatim` checked, and those whose rows have only an attachment.
     """
 
     name: str
@@ -43,6 +44,8 @@ class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
     projected_cost: float | None
     dropped: bool
     not_in_source: int | None = None
+    checked_rows: int = 0
+    unchecked_rows: int = 0
 
 
 class MissedLabel(msgspec.Struct, frozen=True):
@@ -144,8 +147,11 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
                 failed = amount(candidate.failed, "row")
                 yield f"{candidate.name}: {failed} failed; the first error: {candidate.first_error}"
             if candidate.not_in_source is not None:
-                flagged = f"{candidate.not_in_source:,} of {amount(candidate.rows, 'row')}"
+                flagged = f"{candidate.not_in_source:,} of {amount(candidate.checked_rows, 'row')}"
                 yield f"{candidate.name}: {flagged} with a value that is not in the source"
+            if candidate.unchecked_rows:
+                unchecked = amount(candidate.unchecked_rows, "row")
+                yield f"{candidate.name}: {unchecked} with an attachment but no text could not be checked"
         if self.usage.tokens:
             yield f"usage: {format_usage(self.usage)}"
         if self.ended_by == "max_cost":
