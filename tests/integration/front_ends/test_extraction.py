@@ -181,6 +181,15 @@ def test_a_scan_is_not_checked_against_a_text_that_it_does_not_have(run, provide
     assert "not checked against the source: 1 row" in printed
 
 
+def test_compare_does_not_count_a_scan_as_checked(command, provider):
+    Path("bills/d.png").write_bytes(b"\x89PNG\r\n\x1a\n")
+    provider.script = lambda _: chat('{"title": "Nord"}')
+    prompts = ["--prompt", "Read this.", "--prompt", "Look at this."]
+    printed = command("compare", "bills", "-m", "chat", *prompts, *SHORT[:2], "--verbatim", "title", "--attach-scans")
+    assert printed.count("2 of 3 rows with a value that is not in the source") == 2
+    assert printed.count("1 row with an attachment but no text could not be checked") == 2
+
+
 @pytest.mark.parametrize("kind", [list, pl.DataFrame])
 def test_map_grades_and_checks_fields_but_not_against_the_right_answers(kind):
     right = ["Nord", "Example Inc", "West"]
@@ -203,6 +212,7 @@ def test_map_grades_and_checks_fields_but_not_against_the_right_answers(kind):
         ([*SHORT, "--verbatim", "title", "--attach", "path", "--prompt", "Read {path}"], "only an attachment"),
         ([*SHORT, "--explode", "title"], "no list 'title'; the lists are 'tags'"),
         (["--explode", "items"], "only to results that have a schema"),
+        ([*SHORT, "--expect", "title"], "put them into a table, and name it with --expect-file"),
         ([*SHORT, "--expect-file", "missing.csv"], "missing.csv: no such file"),
         ([*SHORT, "--expect-file", "other.csv"], "none of its ids, such as 'x.txt'"),
         ([*NESTED, "--expect-file", "other.csv"], "no column is named like one of the fields"),
@@ -214,6 +224,14 @@ def test_an_option_that_cannot_work_is_refused_before_any_call(run, provider, wo
     Path("other.csv").write_text("path,title\nx.txt,X\n")
     assert message in run(*words, status=2)
     assert not provider.requests
+
+
+def test_an_input_that_is_its_own_table_of_answers_cannot_send_them(run, provider):
+    Path("in.csv").write_text("id,text,title\na,bill 1,Nord\n")
+    words = [*SHORT, "--id", "id", "--expect-file", "./in.csv"]
+    assert "would see the right answer" in run(*words, "--prompt", "{text} {title}", source="in.csv", status=2)
+    assert not provider.requests
+    assert "accuracy: 100.0%" in run(*words, source="in.csv")
 
 
 def test_a_table_of_answers_is_joined_by_path_even_from_inside_the_folder(run, provider):

@@ -49,7 +49,7 @@ def plan_trial(
     # The length of an attachment is not known without opening it.
     lengths = () if request.sample is None or request.attach else array("L", _prompt_lengths(table, intake))
     if request.expect_file is not None:
-        trial = _with_joined_answers(request.expect_file, request, file, table, schema, note)
+        trial = _with_joined_answers(request.expect_file, request, file, table, intake, schema, note)
     elif request.expect:
         trial = _with_own_answers(request, file, table, intake, schema, note)
     else:
@@ -62,11 +62,7 @@ def _with_own_answers(
     request: BatchRequest, file: Source, table: InputTable, intake: RowSelection, schema: object, note: Note
 ) -> Trial:
     """Read the right answers from the input's own columns."""
-    prompts = intake.prompts
-    later = intake.then_prompts.values()
-    used = [*wanted_columns(intake.mapping, None, intake.required, intake.accepted, prompts, later), *request.attach]
-    if prompts is not None and prompts.template is None and not intake.mapping.pairs:
-        used += prompts.accepted  # these are sent by their names
+    used = _sent_columns(request, intake)
     rows = 0
     expected = {}
     for column in request.expect:
@@ -77,8 +73,18 @@ def _with_own_answers(
     return Trial(rows, expected=expected, is_in_rows=file.is_whole)
 
 
+def _sent_columns(request: BatchRequest, intake: RowSelection) -> list[str]:
+    """Return the input's columns that a prompt or a handler gets."""
+    prompts = intake.prompts
+    later = intake.then_prompts.values()
+    sent = [*wanted_columns(intake.mapping, None, intake.required, intake.accepted, prompts, later), *request.attach]
+    if prompts is not None and prompts.template is None and not intake.mapping.pairs:
+        sent += prompts.accepted  # these are sent by their names
+    return sent
+
+
 def _with_joined_answers(
-    name: str, request: BatchRequest, file: Source, table: InputTable, schema: object, note: Note
+    name: str, request: BatchRequest, file: Source, table: InputTable, intake: RowSelection, schema: object, note: Note
 ) -> Trial:
     """Read the right answers from another table: its columns in `expect`, or else all that are named like fields."""
     fields = [part.name for part in parts_of(type_of(schema), schema_fields(schema))]
@@ -93,6 +99,8 @@ def _with_joined_answers(
             note(f"{answers.name}: not graded, because they are empty or name no field: {listed(unused)}")
     expected: dict[str, Expected] = {}
     for column in columns:
+        if file.covers(name):
+            check_unused(column, _sent_columns(request, intake))
         grader = Grader.of(column, schema, decimal_comma=answers.decimal_comma, from_fields=request.results_have_fields)
         _, expected[column] = read_expected(rows, column, grader, answers.name, note)
     return Trial(ids.count, expected=expected)

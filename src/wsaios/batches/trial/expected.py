@@ -58,7 +58,9 @@ def read_expected(rows: Iterable[Row], column: str, grader: Grader, source: str,
     if first is None:
         return 0, Expected(grader, {})
     if not has_column:
-        raise missing_column(first, column, source, "; " + option("expect") + " names the column of right answers")
+        hint = "; " + option("expect") + " names the column of right answers; if the input has none, "
+        hint += "put them into a table, and name it with " + option("expect_file")
+        raise missing_column(first, column, source, hint)
     if not answers:
         raise InputError(source, "", f"the column {column!r} is empty; give the right answer for at least some rows")
     cells = list(answers.values())

@@ -9,6 +9,7 @@ from wsaios.batches.trial.figures import Labels
 from wsaios.batches.trial.values import (
     NONE,
     amount_of,
+    as_displayed,
     as_text,
     dates_of,
     has_answer,
@@ -159,7 +160,8 @@ class Grader(msgspec.Struct, frozen=True, omit_defaults=True):
         if isinstance(answer, bool) or isinstance(expected, bool):
             return truth_of(answer) == truth_of(expected)
         if isinstance(answer, int | float) or (declared.is_decimal and number_of(answer) is not None):
-            return number_of(answer) == amount_of(expected, decimal_comma=self.decimal_comma)
+            right_amount = amount_of(expected, decimal_comma=self.decimal_comma)
+            return right_amount is not None and number_of(answer) in {right_amount, as_displayed(right_amount)}
         if declared.kind == "date" and (dates := dates_of(expected, day_first=self.day_first)):
             return not dates.isdisjoint(dates_of(answer, day_first=None))
         if isinstance(expected, int | float):

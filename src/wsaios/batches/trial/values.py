@@ -77,6 +77,11 @@ def amount_of(cell: object, *, decimal_comma: bool) -> Decimal | None:
     return number_of(cell, decimal_comma=decimal_comma)
 
 
+def as_displayed(number: Decimal) -> Decimal:
+    """Return a fraction with the 15 digits that a spreadsheet shows, without the rounding error of a formula."""
+    return number if number == number.to_integral_value() else Decimal(f"{number:.15g}")
+
+
 def items_of(cell: object) -> Items:
     """Return the items of a list in JSON or as Python prints it, or of a text such as ``a; b`` or ``none``."""
     if means_absent(cell):
