@@ -143,15 +143,7 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
             if len(prompts) > 1:
                 yield f"prompt {place}: {' '.join(str(prompt).split()):.100}"
         for candidate in self.candidates:
-            if candidate.failed:
-                failed = amount(candidate.failed, "row")
-                yield f"{candidate.name}: {failed} failed; the first error: {candidate.first_error}"
-            if candidate.not_in_source is not None:
-                flagged = f"{candidate.not_in_source:,} of {amount(candidate.checked_rows, 'row')}"
-                yield f"{candidate.name}: {flagged} with a value that is not in the source"
-            if candidate.unchecked_rows:
-                unchecked = amount(candidate.unchecked_rows, "row")
-                yield f"{candidate.name}: {unchecked} with an attachment but no text could not be checked"
+            yield from _row_problems(candidate)
         if self.usage.tokens:
             yield f"usage: {format_usage(self.usage)}"
         if self.ended_by == "max_cost":
@@ -215,3 +207,16 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
 
     def __str__(self) -> str:
         return "\n".join((*self.table_lines(), *self.findings()))
+
+
+def _row_problems(candidate: CandidateResult) -> Iterator[str]:
+    """Yield the sentences on a candidate's failed rows, and on the check of its values against the source."""
+    if candidate.failed:
+        failed = amount(candidate.failed, "row")
+        yield f"{candidate.name}: {failed} failed; the first error: {candidate.first_error}"
+    if candidate.not_in_source is not None:
+        flagged = f"{candidate.not_in_source:,} of {amount(candidate.checked_rows, 'row')}"
+        yield f"{candidate.name}: {flagged} with a value that is not in the source"
+    if candidate.unchecked_rows:
+        unchecked = amount(candidate.unchecked_rows, "row")
+        yield f"{candidate.name}: {unchecked} with an attachment but no text could not be checked"
