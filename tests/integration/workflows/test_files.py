@@ -4,12 +4,14 @@ import asyncio
 import json
 import subprocess
 import sys
+from datetime import datetime
 from pathlib import Path
 
+import openpyxl
 import pytest
 from typer.testing import CliRunner
 
-from tests.acceptance.model_service import KEY, model_service
+from tests.acceptance.model_service import KEY, chat, model_service
 from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.cli.workflow.files import limits
@@ -59,6 +61,22 @@ def test_the_lists_are_written_side_by_side_and_the_other_values_are_printed(ser
     printed = run(*READ, "--out", name)
     assert [list(row.items()) for row in rows_in(name)] == [list(row.items()) for row in ROWS]
     assert printed.endswith(f'{name} (2 rows)\n{{"count":2}}\n')
+
+
+def test_a_date_from_the_fields_of_a_step_is_a_date_in_a_workbook(service):
+    service.script = lambda _: chat('{"text": "2026-03-01", "due": "2026-03-02", "code": "20260303"}')
+    define(ASK | {"fields": ["text date", {"due date": "the last day"}, "code"]})
+    run(*READ, "--out", "out.xlsx")
+    header, first, _ = openpyxl.load_workbook("out.xlsx").active.values
+    assert header == ("id", "text", "answer_text", "due", "code")
+    assert first[1:] == ("late", datetime(2026, 3, 1), datetime(2026, 3, 2), "20260303")  # noqa: DTZ001  # as in a sheet
+
+
+@pytest.mark.parametrize("words", [("check", "flow.json"), ("publish", "flow.json"), ("run", *READ)])
+def test_field_names_in_place_of_a_schema_get_a_warning(service, words):
+    service.script = lambda _: chat('{"vendor": "Nord"}')
+    define(ASK | {"schema": {"vendor": "string"}})
+    assert "warning: step 'ask': the schema is no JSON Schema" in workflow(*words)
 
 
 def test_a_csv_file_has_no_formulas_and_a_json_file_has_the_whole_output(service):

@@ -45,6 +45,7 @@ def check(
 
     Exit status: 0 (valid) or 2 (invalid).
     """
+    from wsaios.cli.workflow.fields import warn_of_listed_fields
     from wsaios.config.file import read_config
     from wsaios.kernel.errors import InvalidDefinition
     from wsaios.registry.registry import look_up
@@ -62,6 +63,7 @@ def check(
             else:
                 print_stderr("\n".join(map(printable, str(error).splitlines())))
             raise typer.Exit(BAD_USAGE) from error
+        warn_of_listed_fields(plan.definition)
         if as_json:
             print_json({"valid": True, **_summary(plan)})
         else:

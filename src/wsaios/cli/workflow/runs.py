@@ -299,6 +299,7 @@ def _stored_command(
 
 def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, Begin]":
     """Check the definition and the input of a command that names no run, and return how it starts."""
+    from wsaios.cli.workflow.fields import warn_of_listed_fields
     from wsaios.cli.workflow.repeat import RunRequest, continue_or_start
     from wsaios.registry.registry import look_up
     from wsaios.registry.working_dir import ledger_from
@@ -316,6 +317,7 @@ def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, 
         config, models = _configured(request.config, origin)
         here = _may_run_here(ledger_from(origin, request.ledger), detach=request.detach)
         plan = from_file = read_plan(request.file, find=partial(look_up, models=models) if here else None)
+        warn_of_listed_fields(plan.definition)
         command = WorkflowCommand(origin, config, lambda: [from_file], detach=request.detach)
     declared = plan or (_published(request) if request.given or request.input_files else None)
     given = dict(parse_input(declared, text) for text in request.given or ())

@@ -31,10 +31,12 @@ def publish(
 ) -> None:
     """Publish a definition as the version for all new runs of its name. Existing runs keep their version."""
     with reporting_errors(as_json=as_json):
+        from wsaios.cli.workflow.fields import warn_of_listed_fields
         from wsaios.sdk.identifiers import user
         from wsaios.sdk.workflows import read_plan
 
         plan = read_plan(file)
+        warn_of_listed_fields(plan.definition)
         with open_client(ledger, as_json=as_json) as client:
             number = client.publish(plan, note=note, who=user())
         if as_json:

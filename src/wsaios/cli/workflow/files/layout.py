@@ -10,11 +10,12 @@ _RESULT: Final = "result"
 
 
 class OutputTable(NamedTuple):
-    """The part of an output that is a table, and the `others` of its values."""
+    """The part of an output that is a table, and the `others` of its values. `keys` has the key that fills a column."""
 
     columns: list[str]
     rows: list[dict[str, Any]]
     others: dict[str, Any]
+    keys: dict[str, str]
 
 
 def table_of(output: object, input_lengths: Collection[int] = ()) -> OutputTable:
@@ -26,12 +27,11 @@ def table_of(output: object, input_lengths: Collection[int] = ()) -> OutputTable
     named = output if isinstance(output, dict) else {_RESULT: output}
     lengths = Counter(len(value) for value in named.values() if isinstance(value, list))
     if not lengths:
-        return OutputTable(list(named), [named], {})
+        return OutputTable(list(named), [named], {}, {name: name for name in named})
     length = max(lengths, key=lambda length: (length in input_lengths, length > 0, lengths[length], length))
     lists = {name: value for name, value in named.items() if isinstance(value, list) and len(value) == length}
     others = {name: value for name, value in named.items() if name not in lists}
-    columns, rows = _side_by_side(lists, length)
-    return OutputTable(columns, rows, others)
+    return _side_by_side(lists, length)._replace(others=others)
 
 
 def in_order(output: object, names: Sequence[str], inputs: Collection[object]) -> object:
@@ -45,7 +45,7 @@ def in_order(output: object, names: Sequence[str], inputs: Collection[object]) -
     return {name: output[name] for name in (*first, *output)}
 
 
-def _side_by_side(lists: Mapping[str, Sequence[Any]], length: int) -> tuple[list[str], list[dict[str, Any]]]:
+def _side_by_side(lists: Mapping[str, Sequence[Any]], length: int) -> OutputTable:
     """Give each key of a list's mappings a column, and its other elements one with the list's name.
 
     A key that is taken gets the list's name as a prefix.
@@ -53,16 +53,18 @@ def _side_by_side(lists: Mapping[str, Sequence[Any]], length: int) -> tuple[list
     keys = {name: _keys_in(elements) for name, elements in lists.items()}
     plain = [name for name, elements in lists.items() if not keys[name] or any(map(_is_cell, elements))]
     columns: list[str] = []
+    key_of: dict[str, str] = {}
     rows: list[dict[str, Any]] = [{} for _ in range(length)]
     for name, elements in lists.items():
         own = [name] if name in plain else []
         column_of = free_names(keys[name], {*columns, *plain}, f"{name}_")
         columns += [*own, *column_of.values()]
+        key_of.update((column, key) for key, column in column_of.items())
         for row, element in zip(rows, elements, strict=True):
             fields = element if isinstance(element, dict) else {}
             row.update(dict.fromkeys(own, None if fields else element))
             row.update((column, fields.get(key)) for key, column in column_of.items())
-    return columns, rows
+    return OutputTable(columns, rows, {}, key_of)
 
 
 def _keys_in(elements: Sequence[Any]) -> list[str]:

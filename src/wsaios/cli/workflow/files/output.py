@@ -15,7 +15,9 @@ from wsaios.batches.run.backups import back_up, backup_note
 from wsaios.batches.run.written_files import Written, WrittenFiles
 from wsaios.cli.terminal.output import printable
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.cli.workflow.fields import date_fields
 from wsaios.cli.workflow.files.layout import in_order, table_of
+from wsaios.definitions.workflow.plan import plan_of
 from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
 from wsaios.kernel.message import option
@@ -114,7 +116,7 @@ class OutputFile:
             print_stderr(f"{held}, so the output goes to {path}")
         temporary = temp_path(path)
         try:
-            rows, others = await asyncio.to_thread(self._fill, temporary, run, output)
+            rows, others = await asyncio.to_thread(self._fill, temporary, run, output, await self._date_fields(run))
             async with self._records(path) as records:
                 if path.exists() and not await _writer(records, path) and (copy := back_up(path, temporary)):
                     print_stderr(backup_note(path, copy))
@@ -130,7 +132,16 @@ class OutputFile:
                 temporary.unlink(missing_ok=True)
         return _WrittenOutput(path, f"output: {path}" + ("" if rows is None else f" ({amount(rows, 'row')})"), others)
 
-    def _fill(self, temporary: Path, run: RunView, output: object) -> tuple[int | None, dict[str, Any]]:
+    async def _date_fields(self, run: RunView) -> set[str]:
+        """Return the run's fields that are dates in this file. A ledger in memory no longer has the definition."""
+        if self.path.suffix.lower() != ".xlsx" or is_in_memory(self._ledger):
+            return set()
+        async with AsyncClient(self._ledger) as client:
+            return date_fields(plan_of(await client.run_definition(run.version)).definition)
+
+    def _fill(
+        self, temporary: Path, run: RunView, output: object, date_keys: set[str]
+    ) -> tuple[int | None, dict[str, Any]]:
         """Write the temporary file. Return its number of rows, if it is a table, and the values that it lacks."""
         inputs = [value for value in run.input.values() if isinstance(value, list) and value]
         output = in_order(output, self._names, inputs)
@@ -138,8 +149,9 @@ class OutputFile:
             temporary.write_bytes(msgspec.json.format(msgspec.json.encode(output)) + b"\n")
             files.sync(temporary)
             return None, {}
-        columns, rows, others = table_of(output, set(map(len, inputs)))
-        table = Table(columns, io.BytesIO(msgspec.json.Encoder().encode_lines(rows)), threading.Event())
+        columns, rows, others, keys = table_of(output, set(map(len, inputs)))
+        dates = [column for column, key in keys.items() if key in date_keys]
+        table = Table(columns, io.BytesIO(msgspec.json.Encoder().encode_lines(rows)), threading.Event(), dates=dates)
         write_table = writer_for(self.path, len(rows), len(columns)) or write_jsonl
         for warning in write_table(table, temporary):
             print_stderr(f"{self.path.name}: {warning}")

@@ -1,0 +1,27 @@
+"""What the commands do about the fields that a workflow's steps extract."""
+
+from contextlib import suppress
+
+from wsaios.cli.terminal.output import printable
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.definitions.fields import check_fields, schema_of_fields, schema_warning
+from wsaios.definitions.workflow.definition import Definition
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import spell
+
+
+def warn_of_listed_fields(definition: Definition) -> None:
+    """Warn of each step that has an object of field names in place of a JSON Schema."""
+    for step in definition.steps:
+        if warning := schema_warning(step.batch_options.get("schema")):
+            print_stderr(printable(f"warning: step {step.id!r}: {spell(warning)}"))
+
+
+def date_fields(definition: Definition) -> set[str]:
+    """Return the names that the steps' `fields` declare as dates."""
+    names: set[str] = set()
+    for step in definition.steps:
+        with suppress(InvalidInput):  # it has no fields, or an expression gives them
+            schema = schema_of_fields(check_fields("fields", step.batch_options.get("fields")))
+            names.update(name for name, field in schema["properties"].items() if field.get("format") == "date")
+    return names
