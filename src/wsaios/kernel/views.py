@@ -283,6 +283,15 @@ class StepView(msgspec.Struct, frozen=True):
     cancelled: int = 0
 
 
+class StepItem(msgspec.Struct, frozen=True):
+    """An item of a `foreach` step. `index` counts from 0. `task` is None if it was skipped or could not start."""
+
+    index: int
+    state: str
+    task: str | None
+    error: str | None
+
+
 class Overview(msgspec.Struct, frozen=True):
     """A summary of a whole ledger. `live`, `ended` and `runs` count by state name.
 

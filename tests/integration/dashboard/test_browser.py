@@ -18,6 +18,7 @@ from wsaios.server.dashboard.files import FOLDER
 pytestmark = pytest.mark.slow
 HTML = "<img src=x onerror=alert(1)><script>alert(2)</script>"
 CHINESE = dict(re.findall(r'^  "(.+)": "(.+)",$', (FOLDER / "lib/chinese.js").read_text("utf-8"), re.MULTILINE))
+ENGLISH = re.compile(r"[a-z]+ [a-z]+ [a-z]+")
 SCHEMA = {"type": "object", "required": ["label"], "properties": {"label": {"type": "string"}}}
 
 
@@ -35,6 +36,11 @@ def sign_in(page, key, address=""):
     page.goto(address or "./")
     page.get_by_label("API key").fill(key)
     press(page, "Sign in")
+
+
+def open_tab(page, name):
+    page.locator(".views").get_by_role("link", name=name).click()
+    expect(page.locator(".views [aria-current]")).to_contain_text(name)
 
 
 def shows_state(page, state):
@@ -78,6 +84,7 @@ def test_a_file_runs_without_a_template_and_its_notes_are_shown(page, key, tmp_p
     page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
     press(page, "Start batch")
     shows_state(page, "succeeded")
+    open_tab(page, "Details and notes (1)")
     expect(page.locator("main")).to_contain_text("the column 'tools' is not sent")
 
 
@@ -117,10 +124,10 @@ def test_a_file_of_prompts_becomes_answers_and_its_html_stays_text(page, key, tm
     shows_state(page, "succeeded")
     expect(page.get_by_role("heading", level=1)).to_have_text("<i>in.csv")
     expect(page.locator("tbody tr").first).to_contain_text(HTML)
-    expect(page.locator(".tile").last).to_have_text("Cost14.00 (no currency set)")
+    expect(page.locator(".tile").last).to_have_text("Cost14.00")
     assert page.locator("main :is(img, script, b, i)").count() == 0
     with page.expect_download() as download:
-        press(page, "CSV")
+        press(page, "Download")
     with download.value.path().open(encoding="utf-8-sig", newline="") as file:
         answers = [(next(iter(row.values())), row["result"]) for row in csv.DictReader(file)]
     assert answers == [("a", f"<b>Say</b>\n{HTML}"), ("b", "<b>Say</b>\n你好")]
@@ -148,6 +155,8 @@ def test_a_finished_batch_is_deleted(served, page, key):
     batch = ok(http.post("/batches", json={"handler": "second_time", "rows": [{"name": "deleted"}]}), 201)
     sign_in(page, key, f"#/batches/{batch['id']}")
     shows_state(page, "failed")
+    expect(page.get_by_role("button", name="Delete")).to_have_count(0)
+    open_tab(page, "Details")
     press(page, "Delete")
     expect(page.locator("main")).to_contain_text("No batches yet")
     assert http.get(f"/batches/{batch['id']}").status_code == 404
@@ -229,6 +238,7 @@ def test_an_alert_shows_on_every_page_until_it_resolves(served, page):
     press(page, "中文")
     expect(page.locator(".alert h2")).to_have_text("队列长度 · lane:narrow已恢复")
     expect(page.locator("main")).not_to_contain_text("仍在生效")
+    expect(page.locator("main")).not_to_contain_text(ENGLISH)
 
 
 def test_a_model_shows_the_health_of_its_endpoint(served, page, key):
@@ -258,6 +268,7 @@ def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp
     sign_in(page, key, "#/upload")
     page.get_by_label("Model", exact=True).select_option("model/echo")
     page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
+    page.get_by_text("Token limits and reuse").click()
     page.get_by_label("Token budget").fill("1")
     press(page, "Start batch")
     shows_state(page, "paused")
@@ -267,7 +278,7 @@ def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp
     shows_state(page, "succeeded")
     page.get_by_label("With input columns").check()
     with page.expect_download() as download:
-        press(page, "CSV")
+        press(page, "Download")
     with download.value.path().open(encoding="utf-8-sig", newline="") as file:
         assert [row["prompt"] for row in csv.DictReader(file)] == [f"row {n}" for n in range(5)]
 
@@ -300,6 +311,7 @@ def test_a_file_is_previewed_tried_and_run_and_a_failed_row_shows_its_prompt(pag
     expect(page.locator("#first-rows th")).to_have_text(["review", "stars"])
     page.get_by_text(t("System text, schema and parameters")).click()
     page.get_by_label(t("Schema"), exact=True).fill(json.dumps(SCHEMA))
+    page.get_by_text(t("Token limits and reuse")).click()
     page.get_by_label(t("Most tokens per answer")).fill("20")
     page.get_by_label(t("Maximum cost in {0}", "USD")).fill("5")
     expect(page.locator("#first-prompts")).to_contain_text("Classify: order 3")
@@ -307,12 +319,11 @@ def test_a_file_is_previewed_tried_and_run_and_a_failed_row_shows_its_prompt(pag
     assert provider.requests == []
 
     press(page, t("Try {0} rows", 10))
-    expect(page.locator("#trial dl").first).to_contain_text(f"10 / 10{t('Cost')}0.09")
+    expect(page.locator("#trial dl").first).to_contain_text(f"10 / 10{t('Cost of the trial')}0.09")
     press(page, t("Start batch"))
     shows_state(page, t("partly failed"))
     assert asked(provider, "big") == dict.fromkeys(range(1, 15), 1)
     expect(page.locator(".tiles")).to_contain_text(f"{t('Reused')}10")
-    expect(page.locator(".template pre").first).to_have_text("Classify: {review}")
     expect(page.locator(".rows th")).to_have_text([t("Row"), "review", "stars", "label", t("State")])
     expect(page.locator(".rows tbody tr").first.locator(".value")).to_have_text(["order 1", "five", "odd"])
 
@@ -320,12 +331,15 @@ def test_a_file_is_previewed_tried_and_run_and_a_failed_row_shows_its_prompt(pag
     expect(page.locator(".rows tbody tr")).to_have_text([re.compile(f"Invalid prompt.*Classify: order {bad}")])
     press(page, t("Details"))
     expect(page.get_by_role("dialog").locator(".conversation p")).to_have_text(f"Classify: order {bad}")
+    press(page, t("Close"))
+    open_tab(page, t("Details"))
+    expect(page.locator(".template pre").first).to_have_text("Classify: {review}")
 
 
 def test_the_form_and_its_trials_are_still_there_after_going_back(page, key, tmp_path):
     fill_in(page, key, tmp_path / "reviews.csv", 30, chinese=False)
     press(page, "Try 10 rows")
-    expect(page.locator("#trial")).to_contain_text("All 30 rows online")
+    expect(page.locator("#trials")).to_contain_text("The projection is what all rows cost online")
     expect(page.locator("#trial .rows td.number")).to_have_text([str(each) for each in sorted(random_order(30, 10))])
     page.get_by_label("Prompt template").fill("Judge: {review}")
     press(page, "Try 10 rows")
@@ -393,27 +407,93 @@ def test_a_workbook_goes_through_graded_trials_to_a_download(page, key, provider
     expect(page.locator("#trials strong")).to_have_text([accuracy, "100.0%"])
     expect(page.locator("#trials tbody tr").last).to_contain_text("0.18 USD≈ 0.27 USD")
     expect(card(page, t("Summary"))).to_contain_text(f"{t('Accuracy')}{accuracy}{t('95% interval')}")
-    expect(page.locator(".grades table").last.locator("td")).to_have_text(["odd", "even", str(len(wrong))])
+    expect(page.locator("#trials strong").first).to_be_in_viewport()
     odd = sum(n % 2 for n in asked(provider, "small"))
+    expect(page.locator(".matrix td")).to_have_text([str(n) for n in (20 - odd, 0, len(wrong), odd - len(wrong))])
+    shades = page.locator(".matrix td").evaluate_all("cells => cells.map(cell => getComputedStyle(cell).background)")
+    assert len(set(shades)) == 4
+    expect(page.locator(".label-bars .bar")).to_have_count(2)
     expect(card(page, t("Figures by label"))).to_contain_text(t("Cohen's kappa"))
     expect(page.locator(".figures tr", has_text=f"odd{odd}100.0%")).to_contain_text(f"){1 - len(wrong) / odd:.1%} (")
-    expect(page.locator(".figures table").last.locator("tbody tr")).to_have_count(3)
-    expect(page.get_by_label(t("A row can have several of them, or none"))).not_to_be_checked()
+    expect(page.get_by_label(t("A row can have several labels, or none"))).not_to_be_checked()
     expect(page.locator(".wrong-rows tbody tr")).to_have_text([f"{n}<b>order</b> {n}oddeven" for n in wrong])
-    expect(page.locator("#tokens")).to_contain_text(t("Rows that already have an answer, and cost nothing: {0}.", 20))
+    expect(page.locator("#tokens")).to_contain_text(t("Rows that already have an answer, and are left out: {0}.", 20))
     expect(page.locator("#trials tbody tr").last).to_contain_text(f"{t('Sheet')}: Orders")
     page.screenshot(path=tmp_path / "trials.png", full_page=True)
 
     page.locator("#trials tbody tr").last.get_by_role("button", name=t("Run on all rows")).click()
     shows_state(page, t("succeeded"))
+    expect(page.get_by_label(t("Format"))).to_have_value("xlsx")
+    open_tab(page, t("Accuracy"))
     expect(card(page, t("Summary"))).to_contain_text(f"{t('Correct')}30 / 30")
     assert asked(provider, "big") == dict.fromkeys(range(1, 31), 1)
     page.screenshot(path=tmp_path / "batch.png", full_page=True)
     with page.expect_download() as download:
-        press(page, "CSV")
+        page.get_by_label(t("Format")).select_option("csv")
+        press(page, t("Download"))
+    assert download.value.suggested_filename == "orders-results.csv"
     with download.value.path().open(encoding="utf-8-sig", newline="") as file:
         rows = [(row["result"] == row["parity"], row["correct"]) for row in csv.DictReader(file)]
     assert rows == [(True, "true")] * 30
+
+
+def test_fields_are_extracted_and_graded_and_their_answers_are_in_view_on_a_phone(page, key, provider, tmp_path):
+    provider.script = lambda request: chat(json.dumps({"vendor": "Acme", "total": 10}))
+    long_text = "An invoice with a long description. " * 20
+    rows = "".join(f"{long_text}{n},Acme,{total}\n" for n, total in enumerate((10, 10, 10, 99)))
+    (tmp_path / "发票 May.csv").write_text("text,Vendor,total\n" + rows)
+    sign_in(page, key, "#/upload?model=big")
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "发票 May.csv")
+    page.get_by_label("Prompt template").fill("{text}")
+    page.get_by_label("Fields", exact=True).fill("vendor: who sent it\ntotal number\n")
+    press(page, "Grade against the columns Vendor, total")
+    press(page, "Try 10 rows")
+    expect(page.locator(".field-grades strong")).to_have_text(["100.0%", "75.0%"])
+    press(page, "Run on all rows")
+    expect(page.locator(".tiles")).to_contain_text("Rows with every field right75.0%")
+    assert len(provider.requests) == 4
+    for width, height in ((1366, 768), (375, 667)):
+        page.set_viewport_size({"width": width, "height": height})
+        for part in ("header .badge", ".tiles", ".downloads", ".rows td.answer", ".rows button"):
+            expect(page.locator(part).first).to_be_in_viewport(ratio=0.99)
+    with page.expect_download() as download:
+        press(page, "Download")
+    assert download.value.suggested_filename == "发票 May-results.csv"
+    press(page, "Menu")
+    page.get_by_role("group", name="Applications").get_by_role("link", name="Tasks").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("Tasks")
+
+
+def test_a_document_is_referred_to_the_command_and_notes_are_translated(page, key, tmp_path):
+    (tmp_path / "contract.PDF").write_bytes(b"%PDF-1.4\0")
+    (tmp_path / "in.csv").write_text("text;n\nx;1\n;\ny;2\n")
+    t = open_form(page, key, chinese=True)
+    page.get_by_label(t("File"), exact=True).set_input_files(tmp_path / "contract.PDF")
+    expect(page.locator("#first-rows")).to_contain_text("wsaios batch run")
+    assert not page.locator("form.new-batch").evaluate("form => form.checkValidity()")
+    page.get_by_label(t("File"), exact=True).set_input_files(tmp_path / "in.csv")
+    page.get_by_label(t("Prompt template")).fill("{txt}")
+    expect(page.locator("#first-prompts")).to_contain_text("没有列 'txt'")
+    page.get_by_label(t("Prompt template")).fill("{text}")
+    expect(page.locator("#first-rows .file-note")).to_contain_text(["字段以分号分隔", "已跳过 1 个空行"])
+    expect(page.locator("#first-prompts h3")).to_have_count(2)
+    assert ENGLISH.findall(page.inner_text("main")) == []
+
+
+def test_a_foreach_step_links_to_its_rows(served, page, key):
+    steps = [
+        {"id": "quote", "handler": "price", "foreach": "['A1', 'A2']", "args": {"order": "${item}"}},
+        {"id": "ask", "model": "big", "foreach": "[1, 2, 3]", "args": {"prompt": "order ${item}"}, "reuse": True},
+    ]
+    run = ok(served.client(key).post("/runs", json={"definition": {"name": "quotes", "steps": steps}}), 201)
+    sign_in(page, key, f"#/runs/{run['id']}")
+    shows_state(page, "succeeded")
+    page.get_by_role("link", name="Rows: 2").click()
+    expect(page.locator("tbody tr")).to_contain_text(['1succeeded{"order":"A1"', '2succeeded{"order":"A2"'])
+    page.locator("header").get_by_role("link", name="quotes").click()
+    page.locator(".graph a", has_text="ask").click()
+    page.get_by_role("link", name="Open as a batch").click()
+    expect(page.locator(".rows td.answer")).to_have_text(["odd", "even", "odd"])
 
 
 def test_the_file_options_unfold_when_an_error_asks_for_one(page, key, tmp_path):
@@ -440,15 +520,17 @@ def test_a_cheap_model_is_estimated_and_each_row_names_its_model(served, page, k
     fill_in(page, key, tmp_path / "reviews.csv", 160)
     page.get_by_role("radio", name=re.compile("^Cheap model first")).check()
     page.get_by_label("Cheap model", exact=True).select_option("small")
-    page.get_by_label("Agreement").fill("80")
+    page.get_by_text("Agreement with the main model").click()
+    page.get_by_label("Agreement (%)").fill("80")
     expect(page.locator(".price")).to_contain_text(["USD"] * 4)
     press(page, "Start batch")
     shows_state(page, "succeeded")
+    rows = ok(served.client(key).get(f"{page.url.partition('#')[2]}/results?limit=25"))["items"]
+    expect(page.locator(".rows tbody td:nth-child(5)")).to_have_text([row["model"] for row in rows])
+    open_tab(page, "Details")
     summary = page.locator("section", has_text="Cheap model: small")
     expect(summary).to_contain_text("With a confidence of 90%, at least 80% of all answers")
     expect(summary).to_contain_text(re.compile(r"Saved \(estimated\)[\d.]+ USD"))
-    rows = ok(served.client(key).get(f"{page.url.partition('#')[2]}/results?limit=25"))["items"]
-    expect(page.locator(".rows tbody td:nth-child(5)")).to_have_text([row["model"] for row in rows])
 
 
 def test_a_recall_is_promised_for_the_labels_that_the_form_names(page, key, tmp_path):
@@ -456,10 +538,12 @@ def test_a_recall_is_promised_for_the_labels_that_the_form_names(page, key, tmp_
     page.locator("[name=labels]").fill("even\nodd\nwrong")
     page.get_by_role("radio", name=re.compile("^Cheap model first")).check()
     page.get_by_label("Cheap model", exact=True).select_option("small")
-    page.get_by_label("Agreement").fill("80")
+    page.get_by_text("Agreement with the main model").click()
+    page.get_by_label("Agreement (%)").fill("80")
     page.get_by_label("Recall of rare labels").fill("odd=0.6\n")
     press(page, "Start batch")
     shows_state(page, "succeeded")
+    open_tab(page, "Details")
     summary = page.locator("section", has_text="Cheap model: small")
     expect(summary).to_contain_text("At least 60% of the rows that the main model would call odd")
     expect(summary).to_contain_text("Up to 32 rows may be missing from a rare label: wrong")
@@ -507,6 +591,8 @@ def test_a_viewer_sees_why_a_batch_is_held_but_not_what_it_asks(served, page, pr
     sign_in(page, served.new_key(tenant, "viewer"), f"#{path}")
     expect(page.locator(".attention")).to_contain_text("Overloaded")
     expect(page.locator(".rows tbody tr")).to_have_count(8)
+    expect(page.locator("main")).not_to_contain_text("private")
+    open_tab(page, "Details")
     expect(page.locator("main")).not_to_contain_text("private")
     ok(http.post(f"{path}/cancel", json={}))
     shows_state(page, "cancelled")

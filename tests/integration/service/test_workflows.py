@@ -18,6 +18,26 @@ def start(http, **body):
     return "/runs/" + ok(http.post("/runs", json=body), 201)["id"]
 
 
+def test_the_items_of_a_foreach_step_are_listed_in_pages(http):
+    steps = [
+        {
+            "id": "sums",
+            "handler": "add",
+            "foreach": "[1, 2, 0]",
+            "args": {"a": "${10 / item}"},
+            "on_failure": "continue",
+        },
+        {"id": "last", "handler": "add", "args": {"a": 1}},
+    ]
+    path = start(http, definition={"name": unique(), "steps": steps})
+    finished(http, path)
+    first, second, refused = all_pages(http, f"{path}/items", step="sums", limit=2)
+    assert [ok(http.get(f"/tasks/{item['task']}"))["result"] for item in (first, second)] == [{"sum": 11}, {"sum": 6}]
+    assert (refused["index"], refused["state"], refused["task"]) == (2, "failed", None)
+    assert "zero" in refused["error"]
+    assert "no foreach step 'last'" in problem(http.get(f"{path}/items", params={"step": "last"}), 422)["detail"]
+
+
 def test_versions_are_published_run_and_rolled_back(http):
     name = unique()
     assert ok(http.post("/workflows", json=workflow(name), params={"note": "first"}), 201)["number"] == 1

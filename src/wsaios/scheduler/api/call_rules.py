@@ -198,6 +198,7 @@ _RULES: Final[dict[type, Rule]] = {
     requests.RunStatus: owned("run"),
     requests.RunEnd: owned("run"),
     requests.RunResult: owned("run"),
+    requests.RunStepItems: owned("run"),
     requests.RunSteps: owned("run"),
     requests.ListRuns: of_tenant,
     requests.PublishedOf: unchanged,

@@ -99,6 +99,7 @@ from wsaios.scheduler.api.requests import (
     RunResult,
     RunStart,
     RunStatus,
+    RunStepItems,
     RunSteps,
     SaveStep,
     ScanRecords,
@@ -212,6 +213,9 @@ class Dispatcher:
             RunEnd: self.wait,
             RunResult: self.wait,
             RunStatus: lambda request: service.workflows.view(request.run),
+            RunStepItems: lambda request: service.workflows.items(
+                request.run, request.step, request.first, request.limit
+            ),
             RunSteps: lambda request: service.workflows.steps(request.run),
             RunDefinition: self._definition,
             ListRuns: self._runs,

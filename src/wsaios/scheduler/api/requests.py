@@ -30,7 +30,7 @@ from wsaios.kernel.task_log import LogLine
 from wsaios.kernel.trigger import TriggerSpec, TriggerVerb, TriggerView
 from wsaios.kernel.usage import UsageRow
 from wsaios.kernel.value_type import ValueType
-from wsaios.kernel.views import BatchView, Overview, RowResult, RunView, Status, StepView, Transition, Why
+from wsaios.kernel.views import BatchView, Overview, RowResult, RunView, Status, StepItem, StepView, Transition, Why
 
 A = TypeVar("A")
 MAX_NUMBER: Final = (1 << 63) - 1
@@ -466,6 +466,15 @@ class RunSteps(Read[list[StepView]], frozen=True, tag="run_steps"):
     """Return the status of every step of a run."""
 
     run: Number
+
+
+class RunStepItems(Read[list[StepItem]], frozen=True, tag="run_step_items"):
+    """List the items of a `foreach` step that have started or finished, from the index `first` on."""
+
+    run: Number
+    step: str
+    first: Number
+    limit: int
 
 
 class RunDefinition(Read[bytes], frozen=True, tag="run_definition"):

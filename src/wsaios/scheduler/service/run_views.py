@@ -13,7 +13,7 @@ from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, Outcome, Task
 from wsaios.kernel.usage import Cap
-from wsaios.kernel.views import RunView, StepView, moment
+from wsaios.kernel.views import RunView, StepItem, StepView, moment
 from wsaios.scheduler.core.workflows.recovery import state_of
 
 _ENDED: Final = int(StepState.SUCCEEDED)
@@ -62,6 +62,22 @@ def step_view(step: Step, rows: list[StepRow], tasks: Mapping[int, Task | Outcom
         items = [row for row in rows if row.item != WHOLE]
         return _with_items(begun, head, items, tasks, ends_us, over=over)
     return _with_task(begun, head, tasks, ends_us)
+
+
+def item_view(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> StepItem:
+    """Build the view of one item of a `foreach` step."""
+    failure = _failure(row, tasks)
+    task = encode(row.task) if row.task else None
+    return StepItem(row.item, _state_word(row, tasks), task, None if failure is None else str(failure))
+
+
+def _state_word(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> str:
+    state = state_of(row)
+    if state == StepState.TOLD:
+        return "pending"
+    if row.task in tasks and state < _ENDED:
+        return State(tasks[row.task].state).word
+    return state.word
 
 
 def _description(step: Step) -> str:
@@ -122,15 +138,9 @@ def _with_task(
         ended_us = ends_us[0]
     elif state >= _ENDED:
         ended_us = head.at_us
-    if state == StepState.TOLD:
-        word = "pending"
-    elif task is not None and state < _ENDED:
-        word = State(task.state).word
-    else:
-        word = state.word
     return msgspec.structs.replace(
         view,
-        state=word,
+        state=_state_word(head, tasks),
         task=encode(head.task) if head.task else None,
         ended_at=_moment(ended_us),
         attempts=task.body.attempts if task is not None else 0,

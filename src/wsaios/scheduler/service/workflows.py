@@ -39,7 +39,7 @@ from wsaios.kernel.ports.events import Barrier, CapRun, Signal, StartRun
 from wsaios.kernel.ports.ledger import ById, DefinitionOf, FactOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.task import Failure, HandlerSpec, Outcome, Task
-from wsaios.kernel.views import RunView, StepView
+from wsaios.kernel.views import RunView, StepItem, StepView
 from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
 from wsaios.scheduler.core.workflows.steps import NoLanguage
@@ -49,6 +49,7 @@ from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.scheduler.service.run_views import (
+    item_view,
     run_view,
     step_view,
     with_event,
@@ -374,6 +375,22 @@ class WorkflowService:
                 view = msgspec.structs.replace(view, children=await self._children(rows.get(at, [])))
             views[step.id] = with_event(step, view, kept)
         return list(views.values())
+
+    async def items(self, number: int, step_id: str, first: int, limit: int) -> list[StepItem]:
+        """Return the items of a `foreach` step that have started or finished, from the index `first` on.
+
+        Raises:
+            UnknownRun: no run has this id.
+            InvalidInput: the run has no such step.
+        """
+        plan = await self.plan((await self._run(number)).version)
+        position = next((at for at, step in enumerate(plan.steps) if step.id == step_id and step.foreach), None)
+        if position is None:
+            raise InvalidInput("step", f"the run has no foreach step {step_id!r:.200}")
+        page = await self._read(self._reads.asked, StepsOf(number, position, first - 1, min(limit, _PAGE)))
+        rows = [row for row in page.steps if row.number == position]
+        tasks = await self._tasks([row.task for row in rows if row.task])
+        return [item_view(row, tasks) for row in rows]
 
     async def run_of_task(self, number: int) -> Run | None:
         """Return the run of which a task is a step, or None. For the id of a child run, that is its parent."""

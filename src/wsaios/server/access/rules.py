@@ -243,6 +243,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.RunStatus: Rule(Role.VIEWER, workflows.run_status),
     requests.RunEnd: Rule(Role.VIEWER, workflows.run_end),
     requests.RunResult: Rule(Role.VIEWER, owned("run")),
+    requests.RunStepItems: Rule(Role.VIEWER, owned("run")),
     requests.RunSteps: Rule(Role.VIEWER, owned("run")),
     requests.RunDefinition: Rule(Role.VIEWER, workflows.definition_of),
     requests.ListRuns: Rule(Role.VIEWER, workflows.runs),

@@ -9,7 +9,8 @@ import { empty } from "./lib/widgets.js";
 import { administrationPage } from "./pages/administration.js";
 import { alertList, watchAlerts } from "./pages/alerts.js";
 import { approvalsPage } from "./pages/approvals.js";
-import { batchList, batchPage } from "./pages/batches.js";
+import { batchPage } from "./pages/batch/page.js";
+import { batchList } from "./pages/batches.js";
 import { goalList, goalPage } from "./pages/goals.js";
 import { overviewPage } from "./pages/overview.js";
 import { limitList, modelList, usagePage, workerList } from "./pages/resources.js";
@@ -18,21 +19,43 @@ import { signInPage } from "./pages/sign_in.js";
 import { taskList, taskPage } from "./pages/tasks.js";
 import { uploadPage } from "./pages/upload.js";
 
-const sections = () => [
-  { path: "overview", title: t("Overview"), list: overviewPage },
-  { path: "tasks", title: t("Tasks"), list: taskList, one: taskPage },
-  { path: "batches", title: t("Batches"), list: batchList, one: batchPage },
-  { path: "upload", title: t("New batch"), list: uploadPage, role: "submitter" },
-  { path: "runs", title: t("Workflow runs"), list: runList, one: runPage },
-  { path: "approvals", title: t("Approvals"), list: approvalsPage },
-  { path: "goals", title: t("Goals"), list: goalList, one: goalPage },
-  { path: "alerts", title: t("Alerts"), list: alertList, role: "global admin" },
-  { path: "workers", title: t("Workers"), list: workerList, role: "global admin" },
-  { path: "models", title: t("Models"), list: modelList },
-  { path: "limits", title: t("Limits"), list: limitList },
-  { path: "usage", title: t("Usage"), list: usagePage },
-  { path: "administration", title: t("Administration"), list: administrationPage, role: "admin" },
+/** Return the groups of the menu, each as its title and its sections. */
+const groups = () => [
+  [null, [{ path: "overview", title: t("Overview"), list: overviewPage }]],
+  [
+    t("Files"),
+    [
+      { path: "upload", title: t("New batch"), list: uploadPage, role: "submitter" },
+      { path: "batches", title: t("Batches"), list: batchList, one: batchPage },
+    ],
+  ],
+  [
+    t("Applications"),
+    [
+      { path: "tasks", title: t("Tasks"), list: taskList, one: taskPage },
+      { path: "runs", title: t("Workflow runs"), list: runList, one: runPage },
+      { path: "approvals", title: t("Approvals"), list: approvalsPage },
+      { path: "goals", title: t("Goals"), list: goalList, one: goalPage },
+    ],
+  ],
+  [
+    t("Models and cost"),
+    [
+      { path: "models", title: t("Models"), list: modelList },
+      { path: "limits", title: t("Limits"), list: limitList },
+      { path: "usage", title: t("Usage"), list: usagePage },
+    ],
+  ],
+  [
+    t("Operations"),
+    [
+      { path: "alerts", title: t("Alerts"), list: alertList, role: "global admin" },
+      { path: "workers", title: t("Workers"), list: workerList, role: "global admin" },
+      { path: "administration", title: t("Administration"), list: administrationPage, role: "admin" },
+    ],
+  ],
 ];
+const sections = () => groups().flatMap(([, members]) => members);
 const isOffered = ({ role }) => !role || hasRole(role);
 let shown = new AbortController();
 // The notice of alerts outlives a page, so that it does not flicker.
@@ -73,11 +96,20 @@ function preferences() {
 }
 
 function navigation(current) {
-  const links = sections()
-    .filter(isOffered)
-    .map(({ path, title }) => h("a", { href: `#/${path}`, "aria-current": path === current && "page" }, title));
-  const brand = h("div", { class: "brand" }, h("img", { src: "icon.svg", alt: "" }), "WSAIOS");
-  return h("aside", {}, brand, h("nav", {}, links), preferences());
+  const entry = ({ path, title }) => h("a", { href: `#/${path}`, "aria-current": path === current && "page" }, title);
+  const group = ([title, members]) =>
+    members.some(isOffered) &&
+    h(
+      "div",
+      { role: "group", "aria-label": title },
+      title && h("small", { "aria-hidden": "true" }, title),
+      members.filter(isOffered).map(entry),
+    );
+  // Only a narrow window has this button, and hides the menu behind it.
+  const onclick = () => toggle.setAttribute("aria-expanded", toggle.getAttribute("aria-expanded") === "false");
+  const toggle = h("button", { class: "menu", "aria-expanded": "false", onclick }, t("Menu"));
+  const brand = h("div", { class: "brand" }, h("img", { src: "icon.svg", alt: "" }), "WSAIOS", toggle);
+  return h("aside", {}, brand, h("nav", {}, groups().map(group)), preferences());
 }
 
 async function show() {

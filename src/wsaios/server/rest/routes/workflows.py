@@ -12,6 +12,7 @@ from wsaios.engines.turns import in_turn
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import Published
+from wsaios.kernel.views import StepItem
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.expressions import Cel
 from wsaios.server.access.identity import Role
@@ -31,6 +32,7 @@ from wsaios.server.rest.parameters import (
     page,
     wait_for,
 )
+from wsaios.server.rest.routes.batches import row_cursor
 from wsaios.server.rest.routing import Call, Routes
 
 routes: Final = Routes("workflows")
@@ -174,6 +176,15 @@ async def update_run(call: Call, run_id: str, body: RunChanges) -> Run:
 async def list_run_steps(call: Call, run_id: str) -> Page[Step]:
     """List the steps of a run, each after its dependencies."""
     return Page([step_of(view) for view in await call.guard.ask(requests.RunSteps(number_in_path(run_id, "run")))])
+
+
+@routes.add("GET", "/runs/{run_id}/items", Role.VIEWER)
+async def list_step_items(
+    call: Call, run_id: str, step: Filter = "", cursor: Cursor = "", limit: PageSize = PAGE_SIZE
+) -> Page[StepItem]:
+    """List the items of the `foreach` step with the id `step` that have started or finished, in the list's order."""
+    request = requests.RunStepItems(number_in_path(run_id, "run"), step, row_cursor(cursor), limit)
+    return page(await call.guard.ask(request), limit, lambda item: str(item.index + 1))
 
 
 @routes.add("GET", "/runs/{run_id}/definition", Role.VIEWER)

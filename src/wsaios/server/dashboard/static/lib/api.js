@@ -1,6 +1,7 @@
 // Call the REST API. The key travels only in the Authorization header, and lasts as long as the tab.
 import { refresh } from "./dom.js";
 import { t } from "./language.js";
+import { serverText } from "./messages.js";
 
 const BASE = new URL("../api/v1", location.href).href;
 
@@ -50,7 +51,7 @@ export async function request(path, { query = {}, key = credential.get(), header
   const retryAfterS = Number(response.headers.get("Retry-After")) || 0;
   throw new ApiError(
     response.status,
-    problem.detail ?? `HTTP ${response.status}`,
+    serverText(problem.detail) ?? `HTTP ${response.status}`,
     retryAfterS,
     problem.code,
     problem.options,

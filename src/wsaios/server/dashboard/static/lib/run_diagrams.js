@@ -21,7 +21,8 @@ function places(steps) {
   };
 }
 
-export function graph(steps) {
+/** Draw the steps. Each links to the address that `addressOf` returns for it, if there is one. */
+export function graph(steps, addressOf) {
   const { found, width, height } = places(steps);
   const edges = steps.map((step) =>
     step.depends_on.map((id) => {
@@ -32,9 +33,10 @@ export function graph(steps) {
   );
   const nodes = steps.map((step) => {
     const { x, y } = found.get(step.id);
+    const href = addressOf(step);
     return svg(
-      "g",
-      { "data-state": step.state, transform: `translate(${x} ${y})` },
+      href ? "a" : "g",
+      { href, "data-state": step.state, transform: `translate(${x} ${y})` },
       svg("title", {}, `${step.id}: ${step.does}`),
       svg("rect", { width: WIDTH, height: HEIGHT, rx: 8 }),
       svg("text", { x: 12, y: 22 }, shortened(step.id, 18)),

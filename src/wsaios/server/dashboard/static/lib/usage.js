@@ -26,7 +26,7 @@ export function money(amount, currency = currencyOf()) {
       ? { minimumFractionDigits: 2, maximumFractionDigits: 2 }
       : { minimumSignificantDigits: 2, maximumSignificantDigits: 3 };
   const shown = amount.toLocaleString(language(), digits);
-  return currency ? `${shown} ${currency}` : amount ? t("{0} (no currency set)", shown) : "0";
+  return currency ? `${shown} ${currency}` : amount ? shown : "0";
 }
 
 /** Format the cost of a usage. Amounts that may be in two currencies are shown apart. */

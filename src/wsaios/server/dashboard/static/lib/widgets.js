@@ -19,6 +19,9 @@ export const card = (title, ...content) => h("section", { class: "card" }, title
 
 export const empty = (title, hint) => h("div", { class: "empty" }, h("strong", {}, title), hint && h("p", {}, hint));
 
+/** Fold rarely needed content away under a title. */
+export const folded = (title, ...content) => h("details", {}, h("summary", {}, title), content);
+
 export const note = (words) => h("p", { class: "note" }, words);
 
 export const badge = (state) => h("span", { class: "badge", "data-state": state }, t(state));
@@ -61,19 +64,23 @@ export function table(rows, columns, otherwise) {
     h(
       "tr",
       {},
-      columns.map(([, cell, kind]) => h("td", { class: kind }, cell(row))),
+      columns.map(([label, cell, kind]) => h("td", { class: kind, "data-label": label }, cell(row))),
     ),
   );
   return h("div", { class: "scroll" }, h("table", {}, h("thead", {}, head), h("tbody", {}, body)));
 }
 
 /** Show counts by state as parts of one bar. */
-export const bar = (counts, total) =>
+export const bar = (counts, total, { titled = true } = {}) =>
   h(
     "div",
     { class: "bar" },
     Object.entries(counts).map(([state, count]) =>
-      h("span", { "data-state": state, title: t(state), style: { width: `${(100 * count) / (total || 1)}%` } }),
+      h("span", {
+        "data-state": state,
+        title: titled && t(state),
+        style: { width: `${(100 * count) / (total || 1)}%` },
+      }),
     ),
   );
 

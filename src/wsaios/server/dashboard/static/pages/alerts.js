@@ -1,9 +1,11 @@
 // Alerts with the actions that they caused, and the notice that every page shows while one fires.
+
 import { get } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { duration, moment, secondsBetween, shortened } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
+import { serverText } from "../lib/messages.js";
 import { badge, card, empty, facts, heading, note, table } from "../lib/widgets.js";
 
 const HISTORY = 50;
@@ -42,7 +44,7 @@ const alertCard = (alert) =>
     { class: "card alert", "data-state": alert.state },
     h("h2", {}, titleOf(alert), badge(alert.state)),
     facts(
-      [t("Details"), alert.message],
+      [t("Details"), serverText(alert.message)],
       [t("Fired"), moment(alert.fired_at)],
       [t("Duration"), alert.resolved_at && duration(secondsBetween(alert.fired_at, alert.resolved_at))],
     ),
@@ -50,8 +52,8 @@ const alertCard = (alert) =>
       [t("Time"), (action) => moment(action.at)],
       [t("Action"), (action) => kinds()[action.kind] ?? action.kind],
       [t("Applies to"), (action) => action.target],
-      [t("Change"), (action) => action.detail],
-      [t("Cause"), (action) => action.cause, "text"],
+      [t("Change"), (action) => serverText(action.detail)],
+      [t("Cause"), (action) => serverText(action.cause), "text"],
       [
         t("Undone"),
         (action) => (action.undone_at || action.kind === "scale_in" ? moment(action.undone_at) : t("Still in force")),

@@ -1,4 +1,5 @@
 // The list of goals, and one goal with its curves.
+
 import { get, items } from "../lib/api.js";
 import { chart } from "../lib/chart.js";
 import { h, update } from "../lib/dom.js";
@@ -6,6 +7,7 @@ import { number, pairs, shortened } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
+import { serverText } from "../lib/messages.js";
 import { money } from "../lib/usage.js";
 import { action, badge, card, empty, facts, heading, itemHeading, link, note, table } from "../lib/widgets.js";
 
@@ -84,7 +86,7 @@ export function goalPage({ root, id, signal }) {
           [t("Tokens"), number(goal.spent.tokens)],
           [t("Cost"), money(goal.spent.cost)],
           [t("Best setting"), goal.best && setting(goal.best)],
-          [t("Details"), goal.reason],
+          [t("Details"), serverText(goal.reason)],
         ),
       ),
       h("div", { class: "columns" }, curve(t("Metric"), "running", "value"), curve(t("Reward"), "succeeded", "reward")),
@@ -97,7 +99,7 @@ export function goalPage({ root, id, signal }) {
             [t("Setting"), setting],
             [t("Value"), (cycle) => number(cycle.value), "number"],
             [t("Reward"), (cycle) => number(cycle.reward), "number"],
-            [t("Details"), (cycle) => shortened(cycle.error || cycle.why), "text"],
+            [t("Details"), (cycle) => shortened(serverText(cycle.error || cycle.why)), "text"],
           ]),
         ),
     );

@@ -1,10 +1,12 @@
 // The scheduler at a glance.
+
 import { get, items } from "../lib/api.js";
 import { chart } from "../lib/chart.js";
 import { h, update } from "../lib/dom.js";
 import { duration, number, sum } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
+import { serverText } from "../lib/messages.js";
 import { points, sampleReader, span, unsuccessful } from "../lib/samples.js";
 import { card, heading, note, table, tiles } from "../lib/widgets.js";
 import { batchColumns, newBatchButton, noBatches } from "./batches.js";
@@ -12,8 +14,8 @@ import { batchColumns, newBatchButton, noBatches } from "./batches.js";
 function warnings({ owned, lacking, paused, suspects }) {
   const lines = [
     !owned && t("No scheduler is running."),
-    lacking.length && t("Tasks wait for: {0}", lacking.join(", ")),
-    paused.length && t("Paused: {0}", paused.join(", ")),
+    lacking.length && t("Tasks wait for: {0}", lacking.map(serverText).join(", ")),
+    paused.length && t("Paused: {0}", paused.map(serverText).join(", ")),
     suspects.length && t("Running during several crashes: {0}", suspects.map((task) => task.id).join(", ")),
   ];
   return h(

@@ -1,4 +1,5 @@
 // The list of workflow runs, and one run.
+
 import { get, items, patch } from "../lib/api.js";
 import { h, refresh, update } from "../lib/dom.js";
 import { field, numbersIn } from "../lib/fields.js";
@@ -7,6 +8,7 @@ import { inbox, stepWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
+import { serverText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
 import { graph, timeline } from "../lib/run_diagrams.js";
 import { cost, currencyOf, money } from "../lib/usage.js";
@@ -25,6 +27,7 @@ import {
   table,
 } from "../lib/widgets.js";
 import { costLabel } from "./batch/caps.js";
+import { rowsAddress, runItemsPage } from "./run_items.js";
 import { workLink } from "./task_details.js";
 
 const STATES = ["running", "paused", "cancelling", "succeeded", "failed", "cancelled"];
@@ -86,10 +89,22 @@ function stopCard(run) {
     field(costLabel(currencyOf()), "input", input),
     h("button", { class: "primary" }, t("Save and resume")),
   );
-  return card(t("Why it stopped"), h("pre", {}, run.stopped), run.max_cost !== null && hasRole("operator") && form);
+  return card(
+    t("Why it stopped"),
+    h("pre", {}, serverText(run.stopped)),
+    run.max_cost !== null && hasRole("operator") && form,
+  );
 }
 
-export function runPage({ root, id, signal }) {
+/** Return a link to a step's task, or to the rows of a foreach step. */
+function workOf(run, step) {
+  const href = rowsAddress(run.id, step);
+  return href ? h("a", { href }, t("Rows: {0}", number(step.items))) : link("tasks", step.task);
+}
+
+export const runPage = (page) => (page.query.has("step") ? runItemsPage(page) : wholeRunPage(page));
+
+function wholeRunPage({ root, id, signal }) {
   const path = `/runs/${id}`;
   const [top, approvals, rest] = [h("div"), inbox(), h("div")];
   let definition = null;
@@ -125,16 +140,19 @@ export function runPage({ root, id, signal }) {
     approvals.show(waiting.map((step) => waitOf(run, step, definition)));
     update(
       rest,
-      card(t("Graph"), graph(steps)),
+      card(
+        t("Graph"),
+        graph(steps, (step) => rowsAddress(run.id, step) ?? (step.task && `#/tasks/${step.task}`)),
+      ),
       card(t("Timeline"), timeline(run, steps)),
       card(
         t("Steps"),
         table(steps, [
           [t("Step"), (step) => step.id],
           [t("State"), (step) => badge(step.state)],
-          [t("Task"), (step) => link("tasks", step.task)],
+          [t("Task"), (step) => workOf(run, step)],
           ...(steps.some((step) => step.children.length) ? [[t("Child runs"), childLinks]] : []),
-          [t("Attempts"), (step) => step.attempts, "number"],
+          [t("Attempts"), (step) => step.items === null && step.attempts, "number"],
           [
             t("Details"),
             (step) => shortened(failure(step.failure) || (step.event ? t("waits for {0}", step.event) : step.does)),

@@ -1,4 +1,5 @@
 // The list of tasks, and one task.
+
 import { get, items } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { duration, failure, moment, number, percent, secondsBetween, shortened, text } from "../lib/format.js";
@@ -6,6 +7,7 @@ import { inbox, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
+import { serverText, waitText } from "../lib/messages.js";
 import { cost, details } from "../lib/usage.js";
 import {
   action,
@@ -53,7 +55,11 @@ export const taskList = (page) =>
       [t("Tenant"), (task) => task.tenant],
       [t("Submitted"), (task) => moment(task.accepted_at)],
       [t("Latency"), latency, "number"],
-      [t("Details"), (task) => shortened(failure(task.failure) || task.note || task.reason || "", 80), "text"],
+      [
+        t("Details"),
+        (task) => shortened(failure(task.failure) || task.note || serverText(task.reason) || "", 80),
+        "text",
+      ],
     ],
     otherwise: empty(t("No tasks yet"), t("Start a batch, or submit a task through the API.")),
   });
@@ -61,7 +67,7 @@ export const taskList = (page) =>
 const whyCard = (why) =>
   card(
     why.state === "running" ? t("Now") : t("Why it waits"),
-    h("p", {}, why.detail),
+    h("p", {}, waitText(why)),
     facts(
       [t("Since"), moment(why.since)],
       [t("Ahead of it"), why.ahead],
@@ -126,7 +132,7 @@ export function taskPage({ root, id, signal }) {
         table(history, [
           [t("Time"), (change) => moment(change.at)],
           [t("State"), (change) => badge(change.to_state)],
-          [t("Details"), (change) => change.reason, "text"],
+          [t("Details"), (change) => serverText(change.reason), "text"],
         ]),
       ),
     );

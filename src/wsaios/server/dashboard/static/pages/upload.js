@@ -1,14 +1,24 @@
 // Start a batch from a file of prompts, after a preview, an estimate and a trial.
+
 import { items, post } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { number } from "../lib/format.js";
 import { t } from "../lib/language.js";
+import { serverText } from "../lib/messages.js";
 import { conversation } from "../lib/prompts.js";
 import { currencyOf } from "../lib/usage.js";
 import { busy, card, empty, heading, note } from "../lib/widgets.js";
 import { capsIn, costLabel } from "./batch/caps.js";
 import { currentDraft, restoreFields, saveFields } from "./batch/draft.js";
-import { FILE_OPTIONS, filePreview, inFormWords, resetFileOptions, revealFileOptions } from "./batch/file.js";
+import { offerGrading } from "./batch/expected.js";
+import {
+  FILE_OPTIONS,
+  filePreview,
+  hasDocument,
+  inFormWords,
+  resetFileOptions,
+  revealFileOptions,
+} from "./batch/file.js";
 import { fullRunOf, steps, uploadOf } from "./batch/form.js";
 import { sampleSize, trialBoard } from "./batch/trial.js";
 import { offerWays, showEstimate, wayOptions } from "./batch/ways.js";
@@ -25,6 +35,7 @@ const ESTIMATED_FIELDS = [
   "system",
   "schema",
   "labels",
+  "fields",
   "multi_label",
   "params",
   "max_tokens",
@@ -52,7 +63,7 @@ async function postUpload(form, path, body) {
 // The notes on the file itself stand below its first rows.
 const firstPrompts = ({ first, notes, preview }) => [
   first.map((messages, index) => h("section", {}, h("h3", {}, t("Row {0}", index + 1)), conversation(messages))),
-  notes.filter((each) => !preview.notes.includes(each)).map(note),
+  notes.filter((each) => !preview.notes.includes(each)).map((words) => note(inFormWords(serverText(words)))),
 ];
 
 /** Keep the first prompts in `panel`, the first rows in `rows`, and the form's costs in line with its fields. */
@@ -81,7 +92,8 @@ function livePreview(form, panel, rows, signal) {
     version += 1;
     clearTimeout(timer);
     const { file, attachments } = form.elements;
-    if (!file.files.length) return show(null, empty(t("Choose a file to see its first prompts and the cost.")));
+    if (!file.files.length || hasDocument(form))
+      return show(null, empty(t("Choose a table to see its first prompts and the cost.")));
     if ([...file.files, ...attachments.files].reduce((total, each) => total + each.size, 0) > AUTOMATIC_BYTES) {
       return show(
         null,
@@ -166,6 +178,8 @@ export async function uploadPage({ root, query, signal }) {
   function adapt() {
     const model = models.find((each) => each.handler === form.elements.handler.value);
     offerWays(form, model, models);
+    offerGrading(form);
+    form.elements.multi_label.parentElement.hidden = !form.elements.labels.value.trim();
     vectorsOnly.hidden = !embeds(model);
     tryButton.textContent = t("Try {0} rows", number(sampleSize(form)));
     form.elements.max_cost.labels[0].textContent = costLabel(currencyOf(model.handler));
@@ -183,6 +197,8 @@ export async function uploadPage({ root, query, signal }) {
     if (dropsCheap) form.elements.cheap_model.value = "";
     if (dropsCheap || ESTIMATED_FIELDS.includes(target.name)) preview.outdate();
   });
+  // The browser cannot point at an invalid field that is folded away.
+  form.addEventListener("invalid", ({ target }) => target.closest("details")?.setAttribute("open", ""), true);
   root.append(form);
   adapt();
   restoreFields(form, draft, query.has("model") ? ["handler"] : [], adapt);

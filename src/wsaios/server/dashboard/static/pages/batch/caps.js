@@ -7,24 +7,22 @@ import { busy } from "../../lib/widgets.js";
 
 export const costLabel = (currency) => (currency ? t("Maximum cost in {0}", currency) : t("Maximum cost"));
 
-export const capFields = (currency, { max_cost, token_budget } = {}) =>
-  fieldRow(
-    field(costLabel(currency), "input", {
-      type: "number",
-      name: "max_cost",
-      min: 0,
-      step: "any",
-      value: max_cost,
-      placeholder: t("No limit"),
-    }),
-    field(t("Token budget"), "input", {
-      type: "number",
-      name: "token_budget",
-      min: 1,
-      value: token_budget,
-      placeholder: t("No limit"),
-    }),
+export const costField = (currency, value, hint) =>
+  field(
+    costLabel(currency),
+    "input",
+    { type: "number", name: "max_cost", min: 0, step: "any", value, placeholder: t("No limit") },
+    hint,
   );
+
+export const tokenField = (value) =>
+  field(t("Token budget"), "input", {
+    type: "number",
+    name: "token_budget",
+    min: 1,
+    value,
+    placeholder: t("No limit"),
+  });
 
 export const capsIn = (data) => numbersIn(data, "max_cost", "token_budget");
 
@@ -38,7 +36,7 @@ export function raiseCapsForm(batch, currency) {
   const form = h(
     "form",
     { class: "caps", onsubmit },
-    capFields(currency, batch.definition),
+    fieldRow(costField(currency, batch.definition.max_cost), tokenField(batch.definition.token_budget)),
     h("button", { class: "primary" }, t("Save and resume")),
   );
   // A PATCH can raise a cap but not remove it, so an emptied field would have no effect.

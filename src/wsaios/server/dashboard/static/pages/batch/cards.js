@@ -1,7 +1,9 @@
 // The cards of a batch's page that say what it asks, how it runs and why it does not.
+
 import { h } from "../../lib/dom.js";
 import { duration, failure, number, pairs, percent, shortened, text } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
+import { serverText, waitText } from "../../lib/messages.js";
 import { hasRole } from "../../lib/roles.js";
 import { currencyOf, money } from "../../lib/usage.js";
 import { bar, card, facts, link, note, table } from "../../lib/widgets.js";
@@ -38,7 +40,7 @@ export function statusCard(batch, hold, { changeable = true } = {}) {
       t("Why it stopped"),
       h("p", {}, stopReasons()[reason]),
       // The form has the amounts of a cap's message already, with their currency.
-      !raisable && h("pre", {}, message),
+      !raisable && h("pre", {}, serverText(message)),
       raisable && raiseCapsForm(batch, currencyOf(batch.handler)),
     );
   }
@@ -48,19 +50,19 @@ export function statusCard(batch, hold, { changeable = true } = {}) {
       "The provider is down. The rows are held for up to {0}, and go on when it answers.",
       duration(batch.definition.outage_timeout_s),
     );
-    return attention(t("Why it waits"), h("p", {}, words), h("pre", {}, hold.outage));
+    return attention(t("Why it waits"), h("p", {}, words), h("pre", {}, serverText(hold.outage)));
   }
-  if (hold.retry) return attention(t("Some rows will be retried"), h("pre", {}, hold.retry));
+  if (hold.retry) return attention(t("Some rows will be retried"), h("pre", {}, serverText(hold.retry)));
   return (
     hold.waiting &&
     hold.waiting.waits_for !== "nothing" &&
-    attention(t("Why it waits"), h("p", {}, hold.waiting.detail))
+    attention(t("Why it waits"), h("p", {}, waitText(hold.waiting)))
   );
 }
 
 /** Return what a batch asks. The server leaves it out for a viewer. */
 export function templateCard({ definition, model_versions: versions = [] }) {
-  const { prompt, system, schema, labels, params, then_prompts } = definition;
+  const { prompt, system, schema, fields, labels, params, then_prompts } = definition;
   const parts = [
     [t("Prompt template"), prompt],
     [t("System text"), system],
@@ -72,7 +74,7 @@ export function templateCard({ definition, model_versions: versions = [] }) {
           .map((pair) => pair.filter(Boolean).join(": "))
           .join("\n"),
     ],
-    [t("Schema"), schema && text(schema)],
+    fields ? [t("Fields"), fields.join("\n")] : [t("Schema"), schema && text(schema)],
     [t("Parameters"), pairs(params)],
     [
       t("Model versions"),
@@ -94,7 +96,7 @@ export function templateCard({ definition, model_versions: versions = [] }) {
 
 function cascadeStatus({ cascade, rows }) {
   const { phase, cheap_model: cheap } = cascade;
-  if (cascade.abandoned) return t("{0} was dropped, because {1}.", cheap, cascade.abandoned);
+  if (cascade.abandoned) return t("{0} was dropped, because {1}.", cheap, serverText(cascade.abandoned));
   if (cascade.kept) {
     return t(
       "With a confidence of {0}, at least {1} of all answers equal those of the main model.",
@@ -200,7 +202,7 @@ export function providerCard({ provider_batches: batches, definition }) {
 function causes(tasks) {
   const groups = new Map();
   for (const task of tasks) {
-    const message = failure(task.failure) || task.reason || task.state;
+    const message = failure(task.failure) || serverText(task.reason) || task.state;
     const cause = message.replace(/[\w-]*\d[\w-]*/g, (word) =>
       /^[45]\d\d$/.test(word) && /HTTP|status|code/i.test(message) ? word : "#",
     );

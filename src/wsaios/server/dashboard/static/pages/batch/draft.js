@@ -8,7 +8,7 @@ addEventListener("wsaios:refresh", () => {
 });
 
 export function currentDraft() {
-  draft ??= { key: credential.get(), fields: [] };
+  draft ??= { key: credential.get(), fields: [], unfolded: [] };
   return draft;
 }
 
@@ -16,10 +16,12 @@ const fieldsOf = (form) => [...form.querySelectorAll("input, select, textarea")]
 
 export function saveFields(form, into) {
   into.fields = fieldsOf(form).map(({ value, checked, files }) => ({ value, checked, files }));
+  into.unfolded = [...form.querySelectorAll("details")].map(({ open }) => open);
 }
 
 /** Fill in the saved fields, except those named in `skipped`. `adapt` updates the choices that depend on a field. */
-export function restoreFields(form, { fields }, skipped, adapt) {
+export function restoreFields(form, { fields, unfolded }, skipped, adapt) {
+  for (const [index, part] of form.querySelectorAll("details").entries()) part.open = unfolded[index];
   fieldsOf(form).forEach((field, index) => {
     const saved = fields[index];
     if (!saved || skipped.includes(field.name)) return;
@@ -28,7 +30,6 @@ export function restoreFields(form, { fields }, skipped, adapt) {
     // The sheets are not known until the file has been read again.
     else if (field.name === "sheet" && saved.value) field.append(new Option(saved.value, saved.value, false, true));
     else if (!field.options || [...field.options].some(({ value }) => value === saved.value)) field.value = saved.value;
-    if (field.value) field.closest("details")?.setAttribute("open", "");
     adapt();
   });
 }

@@ -1,14 +1,35 @@
 // The options that say how a new batch's file is read, and the preview of its first rows.
+
 import { post } from "../../lib/api.js";
 import { h, update } from "../../lib/dom.js";
 import { field, fieldRow } from "../../lib/fields.js";
 import { shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
+import { serverText } from "../../lib/messages.js";
 import { table } from "../../lib/widgets.js";
+import { offerGrading } from "./expected.js";
 
 export const FILE_OPTIONS = ["sheet", "header_line", "encoding", "delimiter", "quoting", "skip"];
 const ENCODINGS = ["utf-8", "utf-16", "cp1252", "gb18030", "shift_jis"];
 const NAMED_OPTION = new RegExp(`\\b(${FILE_OPTIONS.join("|")})=(…|[\\w-]+(?:,\\w+)?)`, "g");
+
+// The server reads the lines of a textual document as rows, and cannot read the others.
+const TEXTUAL_DOCUMENT = /\.(md|markdown|html?|xhtml|eml)$/i;
+const BINARY_DOCUMENT = /\.(pdf|docx?|rtf|odt|pptx?|epub|msg|jpe?g|png|gif|webp|tiff?|heic)$/i;
+
+const hasFile = (form, pattern) => [...form.elements.file.files].some(({ name }) => pattern.test(name));
+
+/** Return whether a chosen file is a document that the form cannot run. */
+export const hasDocument = (form) => hasFile(form, BINARY_DOCUMENT);
+
+const documentNote = (form) =>
+  (hasDocument(form) || hasFile(form, TEXTUAL_DOCUMENT)) &&
+  h(
+    "div",
+    { class: "file-note" },
+    h("p", {}, t("This form takes tables. The command takes documents, or a folder of them, and makes each a row:")),
+    h("pre", {}, 'wsaios batch run documents/ -m MODEL --prompt "{text}" --out results.csv'),
+  );
 
 const choices = (...entries) => entries.map(([value, label]) => h("option", { value }, label));
 const detected = () => ["", t("Detect")];
@@ -106,12 +127,13 @@ function showPreview(form, preview, error) {
   const { columns = [], rows = [], notes = [], sheets = [] } = preview;
   update(
     form.querySelector("#first-rows"),
+    documentNote(form),
     table(
       rows,
       columns.map((name, index) => [name, (row) => shortened(row[index], 60)]),
       error && h("p", { class: "error" }, inFormWords(error.message)),
     ),
-    notes.map((words) => h("p", { class: "file-note" }, inFormWords(words))),
+    notes.map((words) => h("p", { class: "file-note" }, inFormWords(serverText(words)))),
   );
   update(form.querySelector("#columns"), choices(...columns.map((name) => [name])));
   update(
@@ -120,6 +142,7 @@ function showPreview(form, preview, error) {
       h("button", { type: "button", onclick: () => insertPlaceholder(form.elements.prompt, name) }, `{${name}}`),
     ),
   );
+  offerGrading(form);
   if (error) revealFileOptions(form, error);
   else offerSheets(form, { ...preview, sheets });
   if (sheets.length > 1) revealFileOptions(form, { options: ["sheet"] });
@@ -137,7 +160,9 @@ export function filePreview(form, onDigest) {
     onDigest(preview.digest);
   }
   async function load() {
-    if (!form.elements.file.files.length) return show({});
+    const { file } = form.elements;
+    file.setCustomValidity(hasDocument(form) ? t("This form takes tables. Run documents with the command.") : "");
+    if (!file.files.length || hasDocument(form)) return show({});
     const asked = ++version;
     const found = await post("/batches/preview/upload", fileBody(form)).catch((error) => ({ error }));
     if (asked === version) show(found, found.error);

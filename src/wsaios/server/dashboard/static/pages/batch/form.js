@@ -2,11 +2,12 @@
 import { h } from "../../lib/dom.js";
 import { field, fieldRow, numbersIn } from "../../lib/fields.js";
 import { t } from "../../lib/language.js";
-import { note } from "../../lib/widgets.js";
+import { folded } from "../../lib/widgets.js";
 import { zip } from "../../lib/zip.js";
-import { capFields } from "./caps.js";
+import { costField, tokenField } from "./caps.js";
+import { expectedColumns } from "./expected.js";
 import { fileBody, fileOptions } from "./file.js";
-import { trialFields } from "./trial.js";
+import { SAMPLE_ROWS } from "./trial.js";
 import { wayFields } from "./ways.js";
 
 const SCHEMA_EXAMPLE =
@@ -15,7 +16,8 @@ const archives = new WeakMap();
 
 const step = (index, title, ...content) =>
   h("section", { class: "card step" }, h("h2", {}, h("span", {}, index), title), content);
-const more = (title, ...content) => h("details", {}, h("summary", {}, title), content);
+const checkbox = (attributes, label) =>
+  h("label", { class: "check" }, h("input", { type: "checkbox", ...attributes }), label);
 
 export const steps = (models, chosen) => [
   step(
@@ -29,7 +31,7 @@ export const steps = (models, chosen) => [
     ),
     h("div", { id: "first-rows" }),
     fileOptions(),
-    more(
+    folded(
       t("IDs and attachments"),
       field(
         t("ID column"),
@@ -67,23 +69,26 @@ export const steps = (models, chosen) => [
     field(
       t("Prompt template"),
       "textarea",
-      { name: "prompt", rows: 4 },
+      { name: "prompt", rows: 3 },
       t("Put a column's name in braces, as in “Summarize: {text}”."),
     ),
     h("div", { id: "placeholders" }),
-    field(
-      t("Labels"),
-      "textarea",
-      { name: "labels", rows: 3, placeholder: "positive\nnegative\nneutral" },
-      t("Optional. Each result is then one of these. Write one per line; a description may follow a colon."),
+    fieldRow(
+      field(
+        t("Labels"),
+        "textarea",
+        { name: "labels", rows: 3, placeholder: [t("positive"), t("negative"), t("neutral")].join("\n") },
+        t("To classify: each answer is one of these. Write one per line; a description may follow a colon."),
+      ),
+      field(
+        t("Fields"),
+        "textarea",
+        { name: "fields", rows: 3, placeholder: "vendor\ntotal number\ndue_date date" },
+        t("Or to extract: each becomes a column. A name may be followed by number, integer, boolean, date or list."),
+      ),
     ),
-    h(
-      "label",
-      { class: "check" },
-      h("input", { type: "checkbox", name: "multi_label" }),
-      t("A row can have several of them, or none"),
-    ),
-    more(
+    checkbox({ name: "multi_label" }, t("A row can have several labels, or none")),
+    folded(
       t("System text, schema and parameters"),
       field(t("System text"), "textarea", { name: "system", rows: 2 }),
       field(
@@ -95,26 +100,45 @@ export const steps = (models, chosen) => [
       field(t("Parameters"), "input", { name: "params", placeholder: '{"temperature": 0}' }),
     ),
   ),
-  step("3", t("How to try it"), trialFields()),
+  step(
+    "3",
+    t("How to try it"),
+    fieldRow(
+      field(
+        t("Sample size"),
+        "input",
+        { type: "number", name: "sample", min: 1, step: 1, placeholder: SAMPLE_ROWS },
+        t("A trial runs this many random rows. About 200 are needed to measure accuracy."),
+      ),
+      field(
+        t("Column of expected answers"),
+        "input",
+        { name: "expect", list: "columns" },
+        t("Optional. Answers are graded against it. To grade several fields, list their columns with commas."),
+      ),
+    ),
+    h("div", { id: "gradable" }),
+  ),
   step(
     "4",
     t("How to run it"),
     wayFields(),
-    field(t("Most tokens per answer"), "input", {
-      type: "number",
-      name: "max_tokens",
-      min: 1,
-      placeholder: t("No limit"),
-    }),
-    capFields(),
-    note(
-      t("The batch pauses when it reaches either. A key with the role operator or admin can then raise it and resume."),
-    ),
-    h(
-      "label",
-      { class: "check" },
-      h("input", { type: "checkbox", name: "reuse", checked: true }),
-      t("Reuse earlier answers to the same prompts, such as those of a trial"),
+    costField(null, null, t("The batch pauses at this amount. An operator can then raise it and resume.")),
+    folded(
+      t("Token limits and reuse"),
+      fieldRow(
+        field(t("Most tokens per answer"), "input", {
+          type: "number",
+          name: "max_tokens",
+          min: 1,
+          placeholder: t("No limit"),
+        }),
+        tokenField(),
+      ),
+      checkbox(
+        { name: "reuse", checked: true },
+        t("Reuse earlier answers to the same prompts, such as those of a trial"),
+      ),
     ),
   ),
 ];
@@ -158,14 +182,19 @@ function archiveOf([...files]) {
 /** Return the upload for what the form asks, with these further options. */
 export async function uploadOf(form, options) {
   const [data, body] = [new FormData(form), fileBody(form)];
-  for (const name of ["handler", "prompt", "system", "id", "attach", "expect"])
+  for (const name of ["handler", "prompt", "system", "id", "attach"])
     if (data.get(name).trim()) body.set(name, data.get(name));
+  for (const line of data.get("fields").split("\n")) if (line.trim()) body.append("fields", line.trim());
+  for (const column of expectedColumns(form)) body.append("expect", column);
   const { files } = form.elements.attachments;
   if (files.length && !body.has("attach")) throw new Error(t("Name the column that lists the attachments."));
   if (files.length) body.set("attachments", await archiveOf(files), "attachments.zip");
   const params = { ...jsonIn(data, "params", t("Parameters")), ...numbersIn(data, "max_tokens") };
   const schema = jsonIn(data, "schema", t("Schema"));
-  const labels = { labels: labelsIn(data), ...(data.has("multi_label") && { multi_label: true }) };
+  const labels = {
+    labels: labelsIn(data),
+    ...(data.get("labels").trim() && data.has("multi_label") && { multi_label: true }),
+  };
   body.set("options", JSON.stringify({ ...options, schema, ...labels, ...(Object.keys(params).length && { params }) }));
   return body;
 }

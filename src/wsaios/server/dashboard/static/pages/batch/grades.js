@@ -1,10 +1,13 @@
 // The summary of a batch's answers: its labels, its accuracy, its projected cost, and the rows that are wrong.
+
 import { get } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { number, shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
+import { serverText } from "../../lib/messages.js";
 import { currencyOf, money } from "../../lib/usage.js";
 import { card, facts, link, note, table } from "../../lib/widgets.js";
+import { confusionMatrix, labelBars } from "./label_charts.js";
 
 const WRONG_ROWS = 50;
 
@@ -22,10 +25,8 @@ export function projectionText(projection, handler) {
   return `≈ ${money(projection.cost, currencyOf(handler))}`;
 }
 
-/** Return the summary of a batch that has stopped running, with its first wrong rows. */
-export async function readGrades(id) {
-  const summary = await get(`/batches/${id}/summary`);
-  const { accuracy } = summary;
+/** Return the first wrong rows of the batch that has this summary. */
+export async function readWrongRows({ id, accuracy }) {
   const wrong = [];
   let cursor = "";
   while (accuracy && cursor !== null && wrong.length < Math.min(WRONG_ROWS, accuracy.rows - accuracy.correct)) {
@@ -33,17 +34,12 @@ export async function readGrades(id) {
     wrong.push(...page.items);
     cursor = page.next;
   }
-  return { ...summary, wrong };
+  return wrong;
 }
 
 const part = (title, content) => content && h("div", {}, h("h3", {}, title), content);
-
-const labelTable = (labels) =>
-  labels &&
-  table(Object.entries(labels), [
-    [t("Label"), ([label]) => label],
-    [t("Rows"), ([, rows]) => number(rows), "number"],
-  ]);
+const correctText = ({ correct, rows }) => `${number(correct)} / ${number(rows)}`;
+const itemShare = (figures, name) => (figures?.[name] == null ? null : share(figures[name]));
 
 const score = (value) => value?.toFixed(3);
 const withInterval = (value, low, high) =>
@@ -79,40 +75,75 @@ const scopeNotes = ({ models, ungraded, without_field: withoutField }) => [
 
 function figuresCard(accuracy) {
   return card(
-    t("Figures by label"),
+    accuracy.field ? t("Figures by label: {0}", accuracy.field) : t("Figures by label"),
     facts(
       [t("Macro-F1"), score(accuracy.macro_f1)],
       [t("Cohen's kappa"), score(accuracy.kappa)],
       [t("Always answering “{0}”", shortened(accuracy.commonest_label, 60)), share(accuracy.commonest_share)],
     ),
-    h(
-      "div",
-      { class: "figures" },
-      part(t("The worst labels first, with 95% intervals"), figureTable(accuracy)),
-      part(t("Confusion table"), confusionTable(accuracy.table)),
-    ),
+    h("div", { class: "figures" }, part(t("The worst labels first, with 95% intervals"), figureTable(accuracy))),
   );
 }
 
-const confusionTable = (cells = []) =>
+const answerText = ({ answer }) => (answer === null ? t("failed") : shortened(answer, 60));
+
+const mistakeTable = (cells) =>
   table(cells, [
-    [t("Expected"), (each) => shortened(each.expected, 60)],
-    [t("Answer"), (each) => (each.answer === null ? t("failed") : shortened(each.answer, 60))],
-    [t("Rows"), (each) => number(each.rows), "number"],
+    [t("Expected"), (cell) => shortened(cell.expected, 60)],
+    [t("Answer"), answerText],
+    [t("Rows"), (cell) => number(cell.rows), "number"],
   ]);
 
-function wrongRowsCard({ wrong, accuracy }) {
+/** Return the confusions of labels as a matrix, and those of other answers as a list. */
+function confusions({ table: cells, confusions: frequent, field }) {
+  if (!cells.length) return part(t("Most frequent mistakes"), mistakeTable(frequent));
+  return part(field ? t("Confusion matrix: {0}", field) : t("Confusion matrix"), confusionMatrix(cells));
+}
+
+function fieldTable(fields) {
+  const mistake = ({ confusions: [first] }) =>
+    first && `${shortened(first.expected, 60)} → ${answerText(first)} (${number(first.rows)})`;
+  const itemColumns = [
+    [t("Precision"), ({ items }) => itemShare(items, "precision"), "number"],
+    [t("Recall"), ({ items }) => itemShare(items, "recall"), "number"],
+  ];
+  return table(fields, [
+    [t("Field"), ({ field }) => field],
+    [t("Accuracy"), (field) => h("strong", {}, accuracyText(field)), "number"],
+    [t("95% interval"), intervalText, "number"],
+    [t("Correct"), correctText, "number"],
+    ...(fields.some(({ items }) => items) ? itemColumns : []),
+    [t("Most frequent mistake"), mistake, "text"],
+  ]);
+}
+
+function accuracyParts(accuracy) {
+  const { fields, items } = accuracy;
+  const single = accuracy.field ? t("Accuracy of {0}", accuracy.field) : t("Accuracy");
+  return [
+    facts(
+      [fields.length ? t("Rows with every field right") : single, accuracyText(accuracy)],
+      [t("95% interval"), intervalText(accuracy)],
+      [t("Correct"), correctText(accuracy)],
+      [t("Precision"), itemShare(items, "precision")],
+      [t("Recall"), itemShare(items, "recall")],
+    ),
+    fields.length > 0 && h("div", { class: "field-grades" }, fieldTable(fields)),
+  ];
+}
+
+function wrongRowsCard(accuracy, wrong) {
   const total = accuracy.rows - accuracy.correct;
   return card(
     t("Wrong rows"),
     h(
       "div",
-      { class: "wrong-rows" },
+      { class: "wrong-rows stacked" },
       table(wrong, [
         [t("Row"), (row) => link("tasks", row.id, number(row.row)), "number fit"],
         [t("Text"), (row) => clamped(row.text), "value"],
         [t("Expected"), (row) => clamped(row.expected)],
-        [t("Answer"), (row) => (row.answer === null ? clamped(row.error, "error") : clamped(row.answer))],
+        [t("Answer"), (row) => (row.answer === null ? clamped(serverText(row.error), "error") : clamped(row.answer))],
       ]),
     ),
     total > wrong.length &&
@@ -120,28 +151,24 @@ function wrongRowsCard({ wrong, accuracy }) {
   );
 }
 
-/** Return the cards for what `readGrades` has read; none if the batch has no labels, expected answers or sample. */
-export function gradeCards(grades, handler) {
-  const { labels, accuracy, projection, wrong } = grades;
-  if (!labels && !accuracy && !projection) return null;
+/** Return the cards for a batch's summary and its wrong rows; none if it has no labels or expected answers. */
+export function gradeCards({ labels, accuracy, ended }, wrong) {
+  if (!labels && !accuracy) return null;
+  const graded = accuracy ? [accuracy, ...accuracy.fields] : [];
+  const compared = accuracy?.fields.length ? accuracy.fields.filter((field) => field.table.length) : graded;
   return [
     card(
       t("Summary"),
-      facts(
-        [t("Accuracy"), accuracyText(accuracy)],
-        [t("95% interval"), intervalText(accuracy)],
-        [t("Correct"), accuracy && `${number(accuracy.correct)} / ${number(accuracy.rows)}`],
-        [t("All {0} rows online, at this rate", number(projection?.rows)), projectionText(projection, handler)],
-      ),
+      accuracy && accuracyParts(accuracy),
       h(
         "div",
         { class: "grades" },
-        part(t("Labels"), labelTable(labels)),
-        part(t("Most frequent mistakes"), confusionTable(accuracy?.confusions)),
+        labels && part(t("Labels given"), labelBars(labels, ended.succeeded)),
+        compared.map(confusions),
       ),
       accuracy && scopeNotes(accuracy),
     ),
-    accuracy?.labels.length > 0 && figuresCard(accuracy),
-    wrong.length > 0 && wrongRowsCard(grades),
+    wrong.length > 0 && wrongRowsCard(accuracy, wrong),
+    graded.filter((figures) => figures.labels.length).map(figuresCard),
   ];
 }

@@ -1,8 +1,10 @@
 // A batch's rows: inputs beside answers, and one row in full.
+
 import { get } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { failure, number, shortened, text } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
+import { serverText } from "../../lib/messages.js";
 import { contentText, conversation, messagesOf } from "../../lib/prompts.js";
 import { badge, busy, facts, link, note } from "../../lib/widgets.js";
 
@@ -41,11 +43,13 @@ export function rowReader(id) {
 const fieldOf = (object, name) =>
   object !== null && typeof object === "object" && Object.hasOwn(object, name) ? object[name] : null;
 const clamped = (value, kind = "") => h("div", { class: `clamp ${kind}` }, shortened(text(value ?? ""), 400));
+const isListOfTexts = (value) => Array.isArray(value) && value.every((item) => typeof item === "string");
+const fieldText = (value) => (isListOfTexts(value) && value.length ? value.join("; ") : value);
 // The rows of a sample keep the numbers that they have in the file.
 const rowNumber = (batch, row) =>
   number((Array.isArray(batch.meta.sample) && batch.meta.sample[row.row - 1]) || row.row);
 const isModel = (batch) => batch.handler.startsWith("model/");
-const errorOf = (row) => row.failure && (row.failure.kind ? failure(row.failure) : row.failure.message);
+const errorOf = (row) => row.failure && (row.failure.kind ? failure(row.failure) : serverText(row.failure.message));
 const marks = (row) => [
   badge(row.state),
   row.truncated && h("span", { class: "badge", "data-state": "waiting" }, t("cut off")),
@@ -53,12 +57,9 @@ const marks = (row) => [
     h(
       "span",
       { class: "badge", "data-state": "waiting" },
-      {
-        blank: t("blank prompt"),
-        incomplete: t("incomplete prompt"),
-        partial: t("partly read"),
-        cut: t("prompt cut"),
-      }[row.prompt_warning],
+      { blank: t("blank prompt"), incomplete: t("incomplete prompt"), partial: t("partly read"), cut: t("prompt cut") }[
+        row.prompt_warning
+      ],
     ),
 ];
 
@@ -109,7 +110,8 @@ async function showRow(batch, row) {
 }
 
 function answerCells(batch, row, fields) {
-  const whole = (...content) => h("td", { class: "value answer", colspan: fields.length || 1 }, content);
+  const whole = (...content) =>
+    h("td", { class: "value answer", "data-label": t("Answer"), colspan: fields.length || 1 }, content);
   if (row.state !== "succeeded") {
     const prompt = isModel(batch) && messagesOf(row.asked)?.at(-1);
     return whole(
@@ -119,7 +121,11 @@ function answerCells(batch, row, fields) {
   }
   if (!fields.length || typeof row.result !== "object" || Array.isArray(row.result)) return whole(clamped(row.result));
   return fields.map((name, index) =>
-    h("td", { class: index ? "value" : "value answer" }, clamped(fieldOf(row.result, name))),
+    h(
+      "td",
+      { class: index ? "value answer-field" : "value answer answer-field", "data-label": name },
+      clamped(fieldText(fieldOf(row.result, name))),
+    ),
   );
 }
 
@@ -144,7 +150,7 @@ export function rowTable(batch, { items: rows, fields }) {
       { class: "scroll" },
       h(
         "table",
-        { class: "rows" },
+        { class: "rows stacked" },
         h(
           "thead",
           {},
@@ -169,7 +175,7 @@ export function rowTable(batch, { items: rows, fields }) {
               "tr",
               {},
               h("td", { class: "number fit" }, link("tasks", row.id, rowNumber(batch, row))),
-              inputs.map((name) => h("td", { class: "value" }, clamped(input(row, name)))),
+              inputs.map((name) => h("td", { class: "value input", "data-label": name }, clamped(input(row, name)))),
               answerCells(batch, row, fields),
               batch.cascade && h("td", { class: "fit" }, row.model),
               h("td", { class: "fit" }, marks(row)),

@@ -1,39 +1,22 @@
 // Try a new batch on random rows, and compare the trials of its file. The full run reuses their answers.
 import { get, items, post } from "../../lib/api.js";
 import { h, update } from "../../lib/dom.js";
-import { field, fieldRow } from "../../lib/fields.js";
 import { number, shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { follow } from "../../lib/live.js";
 import { showError } from "../../lib/notice.js";
 import { unsuccessful } from "../../lib/samples.js";
 import { cost } from "../../lib/usage.js";
-import { busy, card, facts, link, note, table } from "../../lib/widgets.js";
+import { busy, card, empty, facts, link, note, table } from "../../lib/widgets.js";
 import { statusCard } from "./cards.js";
 import { fileOptionsColumns } from "./file.js";
-import { accuracyText, gradeCards, intervalText, projectionText, readGrades } from "./grades.js";
+import { accuracyText, gradeCards, intervalText, projectionText, readWrongRows } from "./grades.js";
 import { rowReader, rowTable } from "./rows.js";
 
-const SAMPLE_ROWS = 10;
+export const SAMPLE_ROWS = 10;
 const SHOWN_ROWS = 10;
 
 const modelOf = ({ handler }) => handler.replace(/^model\//, "");
-
-export const trialFields = () =>
-  fieldRow(
-    field(
-      t("Sample size"),
-      "input",
-      { type: "number", name: "sample", min: 1, step: 1, placeholder: SAMPLE_ROWS },
-      t("A trial runs this many random rows. About 200 are needed to measure accuracy."),
-    ),
-    field(
-      t("Column of expected answers"),
-      "input",
-      { name: "expect", list: "columns" },
-      t("Optional. Answers are graded against it, and a trial prefers the rows that have one."),
-    ),
-  );
 
 export const sampleSize = (form) => Number(form.elements.sample.value) || SAMPLE_ROWS;
 
@@ -43,12 +26,13 @@ async function followTrial(panel, id, signal) {
   await follow(path, signal, async () => {
     const batch = await get(path);
     const hasStopped = batch.finished || batch.paused;
-    const [[usage], rows, hold, grades] = await Promise.all([
+    const [[usage], rows, hold, summary] = await Promise.all([
       items("/usage", { batch: id }),
       readRows({ limit: SHOWN_ROWS }),
       !batch.finished && get(`${path}/why`),
-      hasStopped && readGrades(id),
+      hasStopped && get(`${path}/summary`),
     ]);
+    const grades = summary && gradeCards(summary, await readWrongRows(summary));
     if (signal.aborted) return true;
     const cancel = h(
       "button",
@@ -67,16 +51,17 @@ async function followTrial(panel, id, signal) {
           [t("Succeeded"), `${number(batch.ended.succeeded ?? 0)} / ${number(batch.rows)}`],
           [t("Failed"), unsuccessful(batch.ended) || null],
           [t("Reused"), batch.reused || null],
-          [t("Cost"), cost(usage)],
+          [t("Cost of the trial"), cost(usage)],
           [t("Batch"), link("batches", id)],
         ),
       ),
-      h("div", {}, grades && gradeCards(grades, batch.handler)),
+      h("div", {}, summary?.accuracy && grades),
       card(
         t("Results"),
         rowTable(batch, rows),
         batch.rows > SHOWN_ROWS && note(t("The page of the batch has all {0} rows.", number(batch.rows))),
       ),
+      h("div", {}, !summary?.accuracy && grades),
     );
     return hasStopped;
   });
@@ -106,10 +91,16 @@ function comparison(form, trials, shown, { show, runAll }) {
       ...fileOptionsColumns(form, trials),
       [t("Rows"), ({ summary }) => number(summary.rows), "number"],
       [t("Accuracy"), accuracy, "number"],
-      [t("Cost"), ({ summary }) => (summary.usage ? cost(summary.usage) : "–"), "number"],
-      [t("Cost of all rows"), (trial) => projectionText(trial.summary.projection, trial.handler) ?? "–", "number"],
+      [t("Cost of the trial"), ({ summary }) => (summary.usage ? cost(summary.usage) : "–"), "number"],
+      [t("All rows, projected"), (trial) => projectionText(trial.summary.projection, trial.handler) ?? "–", "number"],
       ["", actions, "fit"],
     ]),
+    trials.some(({ summary }) => summary.projection) &&
+      note(
+        t(
+          "The projection is what all rows cost online, at the trial's measured use. The estimates in the form only count characters, and leave out rows that have an answer.",
+        ),
+      ),
   );
 }
 
@@ -118,7 +109,7 @@ function comparison(form, trials, shown, { show, runAll }) {
  * `runAll` starts the full run of a trial, and `onRunning` is told whether the shown trial is still running.
  */
 export function trialBoard(signal, { runAll, onRunning }) {
-  const [list, panel] = [h("div", { id: "trials" }), h("div", { id: "trial" })];
+  const [list, panel] = [h("div", { id: "trials", class: "stacked" }), h("div", { id: "trial" })];
   let [digest, trials, shown, following] = [null, [], null, new AbortController()];
   signal.addEventListener("abort", () => following.abort());
   const draw = () =>
@@ -134,7 +125,7 @@ export function trialBoard(signal, { runAll, onRunning }) {
     following.abort();
     const own = new AbortController();
     [shown, following] = [id, own];
-    panel.replaceChildren();
+    panel.replaceChildren(id === null ? "" : card(null, empty(t("Loading…"))));
     draw();
     onRunning(id !== null);
     if (id === null) return;
@@ -144,12 +135,14 @@ export function trialBoard(signal, { runAll, onRunning }) {
   return {
     element: h("div", {}, list, panel),
     draw,
-    /** Show the trial that `submit` starts, until it has finished or paused. */
+    /** Show the trial that `submit` starts, and bring its figures into view when it has finished or paused. */
     async start(submit) {
       onRunning(true);
       const { id } = await submit().finally(() => onRunning(false));
-      list.scrollIntoView({ block: "start", behavior: "smooth" });
-      await show(id);
+      const running = show(id);
+      panel.scrollIntoView({ block: "start" });
+      await running;
+      if (shown === id) list.scrollIntoView({ block: "start" });
     },
     /** List the trials of the file with this digest, and show the newest. */
     async choose(chosen = null) {

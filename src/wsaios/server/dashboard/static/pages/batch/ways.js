@@ -4,6 +4,7 @@ import { field, fieldRow, numbersIn } from "../../lib/fields.js";
 import { number } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { currencyOf, money } from "../../lib/usage.js";
+import { folded } from "../../lib/widgets.js";
 
 const ways = () => [
   ["online", t("Online"), t("Each row is a call, and answers arrive at once.")],
@@ -42,38 +43,41 @@ export const wayFields = () => [
   h(
     "fieldset",
     { name: "cheap" },
-    fieldRow(
-      field(t("Cheap model"), "select", { name: "cheap_model" }),
-      field(t("Agreement (%)"), "input", {
-        type: "number",
-        name: "agreement",
-        value: 95,
-        min: 1,
-        max: 99.99,
-        step: "any",
-        required: true,
-      }),
-      field(t("Confidence (%)"), "input", {
-        type: "number",
-        name: "confidence",
-        value: 90,
-        min: 1,
-        max: 99.99,
-        step: "any",
-        required: true,
-      }),
-    ),
-    h("small", {}, t("With this confidence, at least this share of the answers equal those of the main model.")),
     field(
-      t("Recall of rare labels"),
-      "textarea",
-      { name: "recall", rows: 2, placeholder: "fraud=0.9" },
-      t("One LABEL=SHARE a line. At least that share of the rows that the main model would give the label get it."),
-    ),
-    h(
-      "small",
-      {},
+      t("Cheap model"),
+      "select",
+      { name: "cheap_model" },
       t("If you give labels, it can be an embedding model. A classifier then learns them during the run."),
+    ),
+    folded(
+      t("Agreement with the main model"),
+      fieldRow(
+        field(t("Agreement (%)"), "input", {
+          type: "number",
+          name: "agreement",
+          value: 95,
+          min: 1,
+          max: 99.99,
+          step: "any",
+          required: true,
+        }),
+        field(t("Confidence (%)"), "input", {
+          type: "number",
+          name: "confidence",
+          value: 90,
+          min: 1,
+          max: 99.99,
+          step: "any",
+          required: true,
+        }),
+      ),
+      h("small", {}, t("With this confidence, at least this share of the answers equal those of the main model.")),
+      field(
+        t("Recall of rare labels"),
+        "textarea",
+        { name: "recall", rows: 2, placeholder: "fraud=0.9" },
+        t("One LABEL=SHARE a line. At least that share of the rows that the main model would give the label get it."),
+      ),
     ),
   ),
 ];
@@ -92,6 +96,7 @@ export function offerWays(form, model, models) {
   for (const radio of way) {
     radio.disabled = (isBatched(radio.value) && !model.batch_api) || (isCheap(radio.value) && !others.length);
     if (radio.disabled && radio.checked) way.value = "online";
+    radio.parentElement.hidden = radio.disabled;
   }
   batched.hidden = batched.disabled = !isBatched(way.value);
   cheap.hidden = cheap.disabled = !isCheap(way.value);
@@ -114,7 +119,6 @@ export function wayOptions(data) {
 }
 
 function priceOf(form, way, estimate) {
-  if ([...form.elements.way].find((radio) => radio.value === way).disabled) return h("small", {}, t("Not available"));
   if (!estimate) return "";
   if (isCheap(way) && !form.elements.cheap_model.value) return h("small", {}, t("Needs a cheap model"));
   const { input_cost: read, max_output_cost: written } = estimate.ways.find((each) => each.way === way) ?? {};
@@ -134,8 +138,8 @@ export function showEstimate(form, estimate) {
   const lines = estimate
     ? [
         t("Rows: {0}. Input tokens: about {1}.", number(estimate.rows), number(estimate.input_tokens)),
-        estimate.reused > 0 && t("Rows that already have an answer, and cost nothing: {0}.", number(estimate.reused)),
-        estimate.max_output_tokens === null && t("Limit the tokens of each answer to see the whole cost."),
+        t("These estimates count the characters of the prompts. A trial measures the real use, with the answers."),
+        estimate.reused > 0 && t("Rows that already have an answer, and are left out: {0}.", number(estimate.reused)),
         form.elements.attach.value && t("The estimate leaves out the attachments."),
       ]
     : [];

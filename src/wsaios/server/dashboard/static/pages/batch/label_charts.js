@@ -1,0 +1,80 @@
+// Draw how often each label was given, and which labels are confused.
+import { h } from "../../lib/dom.js";
+import { number, percent, shortened, sum } from "../../lib/format.js";
+import { t } from "../../lib/language.js";
+import { bar, note } from "../../lib/widgets.js";
+
+const MATRIX_LABELS = 12;
+const OTHER = Symbol("other labels");
+
+/** Return a bar for each label, the most frequent first. */
+export function labelBars(labels, rows) {
+  const counts = Object.entries(labels).sort(([, first], [, second]) => second - first);
+  return h(
+    "div",
+    { class: "label-bars scroll" },
+    counts.map(([label, count]) => [
+      h("span", { title: label }, label),
+      bar({ running: count }, counts[0][1], { titled: false }),
+      h("span", { class: "number" }, number(count)),
+      h("small", { class: "number" }, percent(count / (rows || 1))),
+    ]),
+  );
+}
+
+/** Return the labels that get a row and a column: all of them, or those that take part in the most mistakes. */
+function shownLabels(cells) {
+  const mistakes = new Map();
+  for (const { expected, answer, rows } of cells)
+    for (const label of [expected, answer])
+      if (label !== null) mistakes.set(label, (mistakes.get(label) ?? 0) + (expected === answer ? 0 : rows));
+  return [...mistakes.keys()]
+    .sort((first, second) => mistakes.get(second) - mistakes.get(first))
+    .slice(0, MATRIX_LABELS)
+    .sort((first, second) => first.localeCompare(second, undefined, { numeric: true }));
+}
+
+function title(label) {
+  if (label === OTHER) return t("others");
+  return label === null ? t("failed") : label;
+}
+
+/** Return a matrix with a row for each expected label and a column for each answer. A cell's shade is its row's share. */
+export function confusionMatrix(cells) {
+  const labels = shownLabels(cells);
+  const placeOf = (label) => (label === null || labels.includes(label) ? label : OTHER);
+  const columns = [
+    ...labels,
+    ...[OTHER, null].filter((place) => cells.some(({ answer }) => placeOf(answer) === place)),
+  ];
+  const heading = (label, scope) => h("th", { scope, title: title(label) }, shortened(title(label), 24));
+  function row(expected) {
+    const own = cells.filter((cell) => placeOf(cell.expected) === expected);
+    const total = sum(own.map(({ rows }) => rows));
+    const entries = columns.map((answer) => {
+      const count = sum(own.filter((cell) => placeOf(cell.answer) === answer).map(({ rows }) => rows));
+      const tone = answer === expected ? "--good" : "--bad";
+      const shade = count && Math.round(10 + (40 * count) / total);
+      const style = { background: `color-mix(in srgb, var(${tone}) ${shade}%, var(--page))` };
+      return h("td", { class: !count && "zero", style, title: percent(count / total) }, number(count));
+    });
+    return total > 0 && h("tr", {}, heading(expected, "row"), entries);
+  }
+  const head = h(
+    "tr",
+    {},
+    h("th", {}, t("Expected ↓ Answer →")),
+    columns.map((label) => heading(label, "col")),
+  );
+  return h(
+    "div",
+    {},
+    h(
+      "div",
+      { class: "scroll" },
+      h("table", { class: "matrix" }, h("thead", {}, head), h("tbody", {}, labels.map(row))),
+    ),
+    cells.some(({ expected, answer }) => [expected, answer].map(placeOf).includes(OTHER)) &&
+      note(t("These are the {0} labels that take part in the most mistakes.", MATRIX_LABELS)),
+  );
+}

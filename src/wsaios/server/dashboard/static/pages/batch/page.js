@@ -1,0 +1,221 @@
+// One batch: its state, cost and download, above a tab each for its results, its accuracy and its details.
+import { get, items, remove } from "../../lib/api.js";
+import { h, update } from "../../lib/dom.js";
+import { moment, number, text } from "../../lib/format.js";
+import { t } from "../../lib/language.js";
+import { address, pager } from "../../lib/lists.js";
+import { follow } from "../../lib/live.js";
+import { serverText } from "../../lib/messages.js";
+import { hasRole } from "../../lib/roles.js";
+import { unsuccessful } from "../../lib/samples.js";
+import { cost, currencyOf, details, money } from "../../lib/usage.js";
+import { action, bar, busy, card, controls, empty, facts, itemHeading, note, tiles } from "../../lib/widgets.js";
+import { nameOf, stateOf } from "../batches.js";
+import { workLink } from "../task_details.js";
+import { cascadeCard, errorsCard, GROUPED_ERRORS, providerCard, statusCard, templateCard } from "./cards.js";
+import { downloadControls } from "./download.js";
+import { inFormWords } from "./file.js";
+import { accuracyText, gradeCards, projectionText, readWrongRows } from "./grades.js";
+import { rowReader, rowTable } from "./rows.js";
+
+const PAGE_ROWS = 25;
+let lastSummary = { version: null, summary: null };
+
+const viewAddress = (batch, view) => `#/batches/${batch.id}${view ? `?view=${view}` : ""}`;
+const tab = (href, label, isCurrent) => h("a", { href, "aria-current": isCurrent && "true" }, label);
+const notesOf = ({ meta }) => (Array.isArray(meta.notes) ? meta.notes : []);
+
+// A summary reads every row. So it is read only while no rows finish, and is kept for the batch's other tabs.
+const hasSummary = (batch) => hasRole("submitter") && (batch.finished || batch.paused);
+const versionOf = (batch) => JSON.stringify([batch.id, batch.ended]);
+const knownSummary = (batch) =>
+  hasSummary(batch) && lastSummary.version === versionOf(batch) ? lastSummary.summary : null;
+
+async function loadSummary(batch) {
+  lastSummary = { version: versionOf(batch), summary: await get(`/batches/${batch.id}/summary`) };
+}
+
+function keyFigures(batch, usage, summary) {
+  const failed = unsuccessful(batch.ended);
+  const projection = projectionText(summary?.projection, batch.handler);
+  const accuracyLabel = summary?.accuracy?.fields.length ? t("Rows with every field right") : t("Accuracy");
+  const figures = [
+    [t("Rows"), `${number(batch.done)} / ${number(batch.rows)}`],
+    failed > 0 && [t("Failed"), number(failed), `${viewAddress(batch)}?only=failed`],
+    batch.reused > 0 && [t("Reused"), number(batch.reused)],
+    [t("Cost"), cost(usage)],
+    projection && [t("Projected for all {0} rows", number(summary.projection.rows)), projection],
+    summary?.accuracy && [accuracyLabel, accuracyText(summary.accuracy), viewAddress(batch, "accuracy")],
+  ];
+  return h(
+    "section",
+    { class: "card key-figures" },
+    tiles(...figures.filter(Boolean)),
+    !batch.finished && bar(batch.ended, batch.rows),
+  );
+}
+
+function viewTabs(batch, view, summary) {
+  const notes = notesOf(batch).length;
+  const views = [
+    ["", t("Results")],
+    (summary?.accuracy || summary?.labels) && ["accuracy", summary.accuracy ? t("Accuracy") : t("Labels")],
+    ["details", notes ? t("Details and notes ({0})", notes) : t("Details")],
+  ];
+  return h(
+    "div",
+    { class: "views" },
+    views.filter(Boolean).map(([name, label]) => tab(viewAddress(batch, name), label, name === view)),
+  );
+}
+
+function resultsView({ batch, rows, errors }, query) {
+  const only = query.get("only") ?? "";
+  const failed = unsuccessful(batch.ended);
+  const filter = (value, label) => tab(address(query, { only: value, cursor: "" }), label, value === only);
+  const nothing = rows.next ? t("No such rows up to row {0}.", number(Number(rows.next))) : t("No such rows.");
+  return [
+    // These say why the rows of a running batch have no answers yet.
+    h("div", {}, !batch.finished && [cascadeCard(batch), providerCard(batch)]),
+    h("div", {}, errors.length > 0 && errorsCard(errors, failed)),
+    card(
+      null,
+      h(
+        "div",
+        { class: "tabs" },
+        filter("", t("All")),
+        filter("failed", t("Failed ({0})", number(failed))),
+        filter("truncated", t("Cut off")),
+      ),
+      rows.items.length ? rowTable(batch, rows) : empty(nothing),
+      pager(query, rows.next),
+    ),
+  ];
+}
+
+function accuracyView({ batch, wrong }, summary) {
+  if (summary) return gradeCards(summary, wrong) ?? card(null, empty(t("This batch has no expected answers.")));
+  if (!hasRole("submitter")) return card(null, empty(t("The key's role does not allow it.")));
+  return card(
+    null,
+    empty(hasSummary(batch) ? t("Loading…") : t("The answers are graded when the batch has finished.")),
+  );
+}
+
+function deleteCard(path) {
+  const onclick = busy(async () => {
+    if (!confirm(t("Delete this batch and its results? This cannot be undone."))) return;
+    await remove(path);
+    location.hash = "#/batches";
+  });
+  return h(
+    "section",
+    { class: "card deletion" },
+    h("span", {}, t("Deleting removes the batch and its results from the server.")),
+    h("button", { onclick, class: "danger", "data-path": path }, t("Delete")),
+  );
+}
+
+function detailsView({ batch, usage }) {
+  const { max_cost, token_budget } = batch.definition;
+  return [
+    notesOf(batch).length > 0 &&
+      card(
+        t("Notes on the file"),
+        notesOf(batch).map((words) => note(inFormWords(serverText(text(words))))),
+      ),
+    card(
+      null,
+      facts(
+        [t("Batch"), batch.id],
+        batch.handler.startsWith("model/")
+          ? [t("Model"), batch.handler.slice("model/".length)]
+          : [t("Handler"), batch.handler],
+        [t("Tenant"), batch.tenant],
+        [t("Parent"), workLink(batch.parent)],
+        [t("Submitted"), moment(batch.created_at)],
+        [t("Tasks"), h("a", { href: `#/tasks?batch=${batch.id}` }, number(batch.rows))],
+        [t("Tokens"), number(usage.tokens)],
+        ...details(usage).map(([name, label]) => [label, number(usage[name])]),
+        [t("Maximum cost"), max_cost && money(max_cost, currencyOf(batch.handler))],
+        [t("Token budget"), token_budget && number(token_budget)],
+      ),
+    ),
+    templateCard(batch),
+    cascadeCard(batch),
+    providerCard(batch),
+    batch.finished && hasRole("operator") && deleteCard(`/batches/${batch.id}`),
+  ];
+}
+
+/** Return a function that reads the failed rows. That can take a scan, so it asks only when their number has changed. */
+function errorReader(id) {
+  let counted = { failed: 0, errors: [] };
+  return async (failed) => {
+    const query = { batch: id, state: ["failed", "lost", "expired"], limit: GROUPED_ERRORS };
+    if (failed !== counted.failed) counted = { failed, errors: await items("/tasks", query) };
+    return counted.errors;
+  };
+}
+
+export function batchPage({ root, id, query, signal }) {
+  const path = `/batches/${id}`;
+  const view = ["accuracy", "details"].includes(query.get("view")) ? query.get("view") : "";
+  const readRows = rowReader(id);
+  const readErrors = errorReader(id);
+  let doneBefore = null;
+  let graded = { summary: null, wrong: [] };
+
+  function draw(state) {
+    const { batch, usage, rows, hold } = state;
+    const summary = knownSummary(batch);
+    const content = {
+      "": () => resultsView(state, query),
+      accuracy: () => accuracyView({ batch, wrong: graded.wrong }, summary),
+      details: () => detailsView(state),
+    };
+    update(
+      root,
+      itemHeading(
+        "batches",
+        t("Batches"),
+        nameOf(batch),
+        stateOf(batch),
+        h(
+          "div",
+          { class: "actions" },
+          unsuccessful(batch.ended) > 0 && action(t("Replay failed rows"), `${path}/replay`),
+          !batch.finished && batch.state === "sealed" && controls(path, batch.paused),
+        ),
+        downloadControls(batch, rows.hasInputs),
+      ),
+      keyFigures(batch, usage, summary),
+      h("div", {}, statusCard(batch, hold)),
+      viewTabs(batch, view, summary),
+      h("div", {}, content[view]()),
+    );
+  }
+
+  return follow(path, signal, async () => {
+    const batch = await get(path);
+    // A batch whose rows are finishing is not held, whatever one of them waits for.
+    const isStill = !batch.finished && (doneBefore ?? batch.done) === batch.done;
+    const showsErrors = !view && (query.get("only") === "failed" || !batch.ended.succeeded);
+    const [[usage], rows, hold, errors] = await Promise.all([
+      items("/usage", { batch: id }),
+      readRows({ only: query.get("only"), cursor: query.get("cursor"), limit: view ? 1 : PAGE_ROWS }),
+      isStill && get(`${path}/why`),
+      showsErrors ? readErrors(unsuccessful(batch.ended)) : [],
+    ]);
+    doneBefore = batch.done;
+    const state = { batch, usage, rows, hold, errors };
+    // The results do not wait for the summary.
+    draw(state);
+    if (hasSummary(batch) && !knownSummary(batch)) await loadSummary(batch);
+    const summary = knownSummary(batch);
+    if (view === "accuracy" && summary && graded.summary !== summary)
+      graded = { summary, wrong: await readWrongRows(summary) };
+    draw(state);
+    return batch.finished || batch.state === "aborted";
+  });
+}
