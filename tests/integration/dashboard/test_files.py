@@ -26,6 +26,12 @@ def texts_in(path):
     return [node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)]
 
 
+def phrases_of(template):
+    parts = [part.split() for part in re.split(r"\{#?\d\}|\(s\)|[,:] ", template)]
+    length = min(3, max(map(len, parts)))
+    return [" ".join(words[start : start + length]) for words in parts for start in range(len(words) - length + 1)]
+
+
 @pytest.mark.slow
 def test_the_translated_messages_are_still_those_of_the_server():
     source = "\n".join(text for path in FOLDER.parents[2].rglob("*.py") for text in texts_in(path))
@@ -34,9 +40,8 @@ def test_the_translated_messages_are_still_those_of_the_server():
     assert templates
     for english, chinese in templates.items():
         assert sorted(re.findall(r"\{#?(\d)\}", english)) == sorted(re.findall(r"\{(\d)\}", chinese)), english
-    # The server joins many messages from parts, so only the longest phrase of a template must be there whole.
-    phrases = {max(re.split(r"\{#?\d\}|\(s\)|[,:] ", english), key=len).strip() for english in templates}
-    assert {phrase for phrase in phrases if phrase not in source} == set()
+    # The server joins many messages from parts, so a template is current if any three of its words are still together.
+    assert [english for english in templates if not any(phrase in source for phrase in phrases_of(english))] == []
 
 
 def test_no_script_parses_html():

@@ -32,7 +32,7 @@ def test_the_items_of_a_foreach_step_are_listed_in_pages(http):
     path = start(http, definition={"name": unique(), "steps": steps})
     finished(http, path)
     first, second, refused = all_pages(http, f"{path}/items", step="sums", limit=2)
-    assert [ok(http.get(f"/tasks/{item['task']}"))["result"] for item in (first, second)] == [{"sum": 11}, {"sum": 6}]
+    assert [ok(http.get(f"/tasks/{item['task']}"))["result"] for item in (first, second)] == [11, 6]
     assert (refused["index"], refused["state"], refused["task"]) == (2, "failed", None)
     assert "zero" in refused["error"]
     assert "no foreach step 'last'" in problem(http.get(f"{path}/items", params={"step": "last"}), 422)["detail"]

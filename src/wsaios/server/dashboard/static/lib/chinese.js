@@ -132,7 +132,7 @@ export const CHINESE = {
   "Figures by label: {0}": "各标签的指标：{0}",
   "File": "文件",
   "File options": "文件选项",
-  "Files": "文件",
+  "Files": "批处理",
   "Filter": "过滤条件",
   "Finish reason": "结束原因",
   "Finish within (hours)": "完成时限（小时）",

@@ -29,8 +29,11 @@ function translateClause(clause) {
 /** Return a message of the server in the page's language. A clause without a template stays as it is. */
 export function serverText(message) {
   if (language() !== "zh" || typeof message !== "string" || message.length > MAX_CHARS) return message;
-  const translated = message.split("; ").map(translateClause);
-  return translated.join("; ") === message ? message : translated.join("；");
+  const translated = message.split("\n").map((line) => {
+    const clauses = line.split("; ").map(translateClause);
+    return clauses.join("; ") === line ? line : clauses.join("；");
+  });
+  return translated.join("\n");
 }
 
 const waitReasons = () => ({
