@@ -2,9 +2,11 @@
 
 This happens in the caller, after the answers are stored. A validator is code, so it cannot travel to a service, and a
 stricter class must not make anyone pay for an answer again.
+
+Pydantic has no way to validate without a class's validators. So the types are checked, and the defaults found, with a
+copy of the class's core schema that lacks them. Pydantic documents that schema under `pydantic_core.core_schema`.
 """
 
-from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -16,7 +18,8 @@ from wsaios.tables.output.table import answer_in, is_message
 
 _SHOWN_ERRORS: Final = 3
 _FUNCTIONS: Final = frozenset({"function-before", "function-after", "function-wrap", "function-plain"})
-_RECORDS: Final = frozenset({"model", "model-fields", "dataclass", "dataclass-args"})
+_LIBRARIES: Final = frozenset({"pydantic", "pydantic_core", "pydantic_extra_types", "ipaddress"})
+"""The modules whose functions check pydantic's own types."""
 _NO_SCHEMAS: Final = frozenset({"default", "metadata", "serialization", "config", "expected", "members", "function"})
 """The keys of a core schema whose values are not schemas, and may hold anything."""
 
@@ -43,6 +46,8 @@ class AnswerClass:
         self.name = kind.__name__
         self.validators: dict[str, None] = {}
         adapter = pydantic.TypeAdapter(kind)
+        if hasattr(adapter, "rebuild"):  # since pydantic 2.10
+            adapter.rebuild()  # a class with `defer_build` has no core schema yet
         self._types = pydantic_core.SchemaValidator(self._without_validators(adapter.core_schema))
         self._whole = adapter if validate else None
 
@@ -51,12 +56,16 @@ class AnswerClass:
         answer = answer_in(result)
         # A strict class takes a date as text only from JSON.
         encoded = msgspec.json.encode(answer)
+        if self._whole is not None:
+            try:
+                self._whole.validate_json(encoded)
+            except Exception as error:  # noqa: BLE001  # a validator may raise anything, and all rows are paid for
+                return result, self._failure(error)
         try:
-            checked = (self._whole or self._types).validate_json(encoded)
-        except Exception as error:  # noqa: BLE001  # a validator may raise anything, and the other rows are paid for
-            return result, self._failure(error)
-        with suppress(self._core.ValidationError):  # only a validator could make a value fit its type
-            answer = self._with_defaults(answer, self._types.validate_json(encoded) if self._whole else checked)
+            answer = self._with_defaults(answer, self._types.validate_json(encoded))
+        except Exception as error:  # noqa: BLE001  # so may a default's factory, which says nothing about the answer
+            is_rejected = self._whole is None and isinstance(error, self._core.ValidationError)
+            return result, self._failure(error) if is_rejected else None
         return (result | {"content": answer} if is_message(result) else answer), None
 
     def _failure(self, error: Exception) -> Failure:
@@ -80,9 +89,11 @@ class AnswerClass:
         copy = {key: inner if key in _NO_SCHEMAS else self._without_validators(inner) for key, inner in part.items()}
         if kind == "default":
             copy["validate_default"] = False  # it may be an instance of a class that has a stand-in
-        if kind in _FUNCTIONS and (name := _own_name(part["function"]["function"])):
+        if name := _validator_name(part):
             self.validators[name] = None
             return _without_function(copy)
+        if _is_constraint_after_validator(part) and (first := _first_step(copy)):
+            return _replaced(copy, first)
         return self._with_stand_in(copy) if kind in {"model", "dataclass"} else copy
 
     def _with_stand_in(self, record: dict[str, Any]) -> dict[str, Any]:
@@ -90,6 +101,8 @@ class AnswerClass:
         for hook in ("model_post_init", "__post_init__") if record.get("post_init") else ():
             if name := _own_name(getattr(original, hook, None)):
                 self.validators[name] = None
+        if record.get("custom_init"):
+            self.validators["__init__"] = None
         without_code = {key: inner for key, inner in record.items() if key not in {"post_init", "custom_init", "slots"}}
         return without_code | {"cls": type(original.__name__, (_StandIn,), {"__original__": original})}
 
@@ -110,16 +123,50 @@ class AnswerClass:
         def unknown(value: object) -> object:
             return _by_key(value, {}) if isinstance(value, _StandIn) else str(value)
 
-        return self._core.to_jsonable_python(default, inf_nan_mode="null", bytes_mode="base64", fallback=unknown)
+        return self._core.to_jsonable_python(default, fallback=unknown)
+
+
+def _validator_name(part: dict[str, Any]) -> str | None:
+    """Return the name of the user's validator that a core schema calls, or None."""
+    return _own_name(part["function"]["function"]) if part.get("type") in _FUNCTIONS else None
+
+
+def _first_step(part: dict[str, Any]) -> dict[str, Any] | None:
+    """Return the core schema whose result this one checks further, or None if it has no such steps."""
+    if part["type"] == "chain":
+        return dict(part["steps"][0])
+    return dict(part["schema"]) if part["type"] == "function-after" else None
+
+
+def _is_constraint_after_validator(part: dict[str, Any]) -> bool:
+    """Return whether a core schema checks what a validator has returned, which is unknown without the validator."""
+    first = _first_step(part)
+    return first is not None and (_validator_name(first) is not None or _is_constraint_after_validator(first))
 
 
 def _without_function(part: dict[str, Any]) -> dict[str, Any]:
     """Return what a core schema with a validator demands without it."""
-    inner: dict[str, Any] = part.get("schema", {})
-    # A function that sees a field's value first may convert it, so nothing is known of the value's type.
-    if part["type"] != "function-after" and inner.get("type") not in _RECORDS:
-        inner = {"type": "any"}
-    return inner | {"ref": part["ref"]} if "ref" in part else inner
+    if part["type"] == "function-plain":
+        return _replaced(part, {"type": "any"})
+    # A function that sees a value first may convert it, so a value of another type is no error.
+    return _replaced(part, part["schema"] if part["type"] == "function-after" else _lenient(part["schema"]))
+
+
+def _lenient(part: dict[str, Any]) -> dict[str, Any]:
+    """Return a core schema that adds the same defaults, but accepts a value, or a record's fields, of any type."""
+    match part["type"]:
+        case "model" | "dataclass" | "model-field" | "dataclass-field" | "default":
+            return part | {"schema": _lenient(part["schema"])}
+        case "model-fields":
+            return part | {"fields": {name: _lenient(field) for name, field in part["fields"].items()}}
+        case "dataclass-args":
+            return part | {"fields": list(map(_lenient, part["fields"]))}
+    return {"type": "union", "choices": [part, {"type": "any"}], "mode": "left_to_right"}
+
+
+def _replaced(part: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
+    """Return the `other` core schema under the name by which the rest refers to `part`."""
+    return other | {"ref": part["ref"]} if "ref" in part else other
 
 
 def _is_added(key: object, value: dict[str, Any], checked: dict[Any, Any]) -> bool:
@@ -135,7 +182,8 @@ class _Fields(dict[str, Any]):
 
 def _by_key(record: _StandIn, answer: object) -> _Fields:
     """Return a record's values under the names or aliases that the answer uses, or else those of the JSON Schema."""
-    declared = getattr(record.__original__, "__pydantic_fields__", {})
+    original = record.__original__
+    declared = getattr(original, "model_fields", None) or getattr(original, "__pydantic_fields__", {})
     fields = _Fields()
     for name, value in vars(record).items():
         if name.startswith("__"):
@@ -151,6 +199,6 @@ def _own_name(function: Any) -> str | None:
     while isinstance(function, partial):
         function = function.func
     module = getattr(function, "__module__", None) or ""
-    if function is None or module.partition(".")[0] in {"pydantic", "pydantic_core", "pydantic_extra_types"}:
+    if function is None or module.partition(".")[0] in _LIBRARIES:
         return None
     return str(getattr(function, "__name__", type(function).__name__))

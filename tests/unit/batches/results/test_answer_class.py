@@ -1,5 +1,6 @@
 from datetime import date
 from decimal import Decimal
+from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Annotated, Generic, Literal, TypeVar
 
@@ -116,3 +117,71 @@ def test_unions_generics_and_defaults_that_are_models_work_without_their_validat
     answer = {"way": way, "site": "https://example.org", "more": 1}
     defaults = {"way": way | completed, "fallback": {"kind": "card", "brand": "any"}, "note": "", "amount": None}
     assert AnswerClass(Payment[int], validate=False).apply(answer) == (answer | defaults, None)
+
+
+class Fee(BaseModel):
+    amount: Annotated[Decimal, pydantic.BeforeValidator(without_sign), Field(gt=0)]
+    code: Annotated[str, pydantic.AfterValidator(str.upper), Field(pattern="^[A-Z]+$")]
+    unit: str = "piece"
+
+
+class Order(BaseModel):
+    fees: list[Fee]
+
+    @pydantic.field_validator("fees", mode="before")
+    @classmethod
+    def as_list(cls, fees):
+        return fees if isinstance(fees, list) else [fees]
+
+
+class Receipt(BaseModel):
+    total: Decimal
+    unit: str = "piece"
+
+    @pydantic.model_validator(mode="before")
+    @classmethod
+    def without_signs(cls, values):
+        return values | {"total": without_sign(values["total"])}
+
+
+class Late(BaseModel, defer_build=True):
+    unit: str = "piece"
+
+
+FEE = {"amount": "$2", "code": "usd"}
+UNIT = {"unit": "piece"}
+
+
+@pytest.mark.parametrize("validate", [False, True])
+@pytest.mark.parametrize(
+    "kind, answer, completed",
+    [
+        (Fee, FEE, FEE | UNIT),
+        (Order, {"fees": [FEE]}, {"fees": [FEE | UNIT]}),
+        (Order, {"fees": FEE}, {"fees": FEE}),
+        (Receipt, {"total": "$3"}, {"total": "$3"} | UNIT),
+        (Late, {}, UNIT),
+    ],
+)
+def test_an_answer_that_the_class_accepts_gets_its_defaults_and_no_error(kind, answer, completed, validate):
+    assert AnswerClass(kind, validate=validate).apply(answer) == (completed, None)
+
+
+@pytest.mark.parametrize("validate", [False, True])
+def test_a_default_that_cannot_be_computed_leaves_the_answer_as_it_is(validate):
+    class Note(BaseModel):
+        card: Card
+        text: str = Field(default_factory=lambda fields: fields["card"].model_dump_json())
+
+    answer = {"card": {"kind": "card", "brand": "x"}}
+    assert AnswerClass(Note, validate=validate).apply(answer) == (answer, None)
+
+
+def test_a_constructor_is_named_as_a_validator_and_a_standard_type_is_not():
+    class Host(BaseModel):
+        address: IPv4Address
+
+        def __init__(self, address):
+            super().__init__(address=address.strip())
+
+    assert list(AnswerClass(Host, validate=False).validators) == ["__init__"]
