@@ -1,5 +1,6 @@
 """What an answer says about its model and its cost decides the rules, the price and the warnings."""
 
+import asyncio
 from urllib.parse import urlsplit
 
 import pytest
@@ -8,6 +9,7 @@ import wsaios
 from tests.acceptance.model_service import Reply
 from tests.integration.models.backend import loaded, question
 from wsaios import Scheduler
+from wsaios.inference.openai.errors import Unsupported
 from wsaios.inference.openai.server import Server
 from wsaios.inference.published_prices import published_price
 from wsaios.kernel.usage import format_usage
@@ -141,3 +143,44 @@ async def test_the_model_in_the_answers_decides_the_rules_and_the_warning(servic
             await model.generate([question(max_tokens=5)])
     assert limit in service.requests[-1].body
     assert [warning.split()[3] for warning in warnings] == warned_of
+
+
+async def test_a_request_that_was_corrected_meanwhile_does_not_undo_what_an_answer_showed(service):
+    answer(service, "gpt-6-luna")
+    accept = service.script
+    refusal = Reply(
+        400,
+        {
+            "error": {
+                "message": "Use 'max_completion_tokens' instead.",
+                "param": "max_tokens",
+                "code": "unsupported_parameter",
+            }
+        },
+    )
+    service.script = lambda request: refusal if "max_tokens" in request.body else accept(request)
+    async with loaded(lambda _: None, base_url=service.url, model="gpt-4o") as model:
+        await asyncio.gather(*(model.generate([question(max_tokens=5)]) for _ in range(2)))
+        await model.generate([question(temperature=0)])
+    assert service.requests[-1].body["reasoning_effort"] == "none"
+
+
+async def test_a_model_that_does_not_reason_is_not_said_to_be_called_without_reasoning(service):
+    answer(service, "gpt-4.1")
+    warnings = []
+    async with loaded(warnings.append, base_url=service.url, model="gpt-6-luna") as model:
+        await model.generate([question(temperature=0)])
+    assert not [warning for warning in warnings if "reasoning_effort" in warning]
+
+
+@pytest.mark.parametrize("family", [None, "gpt-4o"])
+async def test_a_deployment_named_after_a_model_that_does_not_reason_may_need_reasoning_off(service, family):
+    answer(service, "gpt-6-luna")
+    accept = service.script
+    message = "Unsupported value: 'temperature' does not support 0 with this model."
+    refusal = Reply(400, {"error": {"message": message, "param": "temperature", "code": "unsupported_value"}})
+    service.script = lambda request: accept(request) if request.body.get("reasoning_effort") == "none" else refusal
+    async with loaded(lambda _: None, base_url=service.url, model="gpt-4o", family=family) as model:
+        (result,) = await model.generate([question(temperature=0)])
+    assert isinstance(result, Unsupported) == bool(family)
+    assert len(service.requests) == (1 if family else 2)

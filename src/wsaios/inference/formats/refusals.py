@@ -43,10 +43,13 @@ def blames_attachment(error: ErrorResponse) -> bool:
     return isinstance(error.body, dict) and any(word in str(error.body.get("code")) for word in ("image", "file"))
 
 
-def rules_after(error: ErrorResponse, rules: Rules, asked: Collection[str], untried: Collection[str]) -> Rules:
+def rules_after(
+    error: ErrorResponse, rules: Rules, asked: Collection[str], untried: Collection[str], *, is_guess: bool = False
+) -> Rules:
     """Return the rules with which to send a refused request again; the same rules if no other form can help.
 
     `asked` are the fields that the user gave, and `untried` those that we added and that have not yet been accepted.
+    `is_guess` says that the rules come from a name, which may be that of a deployment that runs a newer model.
     """
     field = refused_field(error)
     if field in OTHER_LIMIT and is_unsupported(error):
@@ -58,19 +61,21 @@ def rules_after(error: ErrorResponse, rules: Rules, asked: Collection[str], untr
         return rules._replace(optional_reasoning=False)
     if any(name in suspects and name in untried for name in OTHER_LIMIT):
         return rules._replace(token_limit="")
-    return _with_reasoning(error, rules, asked)
+    may_be_newer = is_guess and rules.provider == "openai" and not rules.reasons
+    return _with_reasoning(error, rules, asked) if may_be_newer or not rules.provider else rules
 
 
 def _with_reasoning(error: ErrorResponse, rules: Rules, asked: Collection[str]) -> Rules:
     """Return the rules of an unknown model that refuses a parameter as OpenAI's do while they reason."""
     field = error.body.get("param") if isinstance(error.body, dict) else None
-    if rules.provider or not isinstance(field, str) or not is_unsupported(error):
+    if not isinstance(field, str) or not is_unsupported(error):
         return rules
     # OpenAI blames the effort for tools that cannot be used while the model reasons.
     field = "tools" if field == EFFORT and "tools" in asked else field
     needs = rules.without_reasoning | (SAMPLING | {"tools"}).intersection([field])
     learned = rules._replace(reasons=True, optional_reasoning=True, without_reasoning=needs)
-    return rules if needs == rules.without_reasoning else learned
+    is_new = needs != rules.without_reasoning or (field in needs and not rules.reasons)
+    return learned if is_new else rules
 
 
 def way_out(error: ErrorResponse, rules: Rules, sent: Mapping[str, Any]) -> str | None:

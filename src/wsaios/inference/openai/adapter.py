@@ -112,8 +112,8 @@ class Adapter:
     def report(self, prepared: Prepared) -> None:
         """Tell the user, once, where a request does not do quite what its parameters say, or its model ends."""
         self.warn_of_shutdown()
-        if EFFORT in prepared.added:
-            names = " and ".join(needing_no_reasoning(prepared.body, self.rules))
+        # The request may have been prepared under a guess that its answer has proved wrong.
+        if EFFORT in prepared.added and (names := " and ".join(needing_no_reasoning(prepared.body, self.rules))):
             self._say(f"{self._model} is called with {EFFORT}=none, because it does not take {names} while it reasons")
         for name in self.rules.ignores:
             if name in prepared.body:
@@ -143,7 +143,8 @@ class Adapter:
                 if repeated := next((old for old in refusals if _same_form(body, old, rules)), None):
                     refusals[rules] = refusals[repeated]
             else:
-                if rules is not first:
+                # A correction of the first guess must not replace what another answer has shown meanwhile.
+                if rules is not first and self.rules is first:
                     self.rules = rules
                     self._may_need_breakpoints &= rules.breakpoints == first.breakpoints
                 if self._may_need_breakpoints and _was_written_unasked(body, result):
@@ -178,7 +179,8 @@ class Adapter:
         if self._translated or "messages" not in asked:
             return rules
         untried = () if blames_input(error) or blames_attachment(error) else added - self._accepted
-        return rules_after(error, rules, [name for name in asked if asked[name] is not None], untried)
+        given = [name for name in asked if asked[name] is not None]
+        return rules_after(error, rules, given, untried, is_guess=not self._has_family)
 
     def with_fitting_defaults(self, body: Body) -> Body:
         """Return a client's own request, in which only the model's default parameters follow the rules."""
