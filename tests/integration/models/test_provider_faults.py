@@ -81,6 +81,17 @@ def test_a_failure_of_any_form_stops_the_run_and_leaves_its_rows_for_the_next(se
     assert 80 <= len(service.requests) < 84
 
 
+@pytest.mark.slow
+def test_errors_with_one_status_are_alike_even_if_each_quotes_its_row(service):
+    def refuse(request):
+        return error(400, f"Cannot serve: {request.body['messages']}") if len(service.requests) > 20 else None
+
+    service.script = refuse
+    rows = [{"text": "tea" + "!" * number} for number in range(100)]
+    with pytest.raises(wsaios.BatchStopped, match="had succeeded before"):
+        wsaios.map(rows, model="m", base_url=service.url, prompt="{text}", running=4, quiet=True)
+
+
 async def test_a_probe_counts_in_the_usage_and_changes_no_result(service):
     service.script = lambda request: None if "good" in str(request.body) else error(400, "This row is bad.")
     async with wsaios.Scheduler("sqlite:///work.db") as scheduler:

@@ -12,6 +12,7 @@ from wsaios.kernel.cascade import Place, is_kept
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Verdict
 from wsaios.kernel.ports.ledger import Answer, ById, EndedAfter
+from wsaios.kernel.ports.model import RESPONSE_LABEL
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch, Failure, Outcome, Shard, Task
 from wsaios.scheduler.components.executor.values import Ref
@@ -287,5 +288,11 @@ class Probes:
 
 
 def _likeness(failure: Failure) -> int:
-    """Return a number that failures share if they differ only in numbers and ids."""
+    """Return a number that failures share if they have the same status, or else differ only in numbers and ids.
+
+    A server's message is not compared, because it may quote the row or contain an id of any form.
+    """
+    if failure.traceback.startswith(RESPONSE_LABEL):
+        label_and_status = failure.traceback.partition(",")[0]
+        return crc32(label_and_status.encode())
     return crc32((failure.kind if failure.kind in _BAD_ANSWERS else masked(failure)).encode(errors="replace"))
