@@ -170,6 +170,7 @@ def test_a_failed_row_of_a_frame_is_wrong_and_is_not_asked_again(calls):
     result = wsaios.compare(frame, prompt=["Fail {text}", "Say {text}"], **options)
     assert [(each.failed, each.accuracy.correct) for each in result.candidates] == [(1, 5), (0, 6)]
     assert "prompt 2: Say {text}" in result._repr_html_()
+    assert "ask them again with retry_failed=True" in str(result)
     calls.clear()
     assert str(wsaios.compare(frame, prompt=["Fail {text}", "Say {text}"], **options)) == str(result)
     assert list(wsaios.map(frame, **result.leader.options)["result"]) == list(frame["kind"])

@@ -144,6 +144,9 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
                 yield f"prompt {place}: {' '.join(str(prompt).split()):.100}"
         for candidate in self.candidates:
             yield from _row_problems(candidate)
+        if any(candidate.failed for candidate in self.candidates):
+            retry = option("retry_failed", value=True)
+            yield "failed rows count as wrong; if the provider was at fault, ask them again with " + retry
         if self.usage.tokens:
             yield f"usage: {format_usage(self.usage)}"
         if self.ended_by == "max_cost":
