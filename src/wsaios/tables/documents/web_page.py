@@ -5,6 +5,9 @@ from typing import Any, Final
 
 from wsaios.kernel.errors import InputError
 from wsaios.tables.documents.formatting import LOWERED, RAISED, with_formatting
+from wsaios.tables.documents.hidden_elements import remove_hidden_elements
+from wsaios.tables.documents.mathml import write_formulas
+from wsaios.tables.documents.web_forms import write_form_values
 
 MAX_TAGS: Final = 1_000_000
 """Counts both start and end tags. A limit on bytes would refuse pages with embedded pictures."""
@@ -54,6 +57,9 @@ def html_text(markup: str, name: str) -> str:
         sub_symbol=LOWERED,
     )
     page = BeautifulSoup(_INSTRUCTION.sub("", markup), "lxml")  # with lxml 5, `<?xml ...?>` would become text
+    write_form_values(page)
+    remove_hidden_elements(page)
+    write_formulas(page)
     _turn_styles_into_tags(page)
     for table in page.find_all("table"):
         _fill_below_merged_cells(page, table)

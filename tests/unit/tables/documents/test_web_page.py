@@ -18,10 +18,79 @@ from wsaios.tables.documents import web_page
         ('<s><span style="text-decoration:line-through">30</span></s>60', "~~30~~60"),
         ('10<span style="vertical-align:super">6</span>', "10^6"),
         ('10<sup><span style="vertical-align:super">6</span></sup>', "10^6"),
+        ("(<i>a</i>+1)<sup>2</sup> (Lee 2020)<sup>3</sup>", "(*a*+1)^2 (Lee 2020)3"),
         ("<pre>10<sup>6</sup></pre>", "```\n10^6\n```"),
     ],
 )
 def test_raised_and_struck_out_digits_are_not_joined_to_a_number(markup, text):
+    assert read("a.html", markup).text == text
+
+
+POWER = "<msup><mn>10</mn><mn>6</mn></msup>"
+HALF = "<mfrac><mn>1</mn><mn>2</mn></mfrac>"
+SOURCE = '<annotation encoding="application/x-tex">10^{6}</annotation>'
+
+
+@pytest.mark.parametrize(
+    "formula, text",
+    [
+        (POWER, "10^6"),
+        ("<mn>3</mn><msup><mi>x</mi><mn>2</mn></msup><mn>5</mn>", "3x^2 5"),
+        (f"<mn>2</mn><mo>&#x2062;</mo>{POWER}", "2 10^6"),
+        ("<msubsup><mi>x</mi><mn>1</mn><mrow><mi>n</mi> <mo>+</mo> <mn>1</mn></mrow></msubsup>", "x_1^(n+1)"),
+        (f"<mn>3</mn><mrow>{HALF}</mrow><mo>+</mo>{HALF}", "3(1/2)+1/2"),
+        ("<msqrt><mn>2</mn></msqrt><mo>+</mo><mroot><mn>8</mn><mn>3</mn></mroot>", "√(2)+(8)^(1/3)"),
+        ("<mfenced><mn>1</mn><mn>2</mn></mfenced>", "(1,2)"),
+        ("<mtable>" + "<mtr><mtd><mn>1</mn></mtd><mtd><mn>2</mn></mtd></mtr>" * 2 + "</mtable>", "1, 2; 1, 2"),
+        ("<mmultiscripts><mi>C</mi><mprescripts/><mn>6</mn><mn>14</mn></mmultiscripts>", "_6^14 C"),
+        (f"<semantics>{POWER}{SOURCE}</semantics>", "10^6"),
+        ("<mi>x</mi> <mo>=</mo> <mn>2</mn>", "x = 2"),
+    ],
+    ids=lambda value: "" if "<" in value else value,
+)
+def test_a_formula_keeps_its_structure(formula, text):
+    assert read("a.html", f"<math>{formula}</math>").text == text
+
+
+def test_a_formula_that_a_page_has_twice_is_read_once():
+    copies = f'<span class="katex-mathml"><math>{POWER}</math></span><span aria-hidden="true">106</span>'
+    assert read("a.html", f"<span>{copies}</span>").text == "10^6"
+
+
+def test_a_hidden_formula_beside_its_picture_keeps_its_text():
+    formula = f"<math><semantics><msup><mn>10</mn> <mn>6</mn></msup> {SOURCE}</semantics></math>"
+    assert read("a.html", f'is <span style="display: none;">{formula}</span><img src=a>').text == "is 10 6 10^{6}"
+
+
+@pytest.mark.parametrize(
+    "markup, text",
+    [
+        ("1<span hidden>2<b hidden>3</b></span>", "1"),
+        ('1<span style="color:red; DISPLAY : None !important; display:inline">2</span>', "1"),
+        ("1<input hidden value=2><span hidden><input value=3></span>", "1"),
+        ('1<span hidden style="display:none; display:inline">2</span>', "12"),
+        ('1<span hidden="until-found">2</span><span aria-hidden="true">3</span>', "123"),
+        ('1<span hidden id="S:0">2</span>', "12"),
+        ('<body style="display:none">1<span hidden>2</span>', "1"),
+        ("<div hidden>1</div><script>show()</script>", "1"),
+    ],
+)
+def test_only_what_a_reader_cannot_see_is_left_out(markup, text):
+    assert read("a.html", markup).text == text
+
+
+@pytest.mark.parametrize(
+    "markup, text",
+    [
+        ('Name: <input value="Ann Lee"> 1<input type=number value=2>', "Name: [Ann Lee] 1[2]"),
+        ("<input type=radio value=y> Yes <input type=RADIO checked> No", "☐ Yes ☒ No"),
+        ("<select><option>1<option selected value=b>2</select>", "[2]"),
+        ("<select multiple><option selected>1<option>2<option selected>3</select>", "[1, 3]"),
+        ("a<input type=password value=b><input type=hidden value=c><input type=submit value=d>", "a"),
+        ('a<input value="" placeholder=b><input type=checkbox value=c>', "a"),
+    ],
+)
+def test_a_form_gives_only_what_was_filled_in(markup, text):
     assert read("a.html", markup).text == text
 
 

@@ -4,9 +4,9 @@ import re
 from collections.abc import Callable
 from typing import Final
 
+from wsaios.tables.documents.formatting import grouped
 from wsaios.tables.documents.word.package import Element, attribute, child_of, tag_of
 
-_OPERAND: Final = re.compile(r"\d+(?:[.,]\d+)?|.?|\([^()]*\)")
 _IN_BRACKETS: Final = re.compile(r"\([^()]*\)")
 _SCRIPTS: Final = {"sub": "_", "sup": "^"}
 
@@ -50,11 +50,11 @@ class Formula:
         return [self._text_of(part).strip() for part in element if tag_of(part) in names]
 
     def _scripts(self, element: Element) -> str:
-        return "".join(sign + _grouped(text) for name, sign in _SCRIPTS.items() if (text := self._part(element, name)))
+        return "".join(sign + grouped(text) for name, sign in _SCRIPTS.items() if (text := self._part(element, name)))
 
     def _fraction(self, element: Element) -> str:
         sign = " choose " if attribute(child_of(element, "fPr", "type")) == "noBar" else "/"
-        fraction = _grouped(self._part(element, "num")) + sign + _grouped(self._part(element, "den"))
+        fraction = grouped(self._part(element, "num")) + sign + grouped(self._part(element, "den"))
         # Without brackets, 1/2 before x would read as 1/2x, and after 3 as 31/2.
         has_neighbour = self._touches(_before(element), -1) or self._touches(element.getnext(), 0)
         return f"({fraction})" if has_neighbour else fraction
@@ -70,7 +70,7 @@ class Formula:
 
     def _with_scripts(self, element: Element) -> str:
         base = self._part(element, "e")
-        text = (base if base.isalnum() else _grouped(base)) + self._scripts(element)
+        text = (base if base.isalnum() else grouped(base)) + self._scripts(element)
         return text + " " if self._touches(element.getnext(), 0) and text[-1:].isalnum() else text
 
     def _with_scripts_before(self, element: Element) -> str:
@@ -79,7 +79,7 @@ class Formula:
     def _root(self, element: Element) -> str:
         degree = self._part(element, "deg")
         radicand = self._part(element, "e")
-        return f"({radicand})^(1/{_grouped(degree)})" if degree else f"√({radicand})"
+        return f"({radicand})^(1/{grouped(degree)})" if degree else f"√({radicand})"
 
     def _brackets(self, element: Element) -> str:
         separator = _character(element, "sepChr", "|")
@@ -95,11 +95,11 @@ class Formula:
 
     def _limit(self, element: Element) -> str:
         sign = "_" if tag_of(element) == "limLow" else "^"
-        return self._part(element, "e") + sign + _grouped(self._part(element, "lim"))
+        return self._part(element, "e") + sign + grouped(self._part(element, "lim"))
 
     def _accent(self, element: Element) -> str:
         usual = "\u0302" if tag_of(element) == "acc" else "\u0305"  # a combining circumflex or overline
-        return _grouped(self._part(element, "e")) + _character(element, "chr", usual)
+        return grouped(self._part(element, "e")) + _character(element, "chr", usual)
 
     def _matrix(self, element: Element) -> str:
         return "; ".join(", ".join(self._parts(row, "e")) for row in element.iterchildren("{*}mr"))
@@ -125,7 +125,3 @@ def _character(element: Element, name: str, default: str) -> str:
     """Return a character that a structure's properties set, such as its opening bracket. It may be empty."""
     character = attribute(child_of(element, f"{tag_of(element)}Pr", name))
     return default if character is None else character
-
-
-def _grouped(text: str) -> str:
-    return text if _OPERAND.fullmatch(text) else f"({text})"
