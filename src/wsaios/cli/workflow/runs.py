@@ -303,7 +303,7 @@ def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, 
     from wsaios.cli.workflow.repeat import RunRequest, continue_or_start
     from wsaios.registry.registry import look_up
     from wsaios.registry.working_dir import ledger_from
-    from wsaios.sdk.workflow_command.earlier_runs import plans_of_name
+    from wsaios.sdk.workflow_command.earlier_runs import has_unfinished_run, plans_of_name, require_models
     from wsaios.sdk.workflow_command.host import WorkflowCommand
     from wsaios.sdk.workflow_loader import name_in
     from wsaios.sdk.workflows import read_plan
@@ -315,9 +315,13 @@ def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, 
     else:
         origin = Path.cwd()
         config, models = _configured(request.config, origin)
-        here = _may_run_here(ledger_from(origin, request.ledger), detach=request.detach)
+        url = ledger_from(origin, request.ledger)
+        here = _may_run_here(url, detach=request.detach)
         plan = from_file = read_plan(request.file, find=partial(look_up, models=models) if here else None)
         warn_of_listed_fields(plan.definition)
+        # The scheduler checks the models of a new run, but not those of one that is continued.
+        if here and not request.fresh and has_unfinished_run(url, plan.name):
+            require_models([plan], models)
         command = WorkflowCommand(origin, config, lambda: [from_file], detach=request.detach)
     declared = plan or (_published(request) if request.given or request.input_files else None)
     given = dict(parse_input(declared, text) for text in request.given or ())

@@ -139,6 +139,14 @@ def plans_of_name(ledger: str | None, name: str) -> list[WorkflowPlan]:
     return []
 
 
+def has_unfinished_run(ledger: str, name: str) -> bool:
+    """Return whether the workflow of this name has a run that has yet to finish."""
+    unfinished: list[RunView] = []
+    with _unless_missing(), Client(ledger) as client:
+        unfinished = client.runs(("running", "paused"), limit=1, workflow=name)
+    return bool(unfinished)
+
+
 @contextmanager
 def _unless_missing() -> Iterator[None]:
     """End the block without an error if the ledger does not exist yet."""
@@ -150,7 +158,7 @@ def _unless_missing() -> Iterator[None]:
 
 
 def require_models(plans: Iterable[WorkflowPlan], declared: Collection[str]) -> None:
-    """Check that the models of stored plans are available to this process.
+    """Check that the models of these plans are available to this process.
 
     A scheduler only logs such a failure and lets the steps wait, so a command that follows the run would never return.
 
