@@ -1,12 +1,15 @@
 """Plain handlers have blocking forms of the API, and fail if they drop a coroutine."""
 
 import asyncio
+import inspect
+from functools import partial
 from unittest import mock
 
 import pytest
 
 import wsaios
 from tests.integration.application.handlers import PLAIN_LANES
+from wsaios.engines.invoke import unawaited
 from wsaios.kernel.errors import NotPossible, TaskFailed
 
 pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
@@ -112,3 +115,31 @@ async def test_mocks_of_the_watched_methods_can_still_be_awaited():
     context.call.return_value = "yes"
     assert await context.call("ask", "model/chat") == "yes"
     assert isinstance(mock.Mock(spec=wsaios.AsyncClient).submit, mock.AsyncMock)
+
+
+def test_the_watched_methods_are_coroutine_functions_to_libraries_that_inspect_them():
+    client = wsaios.AsyncClient("sqlite:///unused.db")
+    for method in (wsaios.Context.call, client.submit, client.triggers.fire, partial(client.emit, "signed up")):
+        assert inspect.iscoroutinefunction(method)
+        assert asyncio.iscoroutinefunction(method)
+
+
+def test_a_coroutine_that_another_thread_finishes_during_the_check_is_not_reported(monkeypatch):
+    handed_over = []
+
+    async def submit():
+        pass
+
+    def handler():
+        handed_over.append(submit())
+        unawaited.watch(handed_over[0], "scheduler", "submit")
+        return "done"
+
+    def run_just_after_the_check(_):
+        asyncio.run(handed_over.pop())
+        return True
+
+    monkeypatch.setattr(unawaited, "_is_unstarted", run_just_after_the_check)
+    assert unawaited.call_plain(handler, (), {}) == "done"
+    for coroutine in handed_over:
+        coroutine.close()

@@ -3,10 +3,8 @@
 Such a call does nothing, so the task must not succeed.
 """
 
-import asyncio
 import inspect
 import sys
-import weakref
 from collections.abc import Callable, Coroutine, Mapping
 from contextvars import ContextVar
 from functools import wraps
@@ -85,22 +83,22 @@ def watched(method: F) -> F:
         watch(coroutine, self._watched_as, method.__name__)
         return coroutine
 
-    # `unittest.mock` must still replace it with an `AsyncMock`.
+    # Libraries and `unittest.mock` inspect a function to decide whether to await its result.
     if sys.version_info >= (3, 12):
         inspect.markcoroutinefunction(call)
     else:
-        vars(call)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+        # In Python 3.11 `inspect` reads only this flag, which does not change how the function runs.
+        call.__code__ = call.__code__.replace(co_flags=call.__code__.co_flags | inspect.CO_COROUTINE)
     return cast("F", call)
 
 
 def _check_none_dropped(created: _Created) -> None:
-    unstarted = [
-        (weakref.ref(coroutine), names) for coroutine, names in created.copy().items() if _is_unstarted(coroutine)
-    ]
-    # A coroutine that was returned or handed on has another reference. Any other is freed here.
-    created.clear()
-    for reference, names in unstarted:
-        if reference() is None:
+    unshared = object()
+    while created:
+        coroutine, names = created.popitem()
+        # A coroutine that was returned or handed on has another reference. Count those before reading its state, since
+        # another thread may run and release it at any moment.
+        if sys.getrefcount(coroutine) == sys.getrefcount(unshared) and _is_unstarted(coroutine):
             raise NeverAwaited(*names)
 
 
