@@ -16,6 +16,7 @@ from wsaios.django.ledgers import is_test_run
 from wsaios.django.results import ASYNC_HANDLER, HANDLER, Call, class_path_of, set_fields
 from wsaios.django.tasks_api import base, normalize_json, package, signals
 from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.django_connections import close_dropped_connections
 from wsaios.engines.invoke.failures import store_kind_as
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.sdk.embedded.scheduler import Scheduler
@@ -52,6 +53,8 @@ async def run_async_task(context: Context, **call: Any) -> Any:
     """Run a task that is a coroutine function. The arguments are those of `Call`."""
     result = _started(context, call)
     try:
+        # All coroutines share a connection that stays open, and by default a task has no second attempt.
+        await sync_to_async(close_dropped_connections)()
         await signals.task_started.asend(Backend, task_result=result)
         try:
             value = normalize_json(await result.task.func(*_arguments(result), **result.kwargs))

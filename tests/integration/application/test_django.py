@@ -65,3 +65,7 @@ def test_a_task_is_part_of_the_transaction_that_enqueues_it(postgres_database, t
         "[['at once'], {}]",
         "['django.task', 'django.task', 'other']",
     ]
+
+
+def test_an_async_task_does_not_fail_on_a_connection_that_was_dropped_while_idle(postgres_database, tmp_path):
+    assert run(["dropped_connection.py"], postgres_database, tmp_path).stdout.split() == ["None", "1"]

@@ -32,6 +32,13 @@ def close_broken_connections() -> None:
         asgiref.SyncToAsync.single_thread_executor.submit(_close_broken)
 
 
+def close_dropped_connections() -> None:
+    """Close this thread's connections that the server no longer answers. It costs a query for each open one."""
+    for connection in _idle_connections():
+        if connection.connection is not None and not connection.is_usable():
+            connection.close()
+
+
 def _close_broken() -> None:
     for connection in _idle_connections():
         if connection.errors_occurred and connection.connection is not None and not connection.is_usable():

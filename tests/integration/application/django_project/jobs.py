@@ -1,3 +1,4 @@
+from contextlib import closing
 from importlib import import_module
 
 from asgiref.sync import sync_to_async
@@ -31,6 +32,19 @@ def query():
 @task
 async def queries():
     return await sync_to_async(query)()
+
+
+@task
+async def drops_its_connection():
+    await sync_to_async(drop_connection)()
+
+
+def drop_connection():
+    """Have the server end the idle connection that a query has left open."""
+    with connection.cursor() as cursor:
+        process = cursor.execute("SELECT pg_backend_pid()").fetchone()[0]
+    with closing(connection.copy()) as other, other.cursor() as cursor:
+        cursor.execute("SELECT pg_terminate_backend(%s, 60000)", [process])
 
 
 @task
