@@ -19,6 +19,8 @@ OF_OTHER_PROGRAMS = {
 # A whole command line to run in a shell is the same for every front end.
 IN_COMMAND_LINES = {
     "bootstrap/worker_advice.py": {"--app"},
+    "django/__init__.py": {"--app"},
+    "django/backend.py": {"--app"},
     "sdk/copies/idle_warning.py": {"--app", "--copy"},
     "sdk/embedded/scheduler.py": {"--app"},
     "sdk/worker.py": {"--app"},

@@ -78,6 +78,18 @@ async def order(number: int, context: wsaios.Context):
     return context.state.get(f"order.{number}")
 
 
+@scheduler.handler()
+def spend(name: str, context: wsaios.Context):
+    context.used(cost=1)
+    return wait_for_release(name)
+
+
+@scheduler.handler()
+async def spend_in_subtasks(gate: str):
+    batch = await scheduler.submit_many("spend", [{"name": f"{gate}-{number}"} for number in range(20)])
+    await batch.wait()
+
+
 class Holding:
     """A model whose prompt is the name for `wait_for_release`, and whose answer is its process."""
 

@@ -55,6 +55,24 @@ def test_a_limit_counts_the_calls_of_all_copies(pair):
     pair.release("limited", tasks)
 
 
+def test_a_batchs_cap_counts_what_all_copies_spend(pair):
+    batch = pair.client.submit_many("spend", [{"name": f"rows-{number}"} for number in range(20)], max_cost=5)
+    until(lambda: len(pair.calls("rows")) == 2)
+    pair.release("rows")
+    until(lambda: batch.status().stopped)
+    assert len(pair.calls("rows")) == 5
+    assert {copy for _, copy in pair.calls("rows")} == {pair.leader.pid, pair.other.pid}
+    batch.cancel()
+
+
+def test_a_tasks_cap_counts_what_its_subtasks_spend_on_all_copies(pair):
+    task = pair.client.submit("spend_in_subtasks", {"gate": "subtasks"}, max_cost=5)
+    until(lambda: len(pair.calls("subtasks")) == 2)
+    pair.release("subtasks", [task])
+    assert len(pair.calls("subtasks")) == task.status().usage.cost == 5
+    assert {copy for _, copy in pair.calls("subtasks")} == {pair.leader.pid, pair.other.pid}
+
+
 def test_steps_subtasks_and_the_state_work_on_every_copy(pair):
     tasks = [pair.client.submit("order", {"number": number}) for number in range(6)]
     assert [task.result(timeout_s=TIMEOUT_S) for task in tasks] == [0, 4, 8, 12, 16, 20]
