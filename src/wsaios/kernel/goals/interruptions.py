@@ -17,24 +17,30 @@ def excused(cycles: Sequence[Cycle]) -> set[int]:
     Those are the interrupted cycles, unless their setting keeps failing while others succeed: three times without a
     success of its own, and with others' successes in between. The same goes for a whole strategy and for one value of
     a parameter, because a setting with real numbers is rarely tried twice.
+
+    One such series that a success has ended was an outage after all, for example of that setting's own provider.
     """
     interrupted = {cycle.number for cycle in cycles if cycle.interruption}
     if not interrupted:
         return interrupted
-    ended: list[_Streak] = []
+    ended: dict[bytes, list[_Streak]] = {}
     ongoing: dict[bytes, _Streak] = {}
     successes = 0
     for cycle in cycles:
         if not cycle.error:
             successes += 1
-            ended += [ongoing.pop(group) for group in (_groups_of(cycle) if ongoing else ()) if group in ongoing]
+            for group in _groups_of(cycle) if ongoing else ():
+                if _is_long(streak := ongoing.pop(group, {})):
+                    ended.setdefault(group, []).append(streak)
         elif cycle.interruption == "outage":
             for group in _groups_of(cycle):
                 ongoing.setdefault(group, {})[cycle.number] = successes
-    for streak in (*ended, *ongoing.values()):
-        if len(set(streak.values())) >= _SEPARATE_FAILURES:
-            interrupted -= streak.keys()
-    return interrupted
+    repeated = [streak for streaks in ended.values() if len(streaks) > 1 for streak in streaks]
+    return interrupted.difference(*repeated, *filter(_is_long, ongoing.values()))
+
+
+def _is_long(streak: _Streak) -> bool:
+    return len(set(streak.values())) >= _SEPARATE_FAILURES
 
 
 def _groups_of(cycle: Cycle) -> set[bytes]:

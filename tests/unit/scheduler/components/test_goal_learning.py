@@ -46,6 +46,21 @@ def test_a_setting_that_keeps_failing_while_another_succeeds_counts_as_failed(fa
     assert ranking(cycles_of(("a", 0.6), *[("b", 0.5), ("a", DOWN)] * failures)) == expected
 
 
+OWN_OUTAGE = [*[("b", 0.5), ("a", DOWN)] * 4, ("a", 0.9)]
+
+
+def test_a_setting_whose_own_server_was_down_has_its_measurements_back_when_it_succeeds_again():
+    cycles = cycles_of(*[("a", 0.9)] * 8, *OWN_OUTAGE)
+    assert ranking(cycles[:-1]) == ["b", "a"]
+    assert ranking(cycles) == ["a", "b"]
+    tried = report(cycles, "a")
+    assert (tried.changed_at, tried.settings[0].trials, tried.settings[0].interrupted) == (None, 9, 4)
+
+
+def test_a_setting_that_succeeds_only_between_series_of_failures_counts_as_failed():
+    assert ranking(cycles_of(*OWN_OUTAGE, *OWN_OUTAGE)) == ["b", "a"]
+
+
 def test_a_value_that_keeps_failing_counts_as_failed_although_no_setting_is_repeated():
     trials = [trial for heat in (0.1, 0.2, 0.3) for trial in (("a", DOWN, {"heat": heat}), ("b", 0.5, {"heat": 1.0}))]
     assert ranking(cycles_of(*trials)) == ["b", "a", "a", "a"]
