@@ -75,6 +75,8 @@ class Flag:
     """It has started a task, batch or run."""
     OUTLIVED: Final = 16384
     """A call went on after its attempt was over. What it used is stored with the task's account."""
+    FOLLOW_UP: Final = 32768
+    """A task that had joined it by its key has succeeded, so a cancellation treats it as a subtask of that task."""
 
 
 class CallOptions(msgspec.Struct, frozen=True):

@@ -195,6 +195,41 @@ async def test_a_cancelled_batch_keeps_the_follow_ups_of_its_finished_rows_only(
     assert states == {order: "pending" if order < 2 else "cancelled" for order in receipts}
 
 
+@pytest.mark.parametrize("is_running", [False, True])
+async def test_a_cancelled_batch_keeps_a_follow_up_with_a_key_that_a_finished_row_has_joined(scheduler, is_running):
+    started = {}
+    has_first = asyncio.Event()
+
+    @scheduler.handler()
+    async def digest():
+        started["plain"] = await scheduler.submit("later", delay_s=3600)
+        started["model"] = await scheduler.submit("model/chat", {"prompt": "hello"}, delay_s=3600)
+        await asyncio.Event().wait()
+
+    @scheduler.handler()
+    async def charge(order: int):
+        if order:
+            await has_first.wait()
+        # A task that waits for another one is not kept in memory.
+        depends_on = [] if is_running else [gate.id]
+        started["digest"] = await scheduler.submit("digest", idempotency_key="today", depends_on=depends_on)
+        if not order:
+            has_first.set()
+            await asyncio.Event().wait()
+
+    async def all_started():
+        return len(started) == (3 if is_running else 1)
+
+    gate = await scheduler.submit("later", delay_s=3600)
+    batch = await scheduler.submit_many("charge", [{"order": 0}, {"order": 1}])
+    await list(batch)[1].result(LIMIT_S)
+    await until(all_started)
+    await scheduler.cancel(batch.id)
+    await cancellations_done(scheduler)
+    cancelled = {name for name, work in started.items() if (await work.status()).state == "cancelled"}
+    assert cancelled == ({"model"} if is_running else set())
+
+
 class SharedIndex:
     """Handlers `answer`, which all submit the same work with one key. That work calls the model in an hour."""
 

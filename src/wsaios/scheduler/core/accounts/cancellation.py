@@ -10,7 +10,7 @@ from wsaios.kernel.ids import EPOCH_MS, decode, encode, join
 from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.ports.ledger import Answer, ById, LiveAfter
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, BatchState, Task
+from wsaios.kernel.task import MODEL, Batch, BatchState, Flag, Outcome, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.core.tasks.batches import Batches
@@ -32,6 +32,7 @@ class _Cause(NamedTuple):
 
     Attributes:
         unknown: The tasks between the cancelled work and this work that may have succeeded. Only the ledger knows.
+            A `Flag.FOLLOW_UP` stands for a success above it, so it is listed too, even if it is this work.
     """
 
     reason: str
@@ -43,7 +44,8 @@ class _Cause(NamedTuple):
 
 
 def _outcomes_in(answer: Answer) -> _Outcomes:
-    return {task.id: task.state for task in answer.tasks} | {outcome.id: outcome.state for outcome in answer.outcomes}
+    records: list[Task | Outcome] = [*answer.tasks, *answer.outcomes]
+    return {task.id: State.SUCCEEDED if task.body.flags & Flag.FOLLOW_UP else task.state for task in records}
 
 
 class Cancellations:
@@ -56,7 +58,8 @@ class Cancellations:
     Two kinds of descendants are spared:
 
     - Below a task that has succeeded, the tasks that call no model. That task keeps its result, so the follow-ups that
-      it has scheduled are due. Model calls, batches and runs there are cancelled.
+      it has scheduled are due. Model calls, batches and runs there are cancelled. This includes a task that it has
+      only joined.
     - Work with an idempotency key that another unfinished task has joined, with all that is below it. It is cancelled
       with the last of those tasks.
     """
@@ -127,12 +130,14 @@ class Cancellations:
         joins = self._table.lineages.joins
         if joins and any(joins.hand_over(work, lineage.above) for work in (*between, name)):
             return None
-        tasks = [decode(work) for work in between if kind_of(work) == "task"]
+        tasks = [decode(work) for work in (*between, name) if kind_of(work) == "task"]
         return _Cause(CANCELLED_ABOVE + cancelled[0].partition(".")[0], list(filter(self._may_have_succeeded, tasks)))
 
     def _may_have_succeeded(self, number: int) -> bool:
         table = self._table
-        return number not in table.tasks and table.ended_now.get(number, State.SUCCEEDED) == State.SUCCEEDED
+        if (task := table.tasks.get(number)) is not None:
+            return bool(task.body.flags & Flag.FOLLOW_UP)
+        return table.ended_now.get(number, State.SUCCEEDED) == State.SUCCEEDED
 
     def _cancel_tasks(self, tasks: list[Task], outcomes: _Outcomes | None = None) -> None:
         """Cancel those of the tasks that a cancellation reaches.

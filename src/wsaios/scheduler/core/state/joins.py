@@ -35,6 +35,10 @@ class Joins:
         if work not in self._joined_by.get(name, ()):
             self._store(name, work, is_inherited=False)
 
+    def joined_by(self, joiner: str) -> list[str]:
+        """Return the work that a task has joined."""
+        return list(self._joined_by.get(joiner, ()))
+
     def hand_over(self, work: str, starters: Collection[str]) -> bool:
         """Let the tasks that have joined some work inherit it, apart from `starters`. Return whether there are any."""
         heirs = sorted(self._joiners_of.get(work, set()).difference(starters))

@@ -17,6 +17,7 @@ from wsaios.kernel.accounts import (
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.durable_events import Subtask
+from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Body, Flag, Shard, Task
 from wsaios.scheduler.components.executor.values import Ref
@@ -125,7 +126,22 @@ class Lineages:
             # `Cancellations` releases its joins.
             self.cancelled[encode(task.id)] = task.body.accepted_us
         elif self.joins:
+            if state == State.SUCCEEDED:
+                self._keep_as_follow_ups(self.joins.joined_by(encode(task.id)))
             self.joins.release(encode(task.id))
+
+    def _keep_as_follow_ups(self, joined: list[str]) -> None:
+        table = self._table
+        numbers = {decode(work) for work in joined if kind_of(work) == "task"}
+        self._flag_follow_ups(table.tasks[number] for number in sorted(numbers) if number in table.tasks)
+        if stored := sorted(number for number in numbers if number not in table.tasks):
+            table.ask(ById(tuple(stored)), lambda answer: self._flag_follow_ups(table.adopt(answer.tasks)))
+
+    def _flag_follow_ups(self, tasks: Iterable[Task]) -> None:
+        for task in tasks:
+            if task.body.lineage is not None and not task.body.flags & Flag.FOLLOW_UP:
+                task.body.flags |= Flag.FOLLOW_UP
+                self._table.touch(task)
 
     def note_outage(self, task: Task) -> None:
         """Note that an attempt of a task has failed because a service was down or overloaded."""
