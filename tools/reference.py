@@ -190,7 +190,7 @@ def errors_page() -> str:
     for kind in kinds:
         parts += [f"## {kind.__name__}\n", _doc(kind)]
         source = "".join(inspect.getsource(base) for base in kind.__mro__ if base.__module__ == errors.__name__)
-        attributes = sorted(set(re.findall(r"self\.(\w+) =", source)))
+        attributes = sorted(set(re.findall(r"self\.([a-z]\w*) =", source)))
         if attributes:
             parts.append("Attributes: " + ", ".join(f"`{name}`" for name in attributes) + "\n")
     return _page(parts)
