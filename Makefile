@@ -68,7 +68,7 @@ demo: $(DEMO_READY) ## index Python's standard library and answer three question
 	@$(PY) demo/run.py
 
 demo-serve: $(DEMO_READY) ## serve the dashboard with live work; PORT=8420
-	@tools/setup.sh $(VENV) server,optimize,excel,parquet
+	@tools/setup.sh $(VENV) server,optimize,parquet
 	@$(PY) demo/serve.py $(PORT)
 
 demo-load: $(DEMO_READY) ## overload a service, and watch it alert, scale out and recover; RATE=200 for less

@@ -16,7 +16,6 @@ installs the extras. Modules are compiled only when they are first imported.
 Usage: ``python -m tools.install_check [newest | lowest | newest-python]`` (`newest` includes `core`)
 """
 
-import difflib
 import json
 import math
 import os
@@ -33,7 +32,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from tests.acceptance.docs.documents import ENGLISH, ROOT, Block, blocks
-from tests.acceptance.docs.following import follow, normalised
+from tests.acceptance.docs.following import difference, follow
 from tests.acceptance.model_service import model_service
 from tests.servers.redis import MISSING, served_redis
 
@@ -180,14 +179,18 @@ def check_lowest(installation: Installation) -> str:
 
 
 def check_core(installation: Installation) -> None:
-    """Check that the README's first example needs no extra, and that a missing extra is named."""
+    """Check that the README's first example and Excel need no extra, and that missing extras are named."""
     readme = blocks(ENGLISH)
     first = next(index for index, block in enumerate(readme) if "runnable" in block.marks)
     output = [block for block in readme[first + 1 : first + 2] if "output" in block.marks]
     check_examples(installation, [*readme[: first + 1], *output])
     check_command_line(installation)
-    batch = ("batch", "run", "texts.csv", "--model", MODEL, "--out", "vectors.jsonl")
-    installation.run("wsaios", *batch, status=2, prints="[embeddings]")
+    chat = ("--model", "gpt-6-luna", "--prompt", "{text}", "--limit", "1", "--keep-columns")
+    installation.run("wsaios", "batch", "run", "texts.csv", *chat, "--out", "texts.xlsx", prints="1 succeeded")
+    installation.run("wsaios", "batch", "run", "texts.xlsx", *chat, "--dry-run", prints=SENTENCES[0])
+    batch = ("batch", "run", "texts.csv", "--model", MODEL, "--out")
+    installation.run("wsaios", *batch, "vectors.jsonl", status=2, prints="[embeddings]")
+    installation.run("wsaios", *batch, "vectors.parquet", status=2, prints="[embeddings,parquet]")
     installation.run("wsaios", "workflow", "run", "embed.yaml", status=2, prints="[workflows]")
 
 
@@ -200,7 +203,6 @@ def check_all_extras(installation: Installation) -> str:
     check_worker(installation)
     (installation.work / "invalid.yaml").write_text(WORKFLOW.replace("foreach:", "for_each:"), encoding="utf-8")
     installation.run("wsaios", "workflow", "check", "invalid.yaml", status=2, prints="for_each")
-    installation.uv_pip("install", "pandas")  # as the README says
     check_examples(installation, blocks(ENGLISH))
     installation.run("python", "-c", "import asyncpg, uvloop, watchfiles")
     python = installation.run("python", "--version")
@@ -270,8 +272,7 @@ def check_examples(installation: Installation, examples: Sequence[Block]) -> Non
     require(outcomes, "the README has no runnable example")
     for outcome in outcomes:
         require(outcome.status == 0, f"{outcome.place} exited with {outcome.status}:\n{outcome.found}")
-        difference = "\n".join(difflib.unified_diff(normalised(outcome.said), normalised(outcome.found), lineterm=""))
-        require(not difference, f"{outcome.place} printed something else:\n{difference}")
+        require(not difference(outcome), f"{outcome.place} printed something else:\n{difference(outcome)}")
 
 
 CHECKS: Final[dict[str, Callable[[Installation], str]]] = {

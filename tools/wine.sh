@@ -10,7 +10,7 @@ folder=$(cd "$2" && pwd -P)
 shift 2
 root=$(cd "$(dirname "$0")/.." && pwd -P)
 version=3.12
-extras=documents,embeddings,excel,fast,parquet,prices,schema,server
+extras=documents,embeddings,fast,parquet,prices,schema,server
 
 say() { printf '%s\n' "$*" >&2; }
 skip() {

@@ -177,7 +177,7 @@ class Table:
 
     def typed_sheet(self) -> list[Row]:
         """Read a workbook's rows again, with Python's dates, times and durations."""
-        from wsaios.tables.excel import sheet_rows  # noqa: PLC0415 - an extra
+        from wsaios.tables.excel import sheet_rows  # noqa: PLC0415 - slow to import
 
         with self.open() as stream:
             rows = sheet_rows(stream, self.name, self.options, self.wanted, Findings(), self._max_bytes, typed=True)
@@ -297,10 +297,8 @@ class Table:
         return b"".join(pieces).removeprefix(codecs.BOM_UTF8)
 
     def _sheet_rows(self) -> list[Row]:
-        try:
-            from wsaios.tables.excel import sheet_rows  # noqa: PLC0415 - an extra
-        except ModuleNotFoundError as error:
-            raise MissingExtra("openpyxl, which reads .xlsx files,", "excel") from error
+        from wsaios.tables.excel import sheet_rows  # noqa: PLC0415 - slow to import
+
         if self._sheet is None:
             with self._content.open() as stream:
                 self._sheet = sheet_rows(stream, self.name, self.options, self.wanted, self.findings, self._max_bytes)

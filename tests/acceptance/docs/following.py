@@ -1,5 +1,6 @@
 """Does what a document says, in an empty folder: what was printed, beside what the document says is printed."""
 
+import difflib
 import os
 import re
 import stat
@@ -15,8 +16,10 @@ from tests.acceptance.docs.documents import ROOT, Block
 TIMEOUT_S: Final = 90
 _MARK: Final = "\x1e"
 _PROMPT: Final = "$ "
+_ELLIPSIS: Final = "..."
+_STOP_JOBS: Final = "{ kill $(jobs -p); wait; } 2>/dev/null"
 
-_ID: Final = re.compile(r"\b(?:task|batch)_[0-9a-z]{13}\b")
+_ID: Final = re.compile(r"\b(?:task|batch|run)_[0-9a-z]{13}\b")
 
 # What differs from run to run, and what stands for it in a comparison.
 _VARYING: Final = (
@@ -79,6 +82,30 @@ def normalised(text: str) -> list[str]:
     return [line.rstrip() for line in text.strip().splitlines() if not _PROGRESS.match(line)]
 
 
+def matches(said: str, printed: str) -> bool:
+    """Return whether an output is the one that a document shows.
+
+    A line of ``...`` stands for any number of lines, and ``...`` within a line for any text of that line. It never
+    reaches into the next command.
+    """
+    pattern = "".join(map(_line_pattern, normalised(said)))
+    return re.fullmatch(pattern, "".join(f"{line}\n" for line in normalised(printed))) is not None
+
+
+def _line_pattern(line: str) -> str:
+    if line.strip() == _ELLIPSIS:
+        return rf"(?:(?!{re.escape(_PROMPT)}).*\n)*"
+    return ".*".join(map(re.escape, line.split(_ELLIPSIS))) + r"\n"
+
+
+def difference(outcome: Outcome) -> str:
+    """Return how a block's output differs from the document, or an empty string if it matches."""
+    if matches(outcome.said, outcome.found):
+        return ""
+    lines = difflib.unified_diff(normalised(outcome.said), normalised(outcome.found), "shown", "printed", lineterm="")
+    return "\n".join(lines)
+
+
 def commands(text: str) -> list[tuple[str, str]]:
     """The commands of a console block, each with what it prints."""
     found: list[tuple[str, str]] = []
@@ -93,13 +120,19 @@ def commands(text: str) -> list[tuple[str, str]]:
 
 
 def _console(block: Block, folder: Path, environment: dict[str, str]) -> Outcome:
-    script = "\n".join(f"printf '{_MARK}'\n{command}" for command, _ in commands(block.text))
+    steps = [f"printf '{_MARK}'\n{_silent_in_background(command)}" for command, _ in commands(block.text)]
+    script = "\n".join([*steps, _STOP_JOBS])
     outcome = _outcome(block, ["bash", "-c", script], folder, environment, "")
     printed = outcome.found.split(_MARK)[1:]
     said = "".join(f"{_PROMPT}{command}\n{out}" for command, out in commands(block.text))
     pairs = zip(commands(block.text), printed, strict=True)
     found = "".join(f"{_PROMPT}{command}\n{_ended(out)}" for (command, _), out in pairs)
     return Outcome(block.place, said, found, 0)
+
+
+def _silent_in_background(command: str) -> str:
+    """Discard the output of a command that ends in ``&``, which would appear among that of later commands."""
+    return re.sub(r" &( +#.*)?$", " >/dev/null 2>&1 &", command)
 
 
 def _ended(text: str) -> str:

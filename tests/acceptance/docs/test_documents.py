@@ -18,7 +18,7 @@ from tests.acceptance.docs.documents import (
     links,
     name,
 )
-from tests.acceptance.docs.following import follow, normalised
+from tests.acceptance.docs.following import difference, follow
 from tests.acceptance.docs.invoices import read_invoice
 from tests.acceptance.model_service import model_service
 from tests.servers.gpt_service import enforce_rules
@@ -44,7 +44,7 @@ def test_following_a_document_prints_what_it_says(
             monkeypatch.setenv(variable, value)
         for outcome in follow(blocks(document), tmp_path):
             assert outcome.status == 0, f"{outcome.place} ended with {outcome.status}:\n{outcome.found}"
-            assert normalised(outcome.found) == normalised(outcome.said), outcome.place
+            assert not difference(outcome), f"{outcome.place} printed something else:\n{difference(outcome)}"
             followed += 1
     assert followed
 

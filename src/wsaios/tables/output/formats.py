@@ -43,10 +43,8 @@ def writer_for(path: Path, rows: int = 0, columns: int = 0) -> TableWriter | Non
 
             return write_csv
         case ".xlsx":
-            try:
-                from wsaios.tables.output.excel_file import check_size, write_excel  # noqa: PLC0415  # an extra
-            except ModuleNotFoundError as error:
-                raise MissingExtra("XlsxWriter, which writes .xlsx files,", "excel") from error
+            from wsaios.tables.output.excel_file import check_size, write_excel  # noqa: PLC0415  # slow to import
+
             check_size(rows, columns)
             return write_excel
         case ".parquet":

@@ -122,14 +122,11 @@ def test_more_rows_than_a_sheet_holds_are_refused_by_the_plan(bench, monkeypatch
         bench.plan()
 
 
-@pytest.mark.parametrize(
-    "name, library, extra", [("r.xlsx", "xlsxwriter", "excel"), ("r.parquet", "pyarrow", "parquet")]
-)
-def test_a_missing_extra_is_refused_by_the_plan(bench, monkeypatch, name, library, extra):
-    monkeypatch.setitem(sys.modules, library, None)
-    monkeypatch.delitem(sys.modules, f"wsaios.tables.output.{extra}_file", raising=False)
-    bench.out = bench.folder / name
-    with pytest.raises(MissingExtra, match=rf"\[{extra}\]"):
+def test_a_missing_extra_is_refused_by_the_plan(bench, monkeypatch):
+    monkeypatch.setitem(sys.modules, "pyarrow", None)
+    monkeypatch.delitem(sys.modules, "wsaios.tables.output.parquet_file", raising=False)
+    bench.out = bench.folder / "r.parquet"
+    with pytest.raises(MissingExtra, match=r"\[parquet\]"):
         bench.plan()
 
 
