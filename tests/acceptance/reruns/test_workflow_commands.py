@@ -75,6 +75,42 @@ def test_reuse_at_the_top_covers_every_model_step_that_does_not_opt_out(left):
     assert bought_by(left, *words, "--fresh")[0] == everything
 
 
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_a_run_that_fresh_has_replaced_is_not_continued(left, number):
+    words = workflow(left, EACH, MENDED)
+    left.stopped_at_call(4, number, *words)
+    left.run(*words, "--fresh")
+    assert bought_by(left, *words)[0] == ["last", *TEXTS]
+
+
+def test_the_advice_after_ctrl_c_pays_for_nothing_twice_and_writes_the_file(left):
+    stopped = left.stopped_at_call(1, signal.SIGINT, *workflow(left, EACH), "--fresh", "--out", "out.csv")
+    assert "repeat the command" not in stopped.err
+    capped = left.run(*re.search("continue with: wsaios (.*)", stopped.err)[1].split(), "--max-cost", "0.01", status=75)
+    left.run(*re.search(r"to continue: wsaios (.*) \(", capped.err)[1].replace("AMOUNT", "1").split())
+    assert sorted(left.bought) == TEXTS
+    assert answer(TEXTS[-1]) in (left.folder / "out.csv").read_text()
+
+
+def test_an_interrupted_retry_continues_when_it_is_repeated(left):
+    check = {"id": "check", "handler": "os.path:getsize", "args": {"filename": "ready"}, "max_attempts": 1}
+    run = left.run(*workflow(left, check, EACH | {"depends_on": ["check"]}), "--json", status=1).json["run"]["id"]
+    (left.folder / "ready").touch()
+    left.stopped_at_call(1, signal.SIGINT, "workflow", "retry", run)
+    assert f"wsaios workflow run {run}" in left.run("workflow", "retry", run, "--from", "check", status=2).err
+    left.run("workflow", "retry", run)
+    assert sorted(left.bought) == TEXTS
+
+
+def test_a_file_that_another_run_has_written_meanwhile_is_backed_up(left):
+    slow = left.start(*workflow(left, EACH, texts=["HOLD"], name="slow"), "--out", "out.csv")
+    until(lambda: left.bought)
+    left.run(*workflow(left, EACH, texts=["quick"]), "--out", "out.csv")
+    left.gate.set()
+    assert "out.backup.csv" in slow.end().err
+    assert answer("quick") in (left.folder / "out.backup.csv").read_text()
+
+
 def test_one_failed_element_is_counted_alone(left):
     step = EACH | {"max_parallel": 1}
     command = left.run(*workflow(left, step, texts=["FAIL", *TEXTS]), status=1)

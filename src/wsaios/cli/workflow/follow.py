@@ -48,8 +48,9 @@ def run_and_follow(
     output: OutputFile | None = None,
 ) -> NoReturn:
     """Start a run, follow it until it finishes, and exit. If the ledger is free, this process schedules meanwhile."""
+    out_flags = "" if output is None else f" {output.flags}"
     with reporting_errors(as_json=as_json), only_json() if as_json else nullcontext(), as_parent():
-        view, lines, shown = run_loop(_run_and_follow(ledger, command, begin, limit, quiet=as_json))
+        view, lines, shown = run_loop(_run_and_follow(ledger, command, begin, limit, out_flags, quiet=as_json))
         if output is not None:
             output.deliver(view, lines, shown, as_json=as_json)
     if as_json:
@@ -59,15 +60,14 @@ def run_and_follow(
         if "result" in shown:
             print_json(shown["result"])
     if view.stopped and not command.detach:
-        _exit_at_cap(view, ledger)
+        _exit_at_cap(view, ledger, out_flags)
     if view.waits and not command.detach:
         print_stderr(printable(f"{view.id} waits: {view.waits}"))
         raise typer.Exit(TRY_AGAIN)
     if view.state == "failed" and not view.parent:
-        retry = f"wsaios workflow retry {view.id}{ledger_flag(ledger)}"
-        print_stderr(
-            f"the same command would repeat the finished steps; to keep them, correct the cause and run: {retry}"
-        )
+        retry = f"wsaios workflow retry {view.id}{out_flags}{ledger_flag(ledger)}"
+        print_stderr("if the definition or the input is wrong, correct it and run it again; model answers are reused")
+        print_stderr(f"an unchanged command would repeat the finished steps; to keep them, run: {retry}")
     raise typer.Exit(SOME_FAILED if view.ended and view.state != "succeeded" else OK)
 
 
@@ -84,11 +84,12 @@ def watch_run(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> 
     raise typer.Exit(SOME_FAILED if view.state != "succeeded" else OK)
 
 
-def _exit_at_cap(view: RunView, ledger: str | None) -> NoReturn:
+def _exit_at_cap(view: RunView, ledger: str | None, out_flags: str = "") -> NoReturn:
     at = ledger_flag(ledger)
-    how = "raise that cap" if view.parent else f"wsaios workflow run {view.id} --max-cost AMOUNT{at}"
+    again = f"wsaios workflow run {view.id}"
+    how = "raise that cap" if view.parent else f"{again} --max-cost AMOUNT{out_flags}{at}"
     if (view.stopped_by or "").startswith("batch_") and not view.parent:
-        how = f"wsaios batch resume {view.stopped_by} --max-cost AMOUNT{at}, then wsaios workflow run {view.id}{at}"
+        how = f"wsaios batch resume {view.stopped_by} --max-cost AMOUNT{at}, then {again}{out_flags}{at}"
     total = " (AMOUNT includes what is already spent)" if "AMOUNT" in how else ""
     print_stderr(f"paused: {view.stopped}; to continue: {how}{total}")
     raise typer.Exit(TRY_AGAIN)
@@ -103,7 +104,7 @@ def run_loop(work: Coroutine[Any, Any, T]) -> T:
 
 
 async def _run_and_follow(
-    ledger: str | None, command: WorkflowCommand, begin: Begin, limit: int, *, quiet: bool
+    ledger: str | None, command: WorkflowCommand, begin: Begin, limit: int, out_flags: str, *, quiet: bool
 ) -> Report:
     """Follow the run. Ctrl-C and SIGTERM both cancel this, and the scheduler stops before the process ends."""
     host = WorkflowHost(ledger_from(command.origin, ledger), command, lambda text: print_stderr(printable(text)))
@@ -119,7 +120,7 @@ async def _run_and_follow(
     except asyncio.CancelledError:
         if not sigterm.received:
             await host.interrupt()
-        _say_how_to_go_on(host, ledger)
+        _say_how_to_go_on(host, command, ledger, out_flags)
         raise
     finally:
         await host.stop()
@@ -151,14 +152,18 @@ async def _on_host(
     return report
 
 
-def _say_how_to_go_on(host: WorkflowHost, ledger: str | None) -> None:
+def _say_how_to_go_on(host: WorkflowHost, command: WorkflowCommand, ledger: str | None, out_flags: str) -> None:
     if (run_id := host.followed) is None:
         return
+    again = f"wsaios workflow run {run_id}{out_flags}{ledger_flag(ledger)}"
     if host.outlasts_command:
         print_stderr(f"stopped watching; the run continues: wsaios workflow show {run_id}{ledger_flag(ledger)}")
-    else:
-        again = f"wsaios workflow run {run_id}{ledger_flag(ledger)}"
+        if out_flags:
+            print_stderr(f"to write its output without paying for a second run: {again}")
+    elif command.is_repeatable:
         print_stderr(f"stopped; nothing is lost, repeat the command or continue with: {again}")
+    else:
+        print_stderr(f"stopped; nothing is lost, continue with: {again}")
 
 
 async def _watch(ledger: str | None, run_id: str, limit: int, *, quiet: bool) -> Report:

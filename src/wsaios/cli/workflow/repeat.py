@@ -63,6 +63,25 @@ async def continue_run(run_id: str, max_cost: float | None, host: WorkflowHost) 
     return run_id
 
 
+async def retry_run(
+    run_id: str, from_step: str | None, host: WorkflowHost, *, latest: bool, ledger: str | None
+) -> None:
+    """Retry a run that has ended, or continue a retry that was interrupted.
+
+    Raises:
+        NotPossible: the run has not ended, and continuing it would not be what the command asks for.
+    """
+    view = await host.run_status(run_id)
+    if view.ended:
+        await host.retry(run_id, from_step=from_step, latest=latest)
+        await host.follow(run_id)
+    elif view.interrupted and from_step is None and not latest:
+        await continue_run(run_id, None, host)
+    else:
+        advice = f"it has not ended; continue it with: wsaios workflow run {run_id}{ledger_flag(ledger)}"
+        raise NotPossible("retry", run_id, view.state, advice)
+
+
 async def _continue_unless_followed(view: RunView, max_cost: float | None, host: WorkflowHost) -> bool:
     if await host.is_followed(view.id):
         return False

@@ -206,6 +206,7 @@ def retry(
     """Rerun the failed steps of a finished run, and the steps that depend on them. Other results are kept."""
     from wsaios.cli.workflow.files.run_files import RunFiles
     from wsaios.cli.workflow.follow import run_and_follow
+    from wsaios.cli.workflow.repeat import retry_run
     from wsaios.cli.workflow.views import kept_line
     from wsaios.sdk.workflow_command.earlier_runs import plans_of_run
 
@@ -214,11 +215,11 @@ def retry(
         files.for_earlier_run()
         plans = partial(plans_of_run, run_id=run_id, retrying=True, latest=latest)
         command = _stored_command(plans, ledger, config, detach=detach)
+        command = command._replace(is_repeatable=start is None and not latest)
 
     async def begin(host: "WorkflowHost") -> str:
         before = await host.run_status(run_id)
-        await host.retry(run_id, from_step=start, latest=latest)
-        await host.follow(run_id)
+        await retry_run(run_id, start, host, latest=latest, ledger=ledger)
         if latest:
             print_stderr(kept_line(await host.run_steps(run_id), before))
         return run_id
@@ -328,7 +329,8 @@ def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, 
     values = files.for_new_run(request.file, declared, given)
     options = {name: getattr(request, name) for name in ("priority", "tenant", "callback", "max_cost")}
     run = RunRequest(plan or request.file, values, options, request.fresh, request.ledger)
-    return command._replace(has_callback=request.callback is not None), partial(continue_or_start, run)
+    command = command._replace(has_callback=request.callback is not None, is_repeatable=not request.fresh)
+    return command, partial(continue_or_start, run)
 
 
 def _published(request: RunOptions) -> "WorkflowPlan":

@@ -47,11 +47,13 @@ class EarlierRuns:
         self._plans: dict[str, WorkflowPlan] = {of.version: of} if isinstance(of, WorkflowPlan) else {}
 
     async def unfinished(self) -> AsyncIterator[RunView]:
-        """Yield the unfinished runs of the same command, newest first."""
+        """Yield the unfinished runs of the same command, newest first, unless a later run of it has ended."""
         async for view in self._newest(("running", "paused"), _MAX_UNFINISHED):
             # Publishing a new version corrects a run that has stopped, but does not replace one that has crashed.
             keeps_version = isinstance(self._of, str) and not (view.interrupted or view.stopped)
             if (keeps_version or await self._has_definition(view)) and await self._has_input(view):
+                if await self._is_replaced(view):
+                    return
                 yield view
 
     async def reusable(self) -> Reusable:
@@ -67,6 +69,15 @@ class EarlierRuns:
                     return Reusable(repeats=view)
             run_ids.append(view.id)
         return Reusable(tuple(run_ids))
+
+    async def _is_replaced(self, unfinished: RunView) -> bool:
+        """Return whether a later run with the same definition and input has ended, such as one of ``--fresh``."""
+        async for view in self._newest((), _MAX_REUSED):
+            if view.id == unfinished.id:
+                break
+            if view.ended and view.version == unfinished.version and view.input == unfinished.input:
+                return True
+        return False
 
     async def _newest(self, states: tuple[str, ...], most: int) -> AsyncIterator[RunView]:
         """Yield runs that no other work has started. The first pages are small, because a run's input may be large."""

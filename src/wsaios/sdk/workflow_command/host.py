@@ -38,6 +38,7 @@ class WorkflowCommand(NamedTuple):
         plans: Returns the definitions that its run may have. It may read the ledger, and so blocks.
         detach: Whether it only submits the run, and never acts as a scheduler.
         is_idle: Whether it has no step to run, and so need not wait for another command.
+        is_repeatable: Whether the same command would continue its run.
     """
 
     origin: Path
@@ -46,6 +47,7 @@ class WorkflowCommand(NamedTuple):
     has_callback: bool = False
     detach: bool = False
     is_idle: bool = False
+    is_repeatable: bool = True
 
 
 class _Client:

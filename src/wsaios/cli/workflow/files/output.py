@@ -48,12 +48,13 @@ class OutputFile:
 
     Attributes:
         path: Its real path.
+        flags: The options that name it, for a command that continues the run.
     """
 
     def __init__(self, out: str, ledger: str, *, overwrite: bool) -> None:
         """Raise `InvalidInput` or `MissingExtra` if the file cannot be written."""
         self.path = writable_path(out)
-        self._flags = f"--out {shell.quote(out)}" + " --overwrite" * overwrite
+        self.flags = f"--out {shell.quote(out)}" + " --overwrite" * overwrite
         self._ledger = ledger
         self._overwrite = overwrite
         self._source: Path | None = None
@@ -81,8 +82,7 @@ class OutputFile:
             written = await _writer(records, self.path)
         if written is None:
             self._refuse("exists, and was edited, or no run with this ledger wrote it")
-        is_of_other_input = source is not None and written.input not in {"", str(source)}
-        if kind_of(written.batch) != "run" or is_of_other_input:
+        if self._is_of_other_work(written):
             owner = written.batch or "a batch"
             self._refuse(
                 f"belongs to {owner}, whose input is {written.input}" if written.input else f"belongs to {owner}"
@@ -94,7 +94,7 @@ class OutputFile:
         `lines` are the report's text. `shown` is its JSON form, whose ``result`` is also printed below the text.
         """
         if run.state != "succeeded":
-            print_stderr(f"{self.path} was not written; give {self._flags} to the command that continues the run")
+            print_stderr(f"{self.path} was not written")
             return
         written = asyncio.run(self._write(run, shown["result"]))
         lines.append(printable(written.summary))
@@ -105,7 +105,7 @@ class OutputFile:
             shown["result"] = written.others
 
     async def _write(self, run: RunView, output: object) -> _WrittenOutput:
-        """Write the file atomically. If it has been edited meanwhile, keep a copy.
+        """Write the file atomically. If it has been edited meanwhile, or other work has written it, keep a copy.
 
         Raises:
             InvalidInput: the file cannot be written.
@@ -118,8 +118,8 @@ class OutputFile:
         try:
             rows, others = await asyncio.to_thread(self._fill, temporary, run, output, await self._date_fields(run))
             async with self._records(path) as records:
-                if path.exists() and not await _writer(records, path) and (copy := back_up(path, temporary)):
-                    print_stderr(backup_note(path, copy))
+                if path.exists():
+                    self._back_up(path, temporary, await _writer(records, path))
                 await records.remember([(path, temporary)], Written(run.id, str(self._source or ""), rows or 0))
             files.replace(temporary, path)
             files.sync(path.parent)
@@ -131,6 +131,18 @@ class OutputFile:
             with suppress(OSError):
                 temporary.unlink(missing_ok=True)
         return _WrittenOutput(path, f"output: {path}" + ("" if rows is None else f" ({amount(rows, 'row')})"), others)
+
+    def _is_of_other_work(self, written: Written) -> bool:
+        """Return whether a batch wrote the file, or a run on another input."""
+        is_of_other_input = self._source is not None and written.input not in {"", str(self._source)}
+        return kind_of(written.batch) != "run" or is_of_other_input
+
+    def _back_up(self, path: Path, temporary: Path, written: Written | None) -> None:
+        if written is None:
+            if copy := back_up(path, temporary):
+                print_stderr(backup_note(path, copy))
+        elif self._is_of_other_work(written) and not self._overwrite and (copy := back_up(path, temporary)):
+            print_stderr(f"{written.batch or 'a batch'} has written {path} meanwhile, so a copy is kept as {copy}")
 
     async def _date_fields(self, run: RunView) -> set[str]:
         """Return the run's fields that are dates in this file. A ledger in memory no longer has the definition."""
