@@ -437,6 +437,24 @@ def test_a_workbook_goes_through_graded_trials_to_a_download(page, key, provider
     assert rows == [(True, "true")] * 30
 
 
+def test_a_matrix_of_many_labels_keeps_the_confused_ones_and_counts_failed_rows(served, page, key, provider):
+    def reply(request):
+        label = re.search(r"topic \d+", request.body["messages"][-1]["content"])[0]
+        return error(400, "Invalid prompt") if label == "topic 13" else chat(label.replace("15", "14"))
+
+    provider.script = reply
+    labels = [f"topic {n}" for n in range(1, 16)]
+    form = {"handler": "model/big", "prompt": "{text}", "expect": "topic", "options": json.dumps({"labels": labels})}
+    file = "text,topic\n" + "".join(f"about {label},{label}\n" for label in labels)
+    batch = ok(served.client(key).post("/batches/upload", data=form, files={"file": ("in.csv", file)}), 201)
+    sign_in(page, key, f"#/batches/{batch['id']}?view=accuracy")
+    expect(page.locator(".matrix tbody tr")).to_have_count(12)
+    expect(page.locator(".matrix thead th")).to_contain_text(["topic 13", "topic 14", "topic 15", "failed"])
+    expect(page.locator(".matrix tbody tr").last.locator("td")).to_have_text(["0"] * 10 + ["1", "0", "0"])
+    page.get_by_text("All mistakes").click()
+    expect(page.locator(".grades details tbody tr")).to_have_count(2)
+
+
 def test_fields_are_extracted_and_graded_and_their_answers_are_in_view_on_a_phone(page, key, provider, tmp_path):
     provider.script = lambda request: chat(json.dumps({"vendor": "Acme", "total": 10}))
     long_text = "An invoice with a long description. " * 20

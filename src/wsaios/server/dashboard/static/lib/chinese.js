@@ -23,6 +23,7 @@ export const CHINESE = {
   "Alerts firing: {0}": "当前告警：{0} 条",
   "All": "全部",
   "All rows, projected": "全部行的推算费用",
+  "All mistakes": "全部错误",
   "All states": "全部状态",
   "Also manages keys. An admin of the tenant “default” sees every tenant.": "还可管理密钥。租户“default”的管理员可查看所有租户。",
   "Also pauses, resumes and replays work, raises a batch's cap, and publishes workflows.": "还可暂停、恢复和重放任务，提高批次上限，并发布工作流。",

@@ -6,8 +6,8 @@ import { number, shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { serverText } from "../../lib/messages.js";
 import { currencyOf, money } from "../../lib/usage.js";
-import { card, facts, link, note, table } from "../../lib/widgets.js";
-import { confusionMatrix, labelBars } from "./label_charts.js";
+import { card, facts, folded, link, note, table } from "../../lib/widgets.js";
+import { confusionMatrix, labelBars, omitsLabels } from "./label_charts.js";
 
 const WRONG_ROWS = 50;
 
@@ -97,7 +97,11 @@ const mistakeTable = (cells) =>
 /** Return the confusions of labels as a matrix, and those of other answers as a list. */
 function confusions({ table: cells, confusions: frequent, field }) {
   if (!cells.length) return part(t("Most frequent mistakes"), mistakeTable(frequent));
-  return part(field ? t("Confusion matrix: {0}", field) : t("Confusion matrix"), confusionMatrix(cells));
+  return part(field ? t("Confusion matrix: {0}", field) : t("Confusion matrix"), [
+    confusionMatrix(cells),
+    omitsLabels(cells) &&
+      folded(t("All mistakes"), mistakeTable(cells.filter(({ expected, answer }) => expected !== answer))),
+  ]);
 }
 
 function fieldTable(fields) {

@@ -39,14 +39,16 @@ function title(label) {
   return label === null ? t("failed") : label;
 }
 
+/** Return whether the matrix has too little room for all labels. */
+export const omitsLabels = (cells) =>
+  new Set(cells.flatMap(({ expected, answer }) => [expected, answer ?? expected])).size > MATRIX_LABELS;
+
 /** Return a matrix with a row for each expected label and a column for each answer. A cell's shade is its row's share. */
 export function confusionMatrix(cells) {
   const labels = shownLabels(cells);
   const placeOf = (label) => (label === null || labels.includes(label) ? label : OTHER);
-  const columns = [
-    ...labels,
-    ...[OTHER, null].filter((place) => cells.some(({ answer }) => placeOf(answer) === place)),
-  ];
+  const answers = cells.filter(({ expected }) => labels.includes(expected)).map(({ answer }) => placeOf(answer));
+  const columns = [...labels, ...[OTHER, null].filter((place) => answers.includes(place))];
   const heading = (label, scope) => h("th", { scope, title: title(label) }, shortened(title(label), 24));
   function row(expected) {
     const own = cells.filter((cell) => placeOf(cell.expected) === expected);
@@ -74,7 +76,6 @@ export function confusionMatrix(cells) {
       { class: "scroll" },
       h("table", { class: "matrix" }, h("thead", {}, head), h("tbody", {}, labels.map(row))),
     ),
-    cells.some(({ expected, answer }) => [expected, answer].map(placeOf).includes(OTHER)) &&
-      note(t("These are the {0} labels that take part in the most mistakes.", MATRIX_LABELS)),
+    omitsLabels(cells) && note(t("These are the {0} labels that take part in the most mistakes.", MATRIX_LABELS)),
   );
 }
