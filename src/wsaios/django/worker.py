@@ -2,8 +2,8 @@
 
 import traceback
 from collections.abc import Mapping
-from datetime import UTC, datetime
-from typing import Any
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
 
 import msgspec
 from asgiref.sync import sync_to_async
@@ -14,12 +14,15 @@ from django.utils import timezone
 from wsaios.django.backend import Backend
 from wsaios.django.ledgers import is_test_run
 from wsaios.django.results import ASYNC_HANDLER, HANDLER, Call, class_path_of, set_fields
-from wsaios.django.tasks_api import base, normalize_json, package, signals
+from wsaios.django.tasks_api import InvalidTask, base, normalize_json, package, signals
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.django_connections import close_dropped_connections
 from wsaios.engines.invoke.failures import store_kind_as
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.sdk.embedded.scheduler import Scheduler
+
+_LONGEST_DEPLOY: Final = timedelta(minutes=15)
+_RETRY_S: Final = 2.0
 
 
 def scheduler_for(alias: str, options: Mapping[str, Any]) -> Scheduler:
@@ -72,8 +75,19 @@ async def run_async_task(context: Context, **call: Any) -> Any:
 
 
 def _started(context: Context, call: dict[str, Any]) -> Any:
-    """Return the result of a task whose attempt begins now."""
-    return msgspec.convert(call, Call).result(context.task_id, "RUNNING", [datetime.now(UTC)] * context.attempt)
+    """Return the result of a task whose attempt begins now.
+
+    Raises:
+        RetryAfter: the task is recent and cannot be imported. The process that enqueued it probably has newer code.
+    """
+    stored = msgspec.convert(call, Call)
+    now = datetime.now(UTC)
+    try:
+        return stored.result(context.task_id, "RUNNING", [now] * context.attempt)
+    except InvalidTask as error:
+        if isinstance(error.__cause__, ImportError | AttributeError) and now - stored.enqueued_at < _LONGEST_DEPLOY:
+            raise RetryAfter(_RETRY_S, f"waiting for a worker with newer code, because {error}") from error
+        raise
 
 
 def _arguments(result: Any) -> list[Any]:

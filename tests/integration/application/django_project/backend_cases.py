@@ -3,8 +3,10 @@
 # ruff: noqa: PT027  # Django's runner runs these, without pytest
 
 import logging
+import time
 from contextlib import suppress
 from datetime import timedelta
+from unittest import mock
 
 import jobs
 from django.core.exceptions import ImproperlyConfigured, SynchronousOnlyOperation
@@ -14,6 +16,7 @@ from django.utils import timezone
 
 from wsaios.django import Backend, create_scheduler
 from wsaios.django.tasks_api import InvalidTask, exceptions, package, signals
+from wsaios.kernel.errors import TaskFailed
 from wsaios.testing import run_app
 
 logging.disable(logging.ERROR)
@@ -42,7 +45,7 @@ def described(result):
         "arguments": (result.args, result.kwargs),
         "attempts": result.attempts,
         "task": (result.task.module_path, result.task.priority, result.task.queue_name),
-        "times": [time and timezone.is_aware(time) for time in times],
+        "times": [moment and timezone.is_aware(moment) for moment in times],
     }
 
 
@@ -117,6 +120,18 @@ class WithWorkers(TransactionTestCase):
         task = self.tasks.submit("django.task", arguments, max_attempts=1)
         self.tasks.wait_until_idle()
         assert "jobs.undecorated is not a task" in task.status().failure.message
+
+    def test_a_task_that_only_newer_code_has_waits_for_the_deploy(self):
+        arguments = self.tasks.arguments(jobs.echo.enqueue().id) | {"task": "jobs.added"}
+        new = self.tasks.submit("django.task", arguments, max_attempts=1)
+        old = self.tasks.submit("django.task", arguments | {"enqueued_at": "2020-01-01T00:00:00Z"}, max_attempts=1)
+        with self.assertRaisesMessage(TaskFailed, "jobs.added cannot be imported"):
+            old.result(timeout_s=60)
+        while new.history()[-1].from_state != "running":
+            time.sleep(0.01)
+        assert any("waiting for a worker with newer code" in str(change.reason) for change in new.history())
+        with mock.patch.object(jobs, "added", jobs.echo, create=True):
+            assert new.result(timeout_s=60) == [[], {}]
 
     def test_other_ids_do_not_exist(self):
         other = self.tasks.submit("missing").id
