@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 KEY = "sk-test/0123456789abcdef"
 ANSWERS = {"France": "Paris", "Japan": "Tokyo", "Peru": "Lima", "great": "positive", "awful": "negative"}
 ANSWERS["refunded"] = "Your order has been refunded."
+ANSWERS["Sum up these ratings"] = "Three of the four customers are happy."
 USAGE = {"prompt_tokens": 7, "completion_tokens": 2}
 
 

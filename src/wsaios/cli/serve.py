@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from wsaios.cli.errors import reporting_errors
+from wsaios.cli.needed_extras import Needs, naming_missing_extras
 from wsaios.cli.options import (
     ConfigOption,
     LedgerOption,
@@ -102,7 +103,8 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
     printed. Only registered handlers, models and published workflows can be named. Changes of the configuration file
     apply while it runs, and at once on SIGHUP.
     """
-    with reporting_errors():
+    needs = Needs(ledger=ledger, flags={"server": True, "grpc": grpc_port is not None}, config=config or "wsaios.toml")
+    with reporting_errors(), naming_missing_extras(needs):
         from wsaios.cli.workflow.follow import run_loop
         from wsaios.ledger.location import locate
         from wsaios.sdk.copies.application import Application

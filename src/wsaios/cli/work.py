@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 import typer
 
 from wsaios.cli.errors import reporting_errors
+from wsaios.cli.needed_extras import Needs, naming_missing_extras
 from wsaios.cli.options import (
     ConfigOption,
     LedgerOption,
@@ -90,7 +91,9 @@ def work(
     """
     from wsaios.cli.workflow.follow import run_loop
 
-    with reporting_errors():
+    flags = {"reload": reload, "workflows": watch or rules, "metrics": metrics_port is not None}
+    needs = Needs(ledger=ledger, flags=flags, config=config or "wsaios.toml")
+    with reporting_errors(), naming_missing_extras(needs):
         if watch is not None and not Path(watch).is_dir():
             raise InputError(watch, "", "there is no such folder")
         if lane is not None and not handler:

@@ -495,16 +495,22 @@ class ModelUnavailable(OperatorError):
 
 
 class MissingExtra(OperatorError, ImportError):
-    """An optional dependency is not installed; `command` installs `extra` and anything else that is needed."""
+    """An optional dependency is not installed; `command` installs `extra` and anything else that is needed.
 
-    def __init__(self, what: str, extra: str, then: str = "") -> None:
-        commands = [install_command(extra), *([then] if then else [])]
+    `others` are further extras that the same command lacks, and `then` is a command to run after the installation.
+    """
+
+    def __init__(self, what: str, extra: str, then: str = "", *, others: Sequence[str] = ()) -> None:
+        extras = sorted([extra, *others])
+        commands = [install_command(*extras), *([then] if then else [])]
         self.command = " && ".join(commands)
         # The message does without &&, which Windows PowerShell lacks.
         steps = ", and then: ".join(commands)
-        super().__init__(what + f" is not installed; to add the extra [{extra}], run: {steps}")
+        wanted = "all the extras that this command lacks, " if others else "the extra "
+        super().__init__(what + f" is not installed; to add {wanted}[{','.join(extras)}], run: {steps}")
         self.what = spell(what)
         self.extra = extra
+        self.then = then
 
 
 class Unacknowledged(WsaiosError):

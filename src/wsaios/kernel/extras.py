@@ -1,10 +1,10 @@
-"""Say how to install one of the package's extras."""
+"""Say how to install the package's extras."""
 
 import sys
 
 
-def install_command(extra: str) -> str:
-    """Return a command that installs the libraries of `extra`, and works in any folder, in sh, cmd and PowerShell.
+def install_command(*extras: str) -> str:
+    """Return a command that installs the libraries of `extras`, and works in any folder, in sh, cmd and PowerShell.
 
     The command does not name WSAIOS, which is on no package index: pip could find another package of that name.
     """
@@ -18,11 +18,15 @@ def install_command(extra: str) -> str:
         installer = ""
     # uv's environments have no pip, so `pip` would install into another Python.
     command = f'uv pip install --python "{sys.executable}" ' if installer.strip() == "uv" else "pip install "
+    needed = dict.fromkeys(requirement for extra in extras for requirement in _requirements_of(extra, declared))
+    # Without metadata, the source is being run from its clone.
+    return command + " ".join(f'"{requirement}"' for requirement in needed or [f".[{','.join(extras)}]"])
+
+
+def _requirements_of(extra: str, declared: list[str]) -> list[str]:
     marker = f"extra == '{extra}'"
-    needed = [
+    return [
         requirement.removesuffix(marker).removesuffix(" and ").rstrip("; ")
         for requirement in declared
         if requirement.endswith(marker)
     ]
-    # Without metadata, the source is being run from its clone.
-    return command + " ".join(f'"{requirement}"' for requirement in needed or [f".[{extra}]"])

@@ -31,6 +31,7 @@ from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.errors import reporting_errors, status_of_stop
 from wsaios.cli.exit_codes import INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
 from wsaios.cli.flags import flag_spelling
+from wsaios.cli.needed_extras import Needs, naming_missing_extras
 from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
@@ -105,7 +106,7 @@ def run_batch(flags: RunFlags) -> None:
         given_as["labels"] = "--labels-file"
     spelling = partial(flag_spelling, given_as=given_as)
     as_json = flags.as_json
-    with reporting_errors(as_json=as_json, spelling=spelling):
+    with reporting_errors(as_json=as_json, spelling=spelling), naming_missing_extras(_needs_of(flags)):
         request = _request_of(flags)
         if flags.dry_run:
             from wsaios.cli.batch.dry_run import print_preview
@@ -126,6 +127,17 @@ def run_batch(flags: RunFlags) -> None:
                 sys.stderr.flush()
                 os._exit(128 + interrupt)
         raise typer.Exit(_exit_status(summary))
+
+
+def _needs_of(flags: RunFlags) -> Needs:
+    return Needs(
+        ledger=flags.ledger,
+        flags={"schema": flags.schema or flags.fields},
+        inputs=[*flags.source, flags.expect_file],
+        out=flags.out,
+        models=[flags.model],
+        cheap_model=flags.cheap_model,
+    )
 
 
 def _check_without_file(flags: RunFlags) -> None:

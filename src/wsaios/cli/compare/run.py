@@ -12,6 +12,7 @@ from wsaios.batches.plan.text_forms import parse_params
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import TERMINATED
 from wsaios.cli.flags import flag_spelling
+from wsaios.cli.needed_extras import Needs, naming_missing_extras
 from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import print_json, print_lines, printable
 from wsaios.definitions import credentials
@@ -29,7 +30,18 @@ def run_compare(flags: dict[str, Any]) -> None:
     source = tuple(flags.pop("source"))
     as_json = flags.pop("as_json")
     START_UP.finish()
-    with signals.handling(lambda *_: sys.exit(TERMINATED), signals.TERMINATE), reporting_errors(as_json=as_json):
+    needs = Needs(
+        ledger=flags["ledger"],
+        flags={"schema": flags["schema"] or flags["fields"]},
+        inputs=[*source, flags["expect_file"]],
+        out=flags["out"],
+        models=flags["model"] or (),
+    )
+    with (
+        signals.handling(lambda *_: sys.exit(TERMINATED), signals.TERMINATE),
+        reporting_errors(as_json=as_json),
+        naming_missing_extras(needs),
+    ):
         result = run_comparison(NamedInput(source), flags, flag_spelling)
     _hide_credentials(result)
     chosen = result.recommended or result.leader

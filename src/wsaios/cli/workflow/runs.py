@@ -11,6 +11,7 @@ import typer
 
 from wsaios.cli.connect import open_client, warn_if_unowned
 from wsaios.cli.errors import reporting_errors
+from wsaios.cli.needed_extras import Needs, naming_missing_extras
 from wsaios.cli.options import RUN_ID, ConfigOption, JsonOption, LedgerOption, LimitOption
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
@@ -78,7 +79,18 @@ def _run(request: RunOptions) -> None:
     from wsaios.cli.workflow.repeat import continue_run
     from wsaios.sdk.workflow_command.earlier_runs import plans_of_run
 
-    with reporting_errors(as_json=request.as_json), only_json() if request.as_json else nullcontext():
+    needs = Needs(
+        ledger=request.ledger,
+        flags={"workflows": True},
+        inputs=[named.partition("=")[2] for named in request.input_files or ()],
+        out=request.out,
+        definition=request.file,
+    )
+    with (
+        reporting_errors(as_json=request.as_json),
+        naming_missing_extras(needs),
+        only_json() if request.as_json else nullcontext(),
+    ):
         begin: Begin
         files = RunFiles(request, request.ledger, detach=request.detach)
         if RUN_ID.fullmatch(request.file):
