@@ -115,7 +115,7 @@ def work(
             START_UP.finish()
             application = Application(app, str(origin), tuple(handler or ()), lane)
             # Import it before the event loop runs, as the worker process does: Django refuses queries on a loop.
-            run_loop(_work_as_copy(application.load(ledger), application, grace, duties))
+            run_loop(_work_as_copy(application.load_for_copy(ledger), application, grace, duties))
 
 
 async def _work(

@@ -21,7 +21,7 @@ from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes
 from wsaios.definitions.calls import amounts_of, check_integer, seconds
 from wsaios.engines.gpus import GPU, MAX_GPUS
-from wsaios.engines.invoke.handler_import import import_function, import_object
+from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.owner import IN_WORKER
 from wsaios.engines.invoke.schema import arguments_schema
@@ -302,12 +302,10 @@ def import_app(name: str | None, folder: Path, field: str) -> WorkerApp | None:
     """Import the `Scheduler` at MODULE:NAME, if one is named. Raises `InvalidInput`."""
     if name is None:
         return None
-    from wsaios.sdk.embedded.scheduler import Scheduler, view_of  # noqa: PLC0415  # most workers need none
+    from wsaios.sdk.embedded.app_import import import_scheduler  # noqa: PLC0415  # most workers need no scheduler
+    from wsaios.sdk.embedded.scheduler import view_of  # noqa: PLC0415  # as above
 
-    app = import_object(name, folder, field)
-    if not isinstance(app, Scheduler):
-        raise InvalidInput(field, f"{name} is {type(app).__name__}, not a wsaios.Scheduler")
-    view = view_of(app)
+    view = view_of(import_scheduler(name, folder, field))
     return WorkerApp(name, view.registry, view.declared_triggers())
 
 

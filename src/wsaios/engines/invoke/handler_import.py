@@ -35,10 +35,9 @@ def import_function(text: str, folder: Path, field: str = _HANDLER) -> Callable[
 
 def import_object(text: str, folder: Path, field: str) -> object:
     """Import and return whatever `text` names as ``module:attribute``; see `import_function`."""
-    name, colon, attribute = text.partition(":")
-    parts = [*name.split("."), *attribute.split(".")]
-    if not colon or not all(part.isidentifier() for part in parts):
+    if not is_import_path(text):
         raise InvalidInput(field, f"{text!r} {_FORM}")
+    name, _, attribute = text.partition(":")
     # Leave sys.path alone for a module that is already imported. It may have changed the working directory, and files
     # in the new one could shadow other modules in worker processes.
     if name not in sys.modules and str(folder) not in sys.path:
@@ -49,6 +48,12 @@ def import_object(text: str, folder: Path, field: str) -> object:
             raise UnknownHandler(text, _describe_missing(target, name, attribute, folder))
         target = getattr(target, part)
     return target
+
+
+def is_import_path(text: str) -> bool:
+    """Return whether `text` has the form ``module:attribute``. Both parts may have dots."""
+    name, _, attribute = text.partition(":")
+    return all(part.isidentifier() for part in (*name.split("."), *attribute.split(".")))
 
 
 def _module(name: str, text: str, folder: Path) -> ModuleType:

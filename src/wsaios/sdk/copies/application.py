@@ -6,10 +6,12 @@ from pathlib import Path
 import msgspec
 
 from wsaios.bootstrap.ledgers import ledger_url
-from wsaios.engines.invoke.handler_import import import_function, import_object
+from wsaios.engines.invoke.handler_import import import_function
+from wsaios.engines.local.process.function_ref import loading
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.ledger.location import locate
+from wsaios.sdk.embedded.app_import import import_scheduler
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.embedded.view import SchedulerView
 
@@ -40,9 +42,7 @@ class Application(msgspec.Struct, frozen=True):
         if ledger is not None:
             # A Scheduler that names no ledger reads this.
             os.environ["WSAIOS_LEDGER"] = ledger
-        scheduler = import_object(self.name, folder, option("app"))
-        if not isinstance(scheduler, Scheduler):
-            raise InvalidInput(option("app"), f"{self.name} is {type(scheduler).__name__}, not a wsaios.Scheduler")
+        scheduler = import_scheduler(self.name, folder, option("app"))
         own = locate(scheduler.url)
         if wanted is not None and (wanted.path or wanted) != (own.path or own):
             raise InvalidInput(option("ledger"), f"{self.name} names its own ledger, {own.name}")
@@ -50,6 +50,17 @@ class Application(msgspec.Struct, frozen=True):
             scheduler.add_handler(name, import_function(name, folder), lane=self.lane)
         view_of(scheduler).registry.add_listed_handlers(folder)
         return scheduler
+
+    def load_for_copy(self, ledger: str | None = None) -> Scheduler:
+        """Do as `load` does, but fail the import of a module that starts a scheduler.
+
+        That scheduler would be no copy, and it would start again in the worker process.
+        """
+        loading(self.name.partition(":")[0])
+        try:
+            return self.load(ledger)
+        finally:
+            loading("")
 
 
 def handlers_by_lane(view: SchedulerView) -> dict[str, list[str]]:

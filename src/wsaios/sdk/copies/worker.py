@@ -40,7 +40,7 @@ def main(descriptor: int) -> int:
         from wsaios.monitoring.json_log import use_json_logs  # noqa: PLC0415  # structlog is slow to import
 
         use_json_logs()
-    view = view_of(setup.application.load())
+    view = view_of(setup.application.load_for_copy())
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         runner.run(CopyWorker(setup, view, link).run())
     return DRAINED
