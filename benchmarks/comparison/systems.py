@@ -17,7 +17,7 @@ class System(msgspec.Struct, frozen=True):
     `module` names its client in `benchmarks.peers`, which receives `config`. `before` (run once) and `worker` (started
     `workers` times) are commands in its virtual environment. In-process WSAIOS rows set `measure` instead: the
     parameters of the throughput measure. `server` holds the store; if it is empty, the store is a file. `compared_to`
-    names the WSAIOS row for this peer's ratio.
+    names the WSAIOS row for this peer's ratio, which has the same number of callers.
     """
 
     name: str
@@ -43,6 +43,8 @@ class System(msgspec.Struct, frozen=True):
 CALLERS: Final = 1_000
 CELERY_WORKER: Final = ("celery", "-A", "benchmarks.peers.celery_app", "worker", "-c", "2", "-l", "ERROR")
 CELERY_PREFETCH: Final = 64
+_PROCRASTINATE_CALLERS: Final = 11
+_DBOS_CALLERS: Final = 16
 _ONE: Final = "1 caller"
 _CALLERS: Final = f"{CALLERS:,} callers"
 _MANY: Final = "one batch, batch.wait"
@@ -73,12 +75,30 @@ def _small(row: System) -> System:
 def _ours() -> list[System]:
     sqlite: ServerKind = ""
     postgres: ServerKind = "postgres"
-    return [
+    rows = [
         *_embedded("wsaios-sqlite", sqlite, "SQLite, WAL, synchronous=FULL", (60_000, 200_000)),
         *_embedded("wsaios-postgres", postgres, "PostgreSQL, synchronous_commit on", (20_000, 60_000)),
         *_with_client("wsaios-sqlite", sqlite),
         *_with_client("wsaios-postgres", postgres),
     ]
+    by_name = {row.name: row for row in rows}
+    return [
+        *rows,
+        _with_few_callers(by_name["wsaios-postgres.in-process-callers"], _DBOS_CALLERS),
+        _with_few_callers(by_name["wsaios-postgres.client-callers"], _PROCRASTINATE_CALLERS),
+    ]
+
+
+def _with_few_callers(row: System, callers: int) -> System:
+    """Return a variant of a row with as many callers as a peer has."""
+    return msgspec.structs.replace(
+        row,
+        name=row.name.replace("-callers", "-few"),
+        how=f"{callers} callers",
+        n=10_000,
+        config={**row.config, "callers": callers} if row.config else {},
+        measure={**row.measure, "callers": callers} if row.measure else {},
+    )
 
 
 def _embedded(name: str, server: ServerKind, durability: str, sizes: tuple[int, int]) -> list[System]:
@@ -130,10 +150,10 @@ def _peers() -> list[System]:
     # With LISTEN, the server would notify every worker of every job.
     work = (*procrastinate, "worker", "--concurrency", "10", "--no-listen-notify", "-p", "0.05")
     schema = (*procrastinate, "schema", "--apply")
-    callers = "wsaios-sqlite.client-callers"
+    one = "wsaios-sqlite.client-one"
     return [
-        System("huey-sqlite", ACROSS, _ONE, 4_000, module="huey_app", worker=polling, compared_to=callers),
-        System("huey-redis", ACROSS, _ONE, 10_000, "redis", "huey_app", worker=huey, compared_to=callers),
+        System("huey-sqlite", ACROSS, _ONE, 4_000, module="huey_app", worker=polling, compared_to=one),
+        System("huey-redis", ACROSS, _ONE, 10_000, "redis", "huey_app", worker=huey, compared_to=one),
         System(
             "dramatiq",
             ACROSS,
@@ -142,7 +162,7 @@ def _peers() -> list[System]:
             "redis",
             "dramatiq_app",
             worker=("dramatiq", "benchmarks.peers.dramatiq_app", "-p", "2", "-t", "8"),
-            compared_to=callers,
+            compared_to=one,
         ),
         System(
             "celery",
@@ -153,20 +173,20 @@ def _peers() -> list[System]:
             "celery_app",
             worker=CELERY_WORKER,
             config={"prefetch": CELERY_PREFETCH},
-            compared_to=callers,
+            compared_to=one,
         ),
         System(
             "procrastinate",
             ACROSS,
-            "11 callers",
+            f"{_PROCRASTINATE_CALLERS} callers",
             4_000,
             "postgres",
             "procrastinate_app",
             schema,
             work,
             2,
-            {"pool": 11},
-            compared_to="wsaios-postgres.client-callers",
+            {"pool": _PROCRASTINATE_CALLERS},
+            compared_to="wsaios-postgres.client-few",
         ),
         System(
             "procrastinate.many",
@@ -178,17 +198,17 @@ def _peers() -> list[System]:
             schema,
             work,
             2,
-            {"pool": 11, "many": 1},
+            {"pool": _PROCRASTINATE_CALLERS, "many": 1},
             compared_to="wsaios-postgres.client-many",
         ),
         System(
             "dbos",
             IN_PROCESS,
-            "16 callers",
+            f"{_DBOS_CALLERS} callers",
             4_000,
             "postgres",
             "dbos_app",
-            config={"callers": 16},
-            compared_to="wsaios-postgres.in-process-callers",
+            config={"callers": _DBOS_CALLERS},
+            compared_to="wsaios-postgres.in-process-few",
         ),
     ]

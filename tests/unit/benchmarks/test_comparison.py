@@ -117,3 +117,9 @@ def test_every_peer_is_held_beside_a_row_of_ours_in_its_own_group() -> None:
     ours = {system.name: system for system in systems() if system.ours}
     for peer in (system for system in systems() if not system.ours):
         assert ours[peer.compared_to].group == peer.group, peer.name
+
+
+def test_a_peer_that_submits_single_tasks_is_compared_with_as_many_callers() -> None:
+    ours = {system.name: system for system in systems() if system.ours}
+    for peer in (system for system in systems() if not system.ours and "many" not in system.config):
+        assert ours[peer.compared_to].how == peer.how, peer.name
