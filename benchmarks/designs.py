@@ -59,7 +59,8 @@ DESIGNS: Final = frozenset(
 _HEAD: Final = ("Design", "Comparison", "Its figures", "Ours", "Ours went")
 _LEGEND: Final = """\
 The designs' figures are quoted and name no hardware, so only the directions are comparable.
-Ours are medians. There is no clear difference if the ranges of the two sides' runs overlap.
+Ours are medians, measured in one process. The rates of designs 2 and 3 are requests to a service.
+There is no clear difference if the ranges of the two sides' runs overlap.
 """
 
 

@@ -58,7 +58,7 @@ class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
         api_key_file: The file with this server's key, in place of `api_key_env`. By default the model's.
         api_key_header: The header that carries the key. By default the model's.
         headers_env: Extra headers, each with the environment variable that holds its value. By default the model's.
-        online_model: This server's deployment for online calls. By default the model's, unless `model` is given here.
+        online_model: This server's deployment for direct calls. By default the model's, unless `model` is given here.
         api_key_command: The program that prints this server's key, in place of `api_key_env`. By default the model's.
     """
 
@@ -115,7 +115,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
             after status 401 or 403. Only a node's own configuration file can set it.
         conversation_memory_s: How long signed thinking and translated responses stay in memory after their last use, so
             that clients can continue a conversation. With 0, nothing is kept.
-        online_model: The deployment that takes the online calls, if `model` takes only the provider's batches, as on
+        online_model: The deployment that takes the direct calls, if `model` takes only the provider's batches, as on
             Azure. It must run the same model, because the answers of both are reused alike.
         family: The model whose request rules, published price and shutdown date apply, such as ``gpt-6-luna``. By
             default the one that the answers name, and before the first answer the one in `model`.

@@ -42,7 +42,7 @@ def why_no_batch_api(handler: str, spec: HandlerSpec | None) -> str:
 def check_url(url: object) -> None:
     """Raise `InvalidInput` if a whole request with this URL cannot go into a provider's batch."""
     if url == "/v1/responses":
-        reason = f"does not apply to requests to {url}; use chat completions, or send them online"
+        reason = f"does not apply to requests to {url}; use chat completions, or send them directly"
         raise InvalidInput(option("provider_batch"), reason, code="no_effect")
 
 

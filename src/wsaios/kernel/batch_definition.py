@@ -150,7 +150,7 @@ _REASONS: Final = {
     "attachment": "the provider refuses these attachments",
     "reuse": "the answers of earlier batches could not be read",
     "provider_batch": "the provider's batch API cannot be used",
-    "not_online": "the time limit needs online calls",
+    "not_online": "the time limit needs direct calls",
     "not_found": "a provider's batch cannot be found",
     "cheap_model": "the cheap model cannot be used",
 }

@@ -339,7 +339,7 @@ def test_a_file_is_previewed_tried_and_run_and_a_failed_row_shows_its_prompt(pag
 def test_the_form_and_its_trials_are_still_there_after_going_back(page, key, tmp_path):
     fill_in(page, key, tmp_path / "reviews.csv", 30, chinese=False)
     press(page, "Try 10 rows")
-    expect(page.locator("#trials")).to_contain_text("The projection is what all rows cost online")
+    expect(page.locator("#trials")).to_contain_text("The projection is what all rows cost as direct calls")
     expect(page.locator("#trial .rows td.number")).to_have_text([str(each) for each in sorted(random_order(30, 10))])
     page.get_by_label("Prompt template").fill("Judge: {review}")
     press(page, "Try 10 rows")

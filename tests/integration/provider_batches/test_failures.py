@@ -273,7 +273,7 @@ async def test_batch_is_not_cancelled_while_online_calls_are_refused(openai, cap
         batch = await submit(scheduler, finish_within_s=3600)
         await until(lambda: openai.batched)
         await scheduler.update_batch(batch, finish_within_s=1)
-        await until(lambda: "cancel" in openai.steps or "cannot go online" in capfd.readouterr().err)
+        await until(lambda: "cancel" in openai.steps or "as direct calls fail" in capfd.readouterr().err)
         openai.finish()
         _, usage, results = await outcome(scheduler, batch)
     assert "cancel" not in openai.steps

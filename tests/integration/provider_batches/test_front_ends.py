@@ -82,7 +82,7 @@ def test_the_full_run_reuses_a_sample_from_the_batch_api(openai):
 
 def test_batch_that_a_server_refuses_continues_online_without_the_option(openai):
     openai.before = lambda _: error(404, "no such path")
-    with pytest.raises(BatchStopped, match="send the rows online instead"):
+    with pytest.raises(BatchStopped, match="send the rows directly instead"):
         wsaios.map(rows_of(4), model="chat", provider_batch=True, quiet=True)
     assert [each["result"] for each in wsaios.map(rows_of(4), model="chat", quiet=True)] == ANSWERS
 

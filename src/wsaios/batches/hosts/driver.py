@@ -402,8 +402,8 @@ class BatchDriver:
         if stop.reason == "not_online":
             return replace(stop, message=stop.message + ", or leave out " + option("finish_within_s"))
         if stop.reason == "account" and request.provider_batch and "OperationNotSupported" in stop.message:
-            # Rows went online before any went to Azure's batch deployment, as they do once the time limit has passed.
-            hint = "; set online_model to a deployment of the same model that takes online calls"
+            # Rows were sent directly before any went to Azure's batch deployment, as they do once the time limit has passed.
+            hint = "; set online_model to a deployment of the same model that takes direct calls"
             if request.finish_within_s is not None:
                 hint += ", or leave out " + option("finish_within_s")
             return replace(stop, message=stop.message + hint)

@@ -24,7 +24,7 @@ from wsaios.registry.working_dir import ledger_from
 from wsaios.sdk.open_host import open_host
 
 _WAYS: Final = {
-    "online": "online",
+    "online": "direct",
     "provider_batch": "--provider-batch",
     "cheap_model": "--cheap-model",
     "cheap_model_and_provider_batch": "both",

@@ -330,7 +330,7 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             "--finish-within",
             metavar="TIME",
             help="With --provider-batch: finish this long after the first start, such as 8h. If the provider is too "
-            "slow, the remaining rows are sent online, at the full price.",
+            "slow, the remaining rows are sent directly, at the full price.",
         ),
     ] = None
     no_wait: Annotated[

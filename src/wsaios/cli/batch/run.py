@@ -265,7 +265,7 @@ def _resume_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     if reason in {"outage", "refused", "unusable", "attachment"} or (reason == "account" and summary.succeeded):
         yield "if the error concerns only some rows, add --keep-going to let them fail"
     elif reason == WAITING and request.finish_within_s is not None:
-        yield "--finish-within can send the rest online only while the command runs"
+        yield "--finish-within can send the rest directly only while the command runs"
     elif reason == "cap" and summary.succeeded:
         export = f"wsaios batch export {summary.id} --out FILE{ledger_flag(summary.ledger)}"
         yield f"to write the results so far: {export}"

@@ -112,7 +112,7 @@ def enclosed(head: bytes, lines: Sequence[bytes], separator: bytes, tail: bytes)
 
 
 def error_of(server: Server, status_code: int, error: object) -> ApiError:
-    """Return the error that a provider reports for a row or a batch, as an online call would raise it."""
+    """Return the error that a provider reports for a row or a batch, as a direct call would raise it."""
     body = server.key.redact_error(error)
     fields = body if isinstance(body, dict) else {"message": body}
     code = fields.get("code") or fields.get("type")

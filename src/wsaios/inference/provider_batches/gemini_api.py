@@ -50,7 +50,7 @@ class GeminiBatches:
     def request(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """Return a line of the input file, without its id."""
         if path != "/chat/completions":
-            raise InvalidRequest(f"only chat requests are sent in Gemini's batches; send those to /v1{path} online")
+            raise InvalidRequest(f"only chat requests are sent in Gemini's batches; send those to /v1{path} directly")
         return {"method": "POST", "url": f"/v1{path}", "body": {**with_pdfs_as_images(body), "model": self._model}}
 
     async def upload(self, job: Job, lines: Sequence[bytes]) -> tuple[str, ...]:

@@ -179,7 +179,7 @@ class Host:
 
 
 class Failures:
-    """Consecutive failures of requests about one batch's rows. They stop the batch as those of online calls do."""
+    """Consecutive failures of requests about one batch's rows. They stop the batch as those of direct calls do."""
 
     def __init__(self, host: Host, batch: int, handler: str) -> None:
         self._host = host

@@ -277,12 +277,12 @@ class RunningJob:
         return self._is_abandoned() or (core is not None and core.cycle.provider_rows.is_late(self.job.batch))
 
     async def _may_cancel(self) -> bool:
-        """Return whether the job's rows are no longer wanted, or can be sent online after a cancellation."""
+        """Return whether the job's rows are no longer wanted, or can be sent directly after a cancellation."""
         if self._is_cancelling or self._is_abandoned() or self.job.state in CANCELLING:
             return True
         refusal = await online_refusal(self._host, self.job.handler, always_ask=True)
         if refusal and not self._online_refusal:
-            self._warn("the rows stay with the provider past the time limit, as they cannot go online", reason=refusal)
+            self._warn("the rows stay with the provider past the time limit, as direct calls fail", reason=refusal)
         self._online_refusal = refusal
         return not refusal
 

@@ -1,4 +1,4 @@
-"""Check whether a provider's batch needs online calls for its first rows, and whether its model takes them."""
+"""Check whether a provider's batch needs direct calls for its first rows, and whether its model takes them."""
 
 import re
 from collections.abc import Iterable
@@ -31,10 +31,10 @@ def reasoning_may_use_up_limit(model: ServedModel, inputs: Iterable[ModelInput])
 
 
 async def online_refusal(host: Host, handler: str, *, always_ask: bool) -> str:
-    """Return why no server of a handler's model takes online calls; empty if one may.
+    """Return why no server of a handler's model takes direct calls; empty if one may.
 
     The servers are asked if the model names an online deployment, or with `always_ask`. The request has no input, so
-    it costs nothing: a server that takes online calls rejects only that request.
+    it costs nothing: a server that takes direct calls rejects only that request.
     """
     model = host.model(handler)
     endpoints = host.endpoints(handler)
@@ -43,7 +43,7 @@ async def online_refusal(host: Host, handler: str, *, always_ask: bool) -> str:
     hint = f"set online_model in the settings of {model.name} to a deployment of the same model that takes them"
     is_named = any(endpoint.online_model for endpoint in endpoints)
     if not is_named and len(endpoints) == 1 and re.search(AZURE_URL, endpoints[0].base_url):
-        return f"Azure's batch deployments refuse online calls; {hint}"
+        return f"Azure's batch deployments refuse direct calls; {hint}"
     url = _URLS[model.backend.api]
     refusal = ""
     for endpoint in endpoints if is_named or always_ask else ():
@@ -53,7 +53,7 @@ async def online_refusal(host: Host, handler: str, *, always_ask: bool) -> str:
             await host.http.send(server, url.removeprefix("/v1"), body)
         except (ApiError, OSError) as error:
             if cause_of(error) == Cause.ACCOUNT:
-                refusal = f"online calls are refused ({error}); check the key, or {hint}"
+                refusal = f"direct calls are refused ({error}); check the key, or {hint}"
                 continue
         return ""
     return refusal

@@ -1,4 +1,4 @@
-"""Find out which reading of a declaration a gateway's batch API takes. `EitherReading` does that for online calls."""
+"""Find out which reading of a declaration a gateway's batch API takes. `EitherReading` does that for direct calls."""
 
 from enum import Enum, auto
 from typing import cast

@@ -1,4 +1,4 @@
-"""Turn an attempt into a line of a provider's batch, and the line's result into the reports of an online call."""
+"""Turn an attempt into a line of a provider's batch, and the line's result into the reports of a direct call."""
 
 import re
 from collections.abc import Sequence

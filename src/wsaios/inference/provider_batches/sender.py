@@ -122,7 +122,7 @@ class Sender:
             raise ModelUnavailable(name, "it is no longer a model on a server")
         account = self._choose_account(model)
         if account.api.only_chat and model.backend.api != "chat":
-            stop = Stop("provider_batch", "only chat requests are sent in it, so send these rows online instead")
+            stop = Stop("provider_batch", "only chat requests are sent in it, so send these rows directly instead")
             await host.act(StopSending(self._batch, name, stop, no_api=True))
             return
         may_go_online = host.definition(self._batch).finish_within_s is not None and not self._own_jobs()
@@ -172,7 +172,7 @@ class Sender:
         return core is not None and core.cycle.provider_rows.is_untried(self._batch, self._handler.name)
 
     async def _begin_trial(self) -> None:
-        """Have a few rows answered before the others are sent: online if possible, and otherwise in a small job."""
+        """Have a few rows answered before the others are sent: directly if possible, and otherwise in a small job."""
         host = self._host
         name = self._handler.name
         if refusal := await online_refusal(host, name, always_ask=True):
@@ -332,7 +332,7 @@ class Sender:
             others = sum(other.input_tokens for other in self._unsettled() if other.token != job.token)
             await host.quotas.refused(job, error, others)
         elif isinstance(error, ApiError) and error.status_code in _NO_API:
-            stop = Stop("provider_batch", f"the server seems to have none, so send the rows online instead: {error}")
+            stop = Stop("provider_batch", f"the server seems to have none, so send the rows directly instead: {error}")
             await host.act(StopSending(job.batch, job.handler, stop, no_api=True))
         else:
             await host.sleep(await self._failures.add(error, sending=True), lambda: not self._may_send())

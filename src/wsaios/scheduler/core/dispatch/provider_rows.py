@@ -170,7 +170,7 @@ class ProviderRows:
         return any(window.place() is not None for window in own)
 
     def run(self, is_excluded: Callable[[int], bool]) -> None:
-        """Switch the batches that are short of time to online calls, and let the parked windows be examined again.
+        """Switch the batches that are short of time to direct calls, and let the parked windows be examined again.
 
         A batch is not switched while it is paused, or while the process is restricted to other batches. Its jobs
         continue at the provider.
@@ -225,7 +225,7 @@ class ProviderRows:
         return self._free_of(probe_rows(batch), shard)
 
     def _free_of(self, calls: int, shard: Shard) -> int:
-        """Return how many more online calls may start, if a shard may have so many at a time."""
+        """Return how many more direct calls may start, if a shard may have so many at a time."""
         return max(0, calls - sum(running.id == shard.id for running in self._table.executor.slots.shards()))
 
     def _dispatch(self, window: ShardWindow, limit: int) -> None:
@@ -263,7 +263,7 @@ class ProviderRows:
         store_pace(table, batch, pace)
         # A recall makes the provider lane check which of its jobs it has to cancel.
         table.effects.recalls = True
-        table.warn("to finish in time, a batch sends its remaining rows online", batch=encode(batch.id, "batch"))
+        table.warn("to finish in time, a batch sends its remaining rows directly", batch=encode(batch.id, "batch"))
 
 
 def _is_late(batch: Batch, definition: BatchDefinition) -> bool:

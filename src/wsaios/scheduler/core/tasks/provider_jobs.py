@@ -212,7 +212,7 @@ class ProviderJobs:
         pace = pace_of(batch)
         pace.no_api = sorted({*pace.no_api, action.handler})
         store_pace(table, batch, pace)
-        message = "a model's server has no batch API, so its rows are sent online"
+        message = "a model's server has no batch API, so its rows are sent directly"
         table.warn(message, batch=encode(batch.id, "batch"), handler=action.handler)
 
     def _give_back(self, refs: Iterable[pb.Ref]) -> None:

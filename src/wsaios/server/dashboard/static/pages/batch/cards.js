@@ -26,7 +26,7 @@ const stopReasons = () => ({
   failing: t("The provider now fails a request that had succeeded."),
   reuse: t("The answers of earlier batches could not be read."),
   provider_batch: t("The provider's batch API cannot be used."),
-  not_online: t("The time limit needs online calls."),
+  not_online: t("The time limit needs direct calls."),
   not_found: t("The provider's batch cannot be found."),
   cheap_model: t("The cheap model cannot be used."),
 });
@@ -191,7 +191,7 @@ export function providerCard({ provider_batches: batches, definition }) {
       note(t("No rows have been sent to the provider's batch API.")),
     ),
     definition.finish_within_s &&
-      note(t("Rows are sent online if that is needed to finish within {0}.", duration(definition.finish_within_s))),
+      note(t("Rows are sent directly if that is needed to finish within {0}.", duration(definition.finish_within_s))),
   );
 }
 

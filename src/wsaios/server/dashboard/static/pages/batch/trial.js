@@ -98,7 +98,7 @@ function comparison(form, trials, shown, { show, runAll }) {
     trials.some(({ summary }) => summary.projection) &&
       note(
         t(
-          "The projection is what all rows cost online, at the trial's measured use. The estimates in the form only count characters, and leave out rows that have an answer.",
+          "The projection is what all rows cost as direct calls, at the trial's measured use. The estimates in the form only count characters, and leave out rows that have an answer.",
         ),
       ),
   );

@@ -7,7 +7,7 @@ import { currencyOf, money } from "../../lib/usage.js";
 import { folded } from "../../lib/widgets.js";
 
 const ways = () => [
-  ["online", t("Online"), t("Each row is a call, and answers arrive at once.")],
+  ["online", t("Direct"), t("Each row is a call, and answers arrive at once.")],
   ["provider_batch", t("Provider's batch API"), t("Usually half the price. It can take up to a day.")],
   ["cheap_model", t("Cheap model first"), t("Its confident answers are kept. The estimate assumes half of them.")],
   ["cheap_model_and_provider_batch", t("Both"), t("The cheap model first, through the batch API.")],
@@ -37,7 +37,7 @@ export const wayFields = () => [
       t("Finish within (hours)"),
       "input",
       { type: "number", name: "hours", min: 0.01, step: "any", placeholder: t("No limit") },
-      t("Rows that the provider is too slow for are then sent online, at the full price."),
+      t("Rows that the provider is too slow for are then sent directly, at the full price."),
     ),
   ),
   h(
