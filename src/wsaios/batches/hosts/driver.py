@@ -402,7 +402,7 @@ class BatchDriver:
         if stop.reason == "not_online":
             return replace(stop, message=stop.message + ", or leave out " + option("finish_within_s"))
         if stop.reason == "account" and request.provider_batch and "OperationNotSupported" in stop.message:
-            # Rows were sent directly before any went to Azure's batch deployment, as they do once the time limit has passed.
+            # Direct calls came before any row went to Azure's batch deployment, as once the time limit has passed.
             hint = "; set online_model to a deployment of the same model that takes direct calls"
             if request.finish_within_s is not None:
                 hint += ", or leave out " + option("finish_within_s")
