@@ -77,9 +77,10 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
             ``batch run`` or `map` on a SQLite ledger is joined, or else waited for.
     """
     given: dict[str, Any] = {**options, "dry_run": dry_run}
-    run = parse("", given).run
+    call = parse("", given)
+    run = call.run
     url = ledger_from(Path.cwd(), run.ledger)
-    with open_host(url, run.grace_s, dry_run=dry_run) as host:
+    with open_host(url, run.grace_s, dry_run=dry_run, calls_model=call.request.calls_model) as host:
         if not isinstance(host, CommandClientHost):
             return _in_this_process(MapJob(data, given), host, can_resume=not is_in_memory(url))
         if (advice := None if is_service(url) else _why_unusable(host.holder, given)) is None:

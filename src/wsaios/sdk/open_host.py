@@ -16,10 +16,13 @@ from wsaios.sdk.remote.owner_lookup import refuse_other_provider, using_owner
 
 
 @contextmanager
-def open_host(url: str, grace_s: float = GRACE_S, *, dry_run: bool = False) -> Iterator[CommandHost]:
+def open_host(
+    url: str, grace_s: float = GRACE_S, *, dry_run: bool = False, calls_model: bool = True
+) -> Iterator[CommandHost]:
     """Yield the service at `url`, or the scheduler that owns this ledger, or else the one that runs share.
 
     A `dry_run` plans with the folder's own models unless `url` is a service, and never starts its host.
+    Unless the batch `calls_model`, it does not matter which provider that scheduler has.
     Nothing is connected yet. The caller must `stop` the host, on the event loop on which it has used it.
 
     Raises:
@@ -29,7 +32,8 @@ def open_host(url: str, grace_s: float = GRACE_S, *, dry_run: bool = False) -> I
     if holder is None:
         yield OwnerOrJoinedHost(url, grace_s, Supplied(writes_file=True, plugins=plugin_handlers))
         return
-    refuse_other_provider(url, holder)
+    if calls_model:
+        refuse_other_provider(url, holder)
     with nullcontext() if is_service(url) else using_owner(url, holder):
         yield _client_host(url, holder, has_grace=grace_s != GRACE_S)
 

@@ -250,7 +250,9 @@ def test_a_command_that_a_step_starts_never_waits_for_its_parent(tmp_path, reque
         rows = {"id": "rows", "command": [*wsaios, *batch(left, ["row"])]}
         elsewhere = rows | {"id": "elsewhere", "on_failure": "continue", "max_attempts": 1}
         elsewhere["env"] = {"OPENAI_BASE_URL": right.environment["OPENAI_BASE_URL"]}
-        steps = left.run(*workflow(left, inner, rows, elsewhere), "--json").json["steps"]
-        assert [step["state"] for step in steps] == ["succeeded", "succeeded", "failed"]
+        plain = workflow(left, {"id": "nothing", "command": [sys.executable, "-c", ""]}, name="plain")
+        without_model = {"id": "without_model", "command": [*wsaios, *plain], "env": elsewhere["env"]}
+        steps = left.run(*workflow(left, inner, rows, elsewhere, without_model), "--json").json["steps"]
+        assert [step["state"] for step in steps] == ["succeeded", "succeeded", "failed", "succeeded"]
         assert "has another server or key" in steps[2]["failure"]["message"]
         assert (sorted(left.bought), right.bought) == (["row", *TEXTS], [])

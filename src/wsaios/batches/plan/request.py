@@ -153,6 +153,11 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
         return (self.callee, *self.then)
 
     @property
+    def calls_model(self) -> bool:
+        """Whether one of the stages is a model."""
+        return any(stage.startswith(MODEL) for stage in self.stages)
+
+    @property
     def cheap_handlers(self) -> tuple[str, ...]:
         """The cheap model's handler, if there is one."""
         return () if self.cheap_model is None else (MODEL + self.cheap_model,)

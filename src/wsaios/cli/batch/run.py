@@ -190,7 +190,7 @@ def _run(
             request = replace(request, out=str(Path(scratch, "sample.jsonl")))
         folder = Path.cwd()
         url = ledger_from(folder, ledger)
-        host = stack.enter_context(open_host(url, grace_s))
+        host = stack.enter_context(open_host(url, grace_s, calls_model=request.calls_model))
         stack.callback(lambda: runner.run(host.stop()))
         request, supplied = runner.run(host.planning(request))
         plan = prepare(request, folder, lambda size: progress.phase("check", size), progress.advance, note, supplied)

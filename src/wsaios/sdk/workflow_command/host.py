@@ -23,7 +23,7 @@ from wsaios.sdk.identifiers import Handle, number_of
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.owner_lookup import refuse_other_provider
-from wsaios.sdk.workflow_command.needs import workflow_needs
+from wsaios.sdk.workflow_command.needs import calls_model, workflow_needs
 from wsaios.sdk.workflow_command.scheduler import CommandScheduler
 
 _PAUSE_S: Final = 5.0
@@ -166,7 +166,8 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         if command.detach:
             return _Client(self._address(), of_parent=False)
         if holder is not None:
-            refuse_other_provider(self.url, holder)
+            if is_parent(holder) and calls_model(await asyncio.to_thread(command.plans)):
+                refuse_other_provider(self.url, holder)
             return _Client(self._address(), of_parent=is_parent(holder))
         scheduler = CommandScheduler(self._address(), command.origin, command.config)
         await scheduler.own()

@@ -46,6 +46,11 @@ def workflow_needs(plans: Iterable[WorkflowPlan], config: Config, origin: Path, 
     return Needs(salt, handlers, plugins_of(config), {} if is_plain else _setup_of(config, origin, salt))
 
 
+def calls_model(plans: Iterable[WorkflowPlan]) -> bool:
+    """Return whether a step of one of these plans calls a model."""
+    return any(name.startswith(MODEL) for plan in plans for step in plan.steps for name in handlers_of(step))
+
+
 class WorkflowHandlers:
     """Offers other commands the handlers that a workflow's scheduler has, or would add for its own steps.
 
