@@ -22,6 +22,8 @@ ROUNDS ?= 200
 SEEDS ?= 2000
 RUNS ?= 3
 ONLY ?=
+UNIT_TESTS = tests/unit/$(or $(ONLY),scheduler)
+UNIT_FOLDERS = $(filter-out __pycache__,$(notdir $(patsubst %/,%,$(wildcard tests/unit/*/))))
 
 export PYTHON
 
@@ -53,11 +55,18 @@ $(READY): $(DEMO_READY)
 	@tools/setup.sh $(VENV) dev
 	@touch $@ $(QUICK_READY)
 
+# Checked before anything is installed. With several processes, pytest says only "no tests ran".
+ifneq ($(filter quick,$(MAKECMDGOALS)),)
+ifeq ($(wildcard $(UNIT_TESTS)),)
+$(error $(UNIT_TESTS) does not exist. Set ONLY to one of: $(sort $(UNIT_FOLDERS)))
+endif
+endif
+
 quick: $(QUICK_READY) ## run ruff, the import contracts and the unit tests of one package; ONLY=scheduler
 	$(PY) -m ruff check $(CODE)
 	$(PY) -m ruff format --check $(CODE)
 	$(VENV)/bin/lint-imports --no-logo
-	$(PY) -m pytest -q tests/unit/$(or $(ONLY),scheduler) --numprocesses auto -m "not slow"
+	$(PY) -m pytest -q $(UNIT_TESTS) --numprocesses auto -m "not slow"
 
 setup: $(READY) ## create .venv with wsaios, every extra and the test tools
 # Without the model its tests are skipped, or fail if CI=true.
