@@ -9,10 +9,13 @@ from collections.abc import Callable, Coroutine, Mapping
 from contextvars import ContextVar
 from functools import wraps
 from itertools import filterfalse
-from typing import Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from wsaios.engines.invoke.blocking import is_on_event_loop
 from wsaios.engines.invoke.verdicts import GiveUp
+
+if TYPE_CHECKING:
+    from types import FunctionType
 
 F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 _Created = dict[Coroutine[Any, Any, Any], tuple[str, str]]
@@ -88,7 +91,8 @@ def watched(method: F) -> F:
         inspect.markcoroutinefunction(call)
     else:
         # In Python 3.11 `inspect` reads only this flag, which does not change how the function runs.
-        call.__code__ = call.__code__.replace(co_flags=call.__code__.co_flags | inspect.CO_COROUTINE)
+        function = cast("FunctionType", call)
+        function.__code__ = function.__code__.replace(co_flags=function.__code__.co_flags | inspect.CO_COROUTINE)
     return cast("F", call)
 
 

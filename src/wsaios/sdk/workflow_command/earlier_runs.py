@@ -71,7 +71,7 @@ class EarlierRuns:
         return Reusable(tuple(run_ids))
 
     async def _is_replaced(self, unfinished: RunView) -> bool:
-        """Return whether a later run with the same definition and input has ended, such as one of ``--fresh``."""
+        """Return whether a later run with the same definition and input has ended, such as a fresh one."""
         async for view in self._newest((), _MAX_REUSED):
             if view.id == unfinished.id:
                 break
