@@ -24,6 +24,7 @@ IN_COMMAND_LINES = {
     "sdk/copies/idle_warning.py": {"--app", "--copy"},
     "sdk/embedded/scheduler.py": {"--app"},
     "sdk/worker.py": {"--app"},
+    "ledger/ownership.py": {"--app", "--copy"},
     "ledger/sqlite/connection.py": {"--ledger"},
     "scheduler/runtime/clock_check.py": {"--ledger"},
     "registry/working_dir.py": {"--ledger"},

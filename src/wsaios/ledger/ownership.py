@@ -19,6 +19,8 @@ from wsaios.system import files, processes
 Kind = Literal["owner", "client"]
 LEASE_S: Final = 5.0
 """The default lease: how long the owner of a PostgreSQL ledger may be silent before another may take over."""
+COPY_OF: Final = "copy of "
+"""A copy's name as the ledger's owner is this, followed by its application."""
 _POLL_S: Final = 0.01
 _WRITING_S: Final = 0.2
 _SELF_OWNED_ADVICE: Final = (
@@ -57,6 +59,17 @@ class Holder(msgspec.Struct, frozen=True):
         if self.host != socket.gethostname():
             return False
         return self.boot_id != processes.boot_id() or processes.started(self.pid) not in {self.started, "running"}
+
+
+def _advice_about(owner: Holder) -> str:
+    """Return what a scheduler can do whose ledger another process owns."""
+    if not owner.who.startswith(COPY_OF):
+        return STANDBY_ADVICE
+    app = owner.who.removeprefix(COPY_OF)
+    return (
+        f"to share its work, run `wsaios work --app {app}` or `wsaios serve --app {app} --copy`; "
+        "to submit tasks, use a wsaios.Client; otherwise use another ledger (" + option("ledger") + ", WSAIOS_LEDGER)"
+    )
 
 
 def is_locked(path: Path) -> bool:
@@ -197,7 +210,7 @@ class OwnerLock:
                 raise LedgerOwned(self._ledger, "an unidentified process")
         elif holder.kind == "owner":
             mine = holder == current_holder(holder.kind, holder.who, holder.since_us)
-            raise LedgerOwned(self._ledger, holder.described(), _SELF_OWNED_ADVICE if mine else STANDBY_ADVICE)
+            raise LedgerOwned(self._ledger, holder.described(), _SELF_OWNED_ADVICE if mine else _advice_about(holder))
         elif waited_s >= wait_s:
             raise LedgerOwned(self._ledger, holder.described(), "it is doing a long write; try again when it is done")
 

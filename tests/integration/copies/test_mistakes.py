@@ -1,11 +1,12 @@
-"""What a newcomer is told who names the application wrongly, or starts its scheduler at import."""
+"""What a newcomer is told who names the application wrongly, or starts its scheduler in the wrong place."""
 
 import sys
 
 import pytest
 
+import wsaios
 from tests.integration.copies.helpers import APP
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, LedgerOwned
 from wsaios.sdk.copies.application import Application
 
 
@@ -36,3 +37,10 @@ def test_a_module_that_runs_its_scheduler_at_import_is_refused(sqlite_site):
     copy = sqlite_site.start("work", "--app", APP)
     assert copy.exit_status() == 2
     assert 'under `if __name__ == "__main__":`' in copy.output
+
+
+@pytest.mark.slow
+async def test_a_scheduler_beside_a_copy_is_told_how_to_take_part(sqlite_site):
+    sqlite_site.copy()
+    with pytest.raises(LedgerOwned, match=f"`wsaios serve --app {APP} --copy`; to submit tasks, use a wsaios.Client"):
+        await wsaios.Scheduler(sqlite_site.url).start()

@@ -10,8 +10,9 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.kernel.errors import InvalidInput, LedgerOwned
 from wsaios.kernel.message import option
 from wsaios.ledger.location import locate
+from wsaios.ledger.ownership import COPY_OF
 from wsaios.sdk.copies.application import Application, handlers_by_lane
-from wsaios.sdk.copies.idle_warning import COPY_OF, IdleWarning
+from wsaios.sdk.copies.idle_warning import IdleWarning
 from wsaios.sdk.copies.relay import Relay
 from wsaios.sdk.copies.worker_process import WorkerProcess
 from wsaios.sdk.copies.worker_setup import DRAINED, WorkerSetup

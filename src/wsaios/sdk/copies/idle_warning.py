@@ -8,12 +8,10 @@ from typing import Final
 from wsaios.bootstrap.ledgers import live_owner
 from wsaios.config.lanes import SECRET_VARIABLE
 from wsaios.kernel.errors import WsaiosError
-from wsaios.ledger.ownership import Holder
+from wsaios.ledger.ownership import COPY_OF, Holder
 from wsaios.sdk.copies.relay import Relay
 from wsaios.sdk.embedded.view import SchedulerView
 
-COPY_OF: Final = "copy of "
-"""A copy's name as the ledger's owner is this, followed by its application."""
 _CHECK_S: Final = 2.0
 _PATIENCE_S: Final = 3.0
 _COPY_PATIENCE_S: Final = 20.0
