@@ -17,6 +17,12 @@ from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 
 
+@pytest.fixture(autouse=True)
+def without_required_libraries(monkeypatch):
+    """Let these tests run without PyTorch, which only loading a model needs."""
+    monkeypatch.setattr("wsaios.inference.huggingface.backend._LIBRARIES", ())
+
+
 def backend_of(folder, architecture, api=None, **config):
     (folder / "config.json").write_text(json.dumps({"architectures": [architecture], **config}))
     return TransformersBackend("local", ModelConfig(backend="transformers", model=str(folder), api=api), folder)
