@@ -18,7 +18,7 @@ from tests.acceptance.docs.documents import (
     links,
     name,
 )
-from tests.acceptance.docs.following import difference, follow
+from tests.acceptance.docs.following import commands, difference, follow
 from tests.acceptance.docs.invoices import read_invoice
 from tests.acceptance.model_service import model_service
 from tests.servers.gpt_service import enforce_rules
@@ -29,6 +29,7 @@ WITH_RUNNABLE = [
     for document in documents()
     if document != CHINESE and any("runnable" in b.marks for b in blocks(document))
 ]
+COLUMN_CHARS = 80
 WRITTEN_BY_PEOPLE = [document for document in documents() if DOCS / "reference" not in document.parents]
 PYTHON = [block for document in WRITTEN_BY_PEOPLE for block in blocks(document) if block.language == "python"]
 
@@ -65,6 +66,18 @@ def test_links_lead_somewhere(document: Path) -> None:
         assert target.exists(), f"{name(document)} links to {link}"
         assert target.is_relative_to(ROOT), f"{name(document)} links out of the project: {link}"
         assert not anchor or anchor in anchors(target), f"{name(document)} links to {link}, a heading that is not there"
+
+
+def typed_lines(block: Block) -> list[str]:
+    if block.language == "console":
+        return [line for command, _ in commands(block.text) for line in f"$ {command}".splitlines()]
+    return block.text.splitlines() if block.language in {"sh", "powershell"} else []
+
+
+def test_commands_fit_the_column_of_the_site() -> None:
+    every_block = (block for document in documents() for block in blocks(document))
+    too_long = [(block.place, line) for block in every_block for line in typed_lines(block) if len(line) > COLUMN_CHARS]
+    assert too_long == []
 
 
 def test_every_document_can_be_reached_from_the_readme() -> None:

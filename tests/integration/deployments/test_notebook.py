@@ -9,7 +9,10 @@ from tests.acceptance.docs.documents import DOCS, blocks
 from tests.acceptance.model_service import model_service
 
 LIMIT_S = 120
-MAP, START, USE = (block.text for block in blocks(DOCS / "how-to" / "use-in-a-notebook.md"))
+CELLS = [block.text for block in blocks(DOCS / "how-to" / "map-a-dataframe.md")]
+(MAP,) = (cell for cell in CELLS if 'pd.read_csv("reviews.csv")\nout = ' in cell)
+(START,) = (cell for cell in CELLS if "await scheduler.start()" in cell)
+(USE,) = (cell for cell in CELLS if 'scheduler.submit("double"' in cell)
 
 
 class Notebook:

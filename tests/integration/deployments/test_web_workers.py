@@ -52,7 +52,8 @@ def wait_until_released(ledger, pid):
 
 @pytest.mark.slow
 def test_a_second_worker_serves_through_the_first_and_survives_its_death(tmp_path):
-    (tmp_path / "web.py").write_text(blocks(DOCS / "how-to" / "use-in-a-web-app.md")[0].text + WHO)
+    (program,) = (block.text for block in blocks(DOCS / "how-to" / "run-copies.md") if block.file == "web.py")
+    (tmp_path / "web.py").write_text(program + WHO)
     ledger = str(tmp_path / "work.db")
     with socket.create_server(("127.0.0.1", 0)) as listening:
         options = f"--workers 2 --fd {listening.fileno()} --timeout-keep-alive 600 --timeout-worker-healthcheck 600"
