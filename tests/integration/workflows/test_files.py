@@ -131,6 +131,14 @@ def test_only_an_unedited_file_of_the_same_input_is_replaced_without_overwrite(s
     assert (Path("out.backup.csv").read_text(), len(rows_in("out.csv"))) == ("my notes", 2)
 
 
+def test_a_run_that_is_named_by_its_id_has_its_columns_in_the_order_of_the_steps(service):
+    output = {"tickets": "${input.tickets}", "summary": "${steps.ask.result}", "label": "${steps.again.result}"}
+    define(ASK, ASK | {"id": "again"}, output=output)
+    run(*READ, "--out", "first.csv")
+    run(json.loads(workflow("list", "--json"))[0]["id"], "--out", "second.csv")
+    assert Path("second.csv").read_bytes() == Path("first.csv").read_bytes()
+
+
 def test_a_file_that_appears_during_the_run_is_backed_up(service):
     service.script = lambda _: Path("out.csv").write_text("my notes") and None
     run(*READ, "--out", "out.csv")

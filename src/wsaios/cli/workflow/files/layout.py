@@ -4,6 +4,9 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from wsaios.definitions.workflow.definition import Definition
+from wsaios.definitions.workflow.template import expressions_in, prepared
+from wsaios.kernel.expression import Expressions
 from wsaios.tables.output.layout import free_names
 
 _RESULT: Final = "result"
@@ -43,6 +46,22 @@ def in_order(output: object, names: Sequence[str], inputs: Collection[object]) -
         return output
     first = [name for name in names if name in output] or [name for name in output if output[name] in inputs]
     return {name: output[name] for name in (*first, *output)}
+
+
+def keys_by_step(definition: Definition, language: Expressions) -> list[str]:
+    """Return the keys of a definition's output in the order of the steps that they read, after those that read none."""
+    if not isinstance(output := definition.output, dict):
+        return []
+    positions: dict[tuple[str, ...], int] = {
+        ("steps", step.id): position for position, step in enumerate(definition.steps)
+    }
+
+    def last_step(key: str) -> int:
+        expressions = expressions_in(prepared(output[key], language.compile))
+        paths = (reference.path[:2] for expression in expressions for reference in expression.references)
+        return max((positions[path] for path in paths if path in positions), default=-1)
+
+    return sorted(output, key=last_step)
 
 
 def _side_by_side(lists: Mapping[str, Sequence[Any]], length: int) -> OutputTable:

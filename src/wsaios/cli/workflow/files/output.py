@@ -13,19 +13,22 @@ import msgspec
 from wsaios.batches.results.files import free_name, refuse_held, temp_path, why_held, writable_path
 from wsaios.batches.run.backups import back_up, backup_note
 from wsaios.batches.run.written_files import Written, WrittenFiles
+from wsaios.bootstrap.wiring import CEL_PIECE_STEPS, CEL_STEPS
 from wsaios.cli.terminal.output import printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.fields import date_fields
-from wsaios.cli.workflow.files.layout import in_order, table_of
+from wsaios.cli.workflow.files.layout import in_order, keys_by_step, table_of
+from wsaios.definitions.workflow.definition import Definition
 from wsaios.definitions.workflow.plan import plan_of
 from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
 from wsaios.kernel.message import option
 from wsaios.kernel.record import Record
 from wsaios.kernel.views import RunView, amount
-from wsaios.ledger.location import files_of, is_in_memory, is_service, locate
+from wsaios.ledger.location import files_of, is_service, locate
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.scheduler.api.requests import WRITTEN_FILES, GetRecords, WrittenFilesOf
+from wsaios.scheduler.expressions.cel import Cel
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.system import files, shell
 from wsaios.tables.output.formats import check_extension, writer_for
@@ -116,7 +119,7 @@ class OutputFile:
             print_stderr(f"{held}, so the output goes to {path}")
         temporary = temp_path(path)
         try:
-            rows, others = await asyncio.to_thread(self._fill, temporary, run, output, await self._date_fields(run))
+            rows, others = await asyncio.to_thread(self._fill, temporary, run, output, await self._definition(run))
             async with self._records(path) as records:
                 if path.exists():
                     self._back_up(path, temporary, await _writer(records, path))
@@ -144,24 +147,22 @@ class OutputFile:
         elif self._is_of_other_work(written) and not self._overwrite and (copy := back_up(path, temporary)):
             print_stderr(f"{written.batch or 'a batch'} has written {path} meanwhile, so a copy is kept as {copy}")
 
-    async def _date_fields(self, run: RunView) -> set[str]:
-        """Return the run's fields that are dates in this file. A ledger in memory no longer has the definition."""
-        if self.path.suffix.lower() != ".xlsx" or is_in_memory(self._ledger):
-            return set()
+    async def _definition(self, run: RunView) -> Definition:
         async with AsyncClient(self._ledger) as client:
-            return date_fields(plan_of(await client.run_definition(run.version)).definition)
+            return plan_of(await client.run_definition(run.version)).definition
 
     def _fill(
-        self, temporary: Path, run: RunView, output: object, date_keys: set[str]
+        self, temporary: Path, run: RunView, output: object, definition: Definition
     ) -> tuple[int | None, dict[str, Any]]:
         """Write the temporary file. Return its number of rows, if it is a table, and the values that it lacks."""
         inputs = [value for value in run.input.values() if isinstance(value, list) and value]
-        output = in_order(output, self._names, inputs)
+        output = in_order(output, self._names or keys_by_step(definition, Cel(CEL_STEPS, CEL_PIECE_STEPS)), inputs)
         if self._is_json:
             temporary.write_bytes(msgspec.json.format(msgspec.json.encode(output)) + b"\n")
             files.sync(temporary)
             return None, {}
         columns, rows, others, keys = table_of(output, set(map(len, inputs)))
+        date_keys = date_fields(definition) if self.path.suffix.lower() == ".xlsx" else set()
         dates = [column for column, key in keys.items() if key in date_keys]
         table = Table(columns, io.BytesIO(msgspec.json.Encoder().encode_lines(rows)), threading.Event(), dates=dates)
         write_table = writer_for(self.path, len(rows), len(columns)) or write_jsonl
@@ -172,12 +173,11 @@ class OutputFile:
 
     @asynccontextmanager
     async def _records(self, path: Path) -> AsyncIterator[WrittenFiles]:
-        client = None if is_in_memory(self._ledger) else AsyncClient(self._ledger)
+        client = AsyncClient(self._ledger)
         try:
             yield WrittenFiles(_ClientRecords(client), path, self._source or path)
         finally:
-            if client is not None:
-                await client.aclose()
+            await client.aclose()
 
     def _refuse(self, reason: str) -> NoReturn:
         another = "name another " + _OUT + f", such as {free_name(self.path).name}"
@@ -185,14 +185,12 @@ class OutputFile:
 
 
 class _ClientRecords:
-    """The ledger's records of output files. Without a client, as for a ledger in memory, there are none."""
+    """The ledger's records of output files."""
 
-    def __init__(self, client: AsyncClient | None) -> None:
+    def __init__(self, client: AsyncClient) -> None:
         self._client = client
 
     async def written_files(self, keys: list[str]) -> list[Record]:
-        if self._client is None:
-            return []
         if is_service(self._client.url):
             return await self._client.asked(WrittenFilesOf(keys))
         try:
@@ -203,8 +201,7 @@ class _ClientRecords:
             raise
 
     async def record_written(self, values: dict[str, bytes]) -> None:
-        if self._client is not None:
-            await self._client.asked(WrittenFilesOf([], values))
+        await self._client.asked(WrittenFilesOf([], values))
 
 
 async def _writer(records: WrittenFiles, path: Path) -> Written | None:
