@@ -57,7 +57,9 @@ def wait_us(seconds: float) -> int:
     if seconds < 0:
         return 0
     # Every comparison with NaN is false, so NaN gives the longest wait.
-    return int((min(seconds, LONGEST_WAIT_S)) * 1e6)
+    if seconds <= LONGEST_WAIT_S:
+        return int(seconds * 1e6)
+    return int(LONGEST_WAIT_S * 1e6)
 
 
 def exhausted(options: Effective, attempts: int) -> bool:

@@ -106,6 +106,10 @@ def test_a_time_to_wait_always_fits_into_a_ledger(seconds: float) -> None:
         assert wait_us(seconds) == int(seconds * 1e6)
 
 
+def test_a_time_that_is_not_a_number_gives_the_longest_wait() -> None:
+    assert wait_us(float("nan")) == wait_us(LONGEST_WAIT_S)
+
+
 @given(st.integers(1, 1 << 62), st.floats(0, 1, exclude_max=True))
 def test_a_refusal_without_a_time_waits_longer_each_time_up_to_a_minute(fence: int, says: float) -> None:
     wait_s = refused_wait_s(0, fence, Always(says))
