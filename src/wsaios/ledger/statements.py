@@ -49,7 +49,7 @@ def migrations(database: str) -> list[str]:
     scripts = sorted((entry for entry in folder.iterdir() if entry.name.endswith(".sql")), key=lambda entry: entry.name)
     for number, entry in enumerate(scripts, 1):
         if not entry.name.startswith(f"{number:04}_"):
-            raise ValueError(f"expected migration number {number:04}, scripts {entry.name}")
+            raise ValueError(f"expected migration number {number:04}, found {entry.name}")
     return [entry.read_text("utf-8") for entry in scripts]
 
 
