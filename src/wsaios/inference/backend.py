@@ -55,7 +55,7 @@ class Backend(ABC):
         needs_caller: Whether every request reads `current_caller`, and not only those to the Responses API.
         chat_model, max_labels: As in `ModelSpec`.
         user_code: Whether the answers depend on code of the user's, of which `revision` covers only the file.
-        found: Whether the model has been looked up, so that `api` needs no network.
+        is_looked_up: Whether the model has been looked up, so that `api` needs no network.
         endpoints: The model's servers, with its defaults applied.
         names: The names by which its servers or the Hub know the model.
         running: The default number of concurrent calls; None for one per instance.
@@ -72,7 +72,7 @@ class Backend(ABC):
     chat_model = ""
     max_labels = 0
     user_code = False
-    found = True
+    is_looked_up = True
     endpoints: Sequence[EndpointConfig] = ()
     names: Sequence[str] = ()
     running: int | None = None
@@ -101,7 +101,7 @@ class Backend(ABC):
         return None
 
     def find(self) -> None:
-        """Look the model up, unless it is `found`. This may wait for the network."""
+        """Look the model up, unless it `is_looked_up`. This may wait for the network."""
         return
 
     def accounts(self) -> list[object]:

@@ -324,7 +324,7 @@ class Registry:
 
 def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
     if isinstance(model := handler.function, ServedModel):
-        if not model.backend.found:
+        if not model.backend.is_looked_up:
             # Looking the model up may wait for the network, or fail. That must not happen as a scheduler starts.
             return None
         schema = model.config.schema if isinstance(model.config.schema, dict) else None

@@ -61,11 +61,7 @@ class TraceTimes:
         if self._style in {"day-first", "month-first"}:
             return self._style == "day-first"
         dates = (date_parts(text) for text in self._cells())
-        days = {
-            (int(date_parts["first"]), int(date_parts["second"]), date_parts["year"])
-            for date_parts in dates
-            if "first" in date_parts
-        }
+        days = {(int(parts["first"]), int(parts["second"]), parts["year"]) for parts in dates if "first" in parts}
         day_first, month_first = (any(day[:2][index] > _MONTHS for day in days) for index in (0, 1))
         # Within a single day, both readings give the same intervals.
         if day_first == month_first and len(days) > 1:

@@ -179,7 +179,8 @@ def _read(
             raise InputError(
                 source, "", f"no sheet {name!r:.80}; give " + option("sheet") + f" one of {listed(sheets)}"
             )
-        findings.sheet, findings.sheets = name, list(sheets)
+        findings.sheet = name
+        findings.sheets = list(sheets)
         return name, list(_lines(sheets[name], source, first, max_bytes))
 
 

@@ -120,7 +120,8 @@ class AnswersFile:
                 unmatched.append(given)
             elif answers.setdefault(number, cells) is not cells:
                 repeated[number] = given
-                contradicted |= set() if answers[number] == cells else {number}
+                if answers[number] != cells:
+                    contradicted.add(number)
         if not answers:
             reason = f"none of its ids, {such_as(unmatched)}, is that of one of {ids.rows_name}, {such_as(ids.numbers)}"
             raise InputError(self.name, "", reason)

@@ -52,14 +52,18 @@ class TrialResults:
             example = Example(number, _shortened(self._inputs[number]), _shortened(self._answer_text(result)))
             self.examples.append(example)
         grade = self._score.add(self._trial.cells(number, columns), result, failed=failed, model=model)
-        for column, score in self._score.scores.items() if grade.wrong_fields else ():
+        if grade.wrong_fields:
+            self._warn_of_missing_fields(number, result)
+        return grade
+
+    def _warn_of_missing_fields(self, number: int, result: object) -> None:
+        for column, score in self._score.scores.items():
             if score.without_field and column not in self._warned:
                 self._warned.add(column)
                 problem = f"a result has no field {score.grader.field!r}, first in row {number}, and so counts as wrong"
                 self._warn(
                     f"{problem}; it has {listed(answer_in(result))}; give the field the name of the expected column"
                 )
-        return grade
 
     def mistake(
         self, number: int, result: object, columns: Mapping[str, object], wrong_fields: Sequence[str]
@@ -75,7 +79,8 @@ class TrialResults:
 
     def _answer_text(self, result: object) -> str:
         answer = answer_in(result)
-        for grader in self._graders.values() if len(self._graders) == 1 else ():
+        if len(self._graders) == 1:
+            (grader,) = self._graders.values()
             answer = grader.shown(answer)
         return as_text(answer)
 

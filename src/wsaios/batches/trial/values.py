@@ -26,6 +26,7 @@ _SERIAL_DAY: Final = re.compile(r"\d{5}(?:\.0+)?")
 """A date in a spreadsheet's cell that has lost its format: the number of days since `_SERIAL_START`."""
 _SERIAL_START: Final = date(1899, 12, 30)
 _MONTHS: Final = 12
+_SHORT_YEAR_DIGITS: Final = 2
 _MAX_LITERAL_CHARS: Final = 100_000
 
 
@@ -104,7 +105,8 @@ def dates_of(cell: object, *, day_first: bool | None) -> set[date]:
         return {_SERIAL_START + timedelta(int(float(text)))}
     orders = (True, False) if day_first is None else (day_first,)
     dates = {day for order in orders if (day := _date_in(text, day_first=order)) is not None}
-    if len(date_parts(text).get("year", "")) == len("26"):
+    if len(date_parts(text).get("year", "")) == _SHORT_YEAR_DIGITS:
+        # The year may also be one of the century before.
         with suppress(ValueError):  # 1900 had no 29 February
             dates |= {day.replace(year=day.year - 100) for day in dates}
     return dates

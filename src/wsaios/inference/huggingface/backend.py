@@ -32,7 +32,7 @@ class TransformersBackend(Backend):
     def __init__(self, name: str, config: ModelConfig, folder: Path) -> None:
         self.model = config.model or name
         self.names = [self.model]
-        self.found = False
+        self.is_looked_up = False
         self._name = name
         self._config = config
         self._folder = folder / Path(self.model).expanduser()
@@ -45,7 +45,7 @@ class TransformersBackend(Backend):
             MissingExtra, ModelUnavailable: the libraries or the model are missing, or its kind is not supported.
         """
         kind = self._kind
-        self.found = True
+        self.is_looked_up = True
         return self._config.api or ("embeddings" if kind == "embedder" else "chat")
 
     def find(self) -> None:
@@ -58,7 +58,7 @@ class TransformersBackend(Backend):
 
     def local_identity(self, folder: Path) -> list[object]:
         """Return the model's name and, unless that would need the network, the version of its weights."""
-        known = self.found or (folder / Path(self.model).expanduser()).is_dir()
+        known = self.is_looked_up or (folder / Path(self.model).expanduser()).is_dir()
         return [self.model, self._version() if known else None]
 
     async def pull(self) -> Path:

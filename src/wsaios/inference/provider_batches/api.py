@@ -48,7 +48,7 @@ class Status(msgspec.Struct, frozen=True):
 class Search(NamedTuple):
     """The outcome of looking for a job's batch. If it is `undecided`, a batch that may be the one is still running."""
 
-    found: Status | None = None
+    status: Status | None = None
     undecided: bool = False
 
 

@@ -168,10 +168,10 @@ class RunningJob:
             is_late = time.monotonic() >= certain_s
             search = await api.find(self.job, {job.id for job in self._host.jobs()})
             self._failures.count = 0
-            if search.found is not None:
+            if search.status is not None:
                 self._error = None
-                await self._save(search.found)
-                return search.found
+                await self._save(search.status)
+                return search.status
             if not search.undecided and not same_account:
                 raise OtherAccount("a provider's batch may have been created with another key or on another server")
             if not search.undecided and is_late:

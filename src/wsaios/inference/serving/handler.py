@@ -147,7 +147,7 @@ class ServedModel:
 
     async def _results(self, rows: list[object], context: Context, asked: "ServedModel") -> list[Any]:
         """Answer rows for the model that was `asked`, whose settings also decide what stays in memory."""
-        if not self.backend.found:
+        if not self.backend.is_looked_up:
             try:
                 await asyncio.to_thread(self.backend.find)
             except OperatorError as error:

@@ -131,8 +131,10 @@ class ResultLayout(msgspec.Struct, frozen=True):
         dates = [column for column, declared in types.items() if declared.kind == "date" and declared.from_fields]
         for column, part in (nested | of_items).items():
             types.pop(column, None)
-            types |= {} if part.type == ANY else {column: storable_type(part.type)}
-            dates += [column] if part.type.kind == "date" else []
+            if part.type != ANY:
+                types[column] = storable_type(part.type)
+            if part.type.kind == "date":
+                dates.append(column)
         return Table(
             columns,
             lines,
