@@ -32,6 +32,7 @@ not_in_nav: |
   /README.zh-CN.md
   /docs/README.md
   /docs/adr/0*.md
+  /benchmarks/*.md
 
 validation:
   omitted_files: warn
