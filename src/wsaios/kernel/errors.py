@@ -529,6 +529,8 @@ class NotRunning(WsaiosError):
 
     def __init__(self, what: str = "the scheduler", reason: str = "", *, stopped: bool = False) -> None:
         hint = "is not running; call start() first, or use `async with scheduler:`"
+        if what == "the scheduler":
+            hint += "; if another process runs the tasks, such as `wsaios work`, use a wsaios.Client or AsyncClient"
         if stopped:
             hint = "was stopped; accepted work is kept, and a new Scheduler on the same ledger will continue it"
         if reason:

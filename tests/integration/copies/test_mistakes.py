@@ -44,3 +44,10 @@ async def test_a_scheduler_beside_a_copy_is_told_how_to_take_part(sqlite_site):
     sqlite_site.copy()
     with pytest.raises(LedgerOwned, match=f"`wsaios serve --app {APP} --copy`; to submit tasks, use a wsaios.Client"):
         await wsaios.Scheduler(sqlite_site.url).start()
+
+
+async def test_a_web_process_that_submits_through_the_scheduler_is_told_to_use_a_client(tmp_path):
+    scheduler = wsaios.Scheduler(str(tmp_path / "work.db"))
+    scheduler.add_handler("render", lambda: None)
+    with pytest.raises(wsaios.errors.NotRunning, match=r"use a wsaios\.Client or AsyncClient"):
+        await scheduler.submit("render")
