@@ -25,7 +25,7 @@ def _is_hidden(element: Any) -> bool:
         display, _ = (important or declarations)[-1]
         return bool(display.lower() == "none")
     # A browser's search finds and opens what is hidden "until-found", such as a collapsed section.
-    return element.has_attr("hidden") and element["hidden"].lower() != "until-found"
+    return bool(element.has_attr("hidden") and element["hidden"].lower() != "until-found")
 
 
 def _is_removable(element: Any) -> bool:
