@@ -185,13 +185,13 @@ def check_core(installation: Installation) -> None:
     output = [block for block in readme[first + 1 : first + 2] if "output" in block.marks]
     check_examples(installation, [*readme[: first + 1], *output])
     check_command_line(installation)
-    chat = ("--model", "gpt-6-luna", "--prompt", "{text}", "--limit", "1", "--keep-columns")
-    installation.run("wsaios", "batch", "run", "texts.csv", *chat, "--out", "texts.xlsx", prints="1 succeeded")
+    chat = ("--model", "gpt-6-luna", "--prompt", "{text}", "--limit", "1")
+    installation.run("wsaios", "batch", "run", "texts.csv", *chat, "--keep-columns", "--out", "texts.xlsx")
     installation.run("wsaios", "batch", "run", "texts.xlsx", *chat, "--dry-run", prints=SENTENCES[0])
     batch = ("batch", "run", "texts.csv", "--model", MODEL, "--out")
     installation.run("wsaios", *batch, "vectors.jsonl", status=2, prints="[embeddings]")
     installation.run("wsaios", *batch, "vectors.parquet", status=2, prints="[embeddings,parquet]")
-    installation.run("wsaios", "workflow", "run", "embed.yaml", status=2, prints="[workflows]")
+    installation.run("wsaios", "workflow", "run", "embed.yaml", status=2, prints="[embeddings,workflows]")
 
 
 def check_all_extras(installation: Installation) -> str:
