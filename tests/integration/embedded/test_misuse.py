@@ -19,7 +19,9 @@ SURROGATE = b"caf\xe9.txt".decode(errors="surrogateescape")
 
 
 @pytest.mark.parametrize("raised", [ValueError(SURROGATE), GiveUp(SURROGATE), RuntimeError("nul \0 in it")])
-async def test_text_that_utf8_cannot_carry_ends_only_its_own_task(scheduler: Scheduler, raised: Exception) -> None:
+async def test_text_that_utf8_cannot_carry_ends_only_its_own_task(
+    scheduler: Scheduler, raised: Exception, caplog
+) -> None:
     calls: list[int] = []
 
     @scheduler.handler("odd", max_attempts=1)
@@ -40,6 +42,7 @@ async def test_text_that_utf8_cannot_carry_ends_only_its_own_task(scheduler: Sch
         with pytest.raises(errors.InvalidInput, match="name"):
             await scheduler.submit_many("one", [], name=object())  # type: ignore[arg-type]  # the same
     assert calls == [1]
+    assert b"of odd failed" in caplog.text.encode()
 
 
 def test_a_decorator_without_its_brackets_says_so(scheduler: Scheduler) -> None:

@@ -111,12 +111,13 @@ class FailureLog:
         if self._count(_Group(level, handler, failure.kind), task) > MAX_RECORDS:
             return
         template = f"task %s of %s {_OUTCOMES[level]}: %s"
-        values = (encode(task), handler, without_secrets(str(failure)))
+        values = (encode(task), handler, _encodable(without_secrets(str(failure))))
         fields = {"task": encode(task), "handler": handler, "tenant": tenant}
         with suppress(Exception):  # logging handlers and the exception's own methods are user code
             record = logger.makeRecord(logger.name, level, __file__, 0, template, values, None, extra=fields)
             if level == logging.ERROR:
-                shown, record.exc_text = _from_stored(failure) if error is None else _from_raised(error, failure)
+                shown, text = _from_stored(failure) if error is None else _from_raised(error, failure)
+                record.exc_text = _encodable(text)
                 record.exc_info = (type(shown), shown, shown.__traceback__)
             logger.handle(record)
 
@@ -134,6 +135,11 @@ class FailureLog:
                 with suppress(RuntimeError):  # without a thread, the next failure or the shutdown ends the period
                     self._timer.start()
             return repeats.count
+
+
+def _encodable(text: str) -> str:
+    """Escape lone surrogates, as in an undecodable file name. A log file in UTF-8 would drop the whole record."""
+    return text.encode(errors="backslashreplace").decode()
 
 
 def _from_raised(error: Exception, failure: Failure) -> tuple[Exception, str]:
