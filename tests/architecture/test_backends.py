@@ -36,6 +36,7 @@ def test_no_code_asks_for_the_class_of_a_backend_or_of_its_instances():
     asking = [
         f"{path.relative_to(SOURCE)}:{node.lineno}"
         for path, tree in TREES.items()
+        if path.parent.name != "django"  # its `Backend` is one for Django's tasks
         for node in ast.walk(tree)
         if classes_asked_for(node) & backends
     ]

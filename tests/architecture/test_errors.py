@@ -6,7 +6,7 @@ import copy
 import importlib
 import inspect
 import pickle
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, get_origin, get_type_hints
 
 import pytest
@@ -22,6 +22,7 @@ SAMPLES: dict[object, object] = {
     bytes: b"\x00\xff",
     list: ["b", "a"],
     tuple: ("b", "a"),
+    Sequence: ("b", "a"),
     dict: {"a": 1},
 }
 

@@ -104,7 +104,7 @@ async def test_a_request_that_a_released_scheduler_lacks_is_a_clear_error(ledger
         with closing(writer):
             await receive(reader)
             writer.write(frame([WELCOME, 3, "0.1.0"]))
-            _, _, (tag, _) = await receive(reader)
+            _, _, (tag, *_) = await receive(reader)
             writer.write(frame([CLOSING, f"invalid message: Invalid value {tag!r} - at `$[2][0]`"]))
 
     async with Scheduler(f"sqlite:///{ledger}"):
