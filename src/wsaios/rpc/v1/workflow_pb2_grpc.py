@@ -5,7 +5,7 @@ import warnings
 
 from wsaios.rpc.v1 import workflow_pb2 as wsaios_dot_rpc_dot_v1_dot_workflow__pb2
 
-GRPC_GENERATED_VERSION = '1.86.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
