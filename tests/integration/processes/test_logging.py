@@ -23,6 +23,8 @@ def work():
 
 async def main():
     {main}
+    # The record of the failure quotes what is kept with the task.
+    logging.getLogger("wsaios.tasks").disabled = True
     scheduler = Scheduler("sqlite:///:memory:", lanes={{"process": 1}})
     scheduler.add_handler("work", work, lane="process", max_attempts=1)
     async with scheduler:
