@@ -1,4 +1,4 @@
-"""Tell a worker which of its handlers get no tasks, and which of its application's triggers nobody fires."""
+"""Tell a worker which of its handlers get no tasks, and which of its application's triggers are not fired."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -83,4 +83,4 @@ class WorkerAdvisor:
             "triggers": ", ".join(idle),
             "reason": f"the scheduler that owns the ledger does not have them; {fix}",
         }
-        return [Advice("nobody fires some triggers of this application", fields)]
+        return [Advice("some triggers of this application will not fire", fields)]

@@ -3,14 +3,18 @@
 import os
 import re
 import tomllib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final, Literal
 
-from wsaios.kernel.errors import InputError, MissingExtra
+from wsaios.kernel.errors import InputError, InvalidInput, MissingExtra, WsaiosError
+
+if TYPE_CHECKING:
+    from wsaios.config.file import Config
+    from wsaios.config.models import ModelConfig
 
 # The modules whose absence shows that an extra is not installed.
 _MODULES: Final = {
@@ -23,11 +27,14 @@ _MODULES: Final = {
     "metrics": ("prometheus_client",),
     "mqtt": ("paho",),
     "parquet": ("pyarrow",),
+    "plugins": ("yaml", "packaging"),
     "postgres": ("asyncpg",),
+    "prices": ("genai_prices",),
     "ray": ("ray",),
     "reload": ("watchfiles",),
     "schema": ("jsonschema_rs",),
     "server": ("fastapi", "fastapi_offline", "uvicorn"),
+    "traces": ("opentelemetry", "opentelemetry.sdk", "opentelemetry.exporter"),
     "transformers": ("torch", "transformers", "sentence_transformers"),
     "workflows": ("cel", "jsonschema_rs", "yaml", "watchfiles"),
 }
@@ -40,50 +47,120 @@ class Needs:
     """What a command was asked to use. None stands for an option that was not given.
 
     Attributes:
+        role: decides which tables of the configuration the command uses. A ``scheduler`` offers all declared models.
         flags: for some extras, whether the command's flags need them.
         inputs: the files, folders, patterns and addresses that it reads.
         definition: the file of the workflow that it runs.
-        config: the configuration file, if the command starts its lanes.
+        priced: the models whose price is on the command line.
     """
 
+    role: Literal["batch", "workflow", "scheduler", "worker"] = "batch"
     ledger: str | None
     flags: Mapping[str, object]
+    config: str | None = None
     inputs: Sequence[str | None] = ()
     out: str | None = None
     models: Sequence[str | None] = ()
     cheap_model: str | None = None
     definition: str | None = None
-    config: str | None = None
+    base_url: str | None = None
+    max_cost: float | None = None
+    priced: Sequence[str | None] = ()
 
     def extras(self) -> Iterator[str]:
         """Yield the extras, some of them repeatedly. This lists the folders among the inputs."""
         from wsaios.bootstrap.ledgers import ledger_url
+        from wsaios.config.file import FILE_NAME
         from wsaios.inference.weights import MINILM
+        from wsaios.ledger.location import is_service
         from wsaios.ledger.postgres.driver.address import is_postgres
 
         yield from (extra for extra, is_needed in self.flags.items() if is_needed)
-        if is_postgres(ledger_url(self.ledger)):
+        url = ledger_url(self.ledger)
+        if self.role != "worker" and is_postgres(url):
             yield "postgres"
         for name in filter(None, self.inputs):
             yield from _extras_of_input(name)
         if self.out is not None and self.out.lower().endswith(".parquet"):
             yield "parquet"
-        yield from _extras_of_models([*self.models, self.cheap_model, *_MODEL_OF_STEP.findall(_text(self.definition))])
+        if self.role != "worker" and is_service(url):
+            return
+        yield from self._extras_of_models()
         if self.cheap_model == MINILM:
             yield "classifier"
-        yield from _extras_of_config(_text(self.config), serves="server" in self.flags)
+        if self.role != "batch":
+            yield from self._extras_of_tables(_text(self.config or FILE_NAME))
+
+    def _extras_of_models(self) -> Iterator[str]:
+        from wsaios.config.models import LOCAL_FORM, ON_SERVER, OPENAI, TRANSFORMERS, ModelConfig, backend_in
+        from wsaios.inference.weights import MINILM, MINILM_EXTRA
+
+        config = _valid_config(self.config)
+        for name in self._model_names(config):
+            model = config.models.get(name) or ModelConfig(backend=backend_in(name) or OPENAI, base_url=self.base_url)
+            if name == MINILM:
+                yield MINILM_EXTRA
+            elif name.startswith(LOCAL_FORM) or model.backend == TRANSFORMERS:
+                yield TRANSFORMERS
+            elif self.max_cost is not None and name not in self.priced and model.backend in ON_SERVER:
+                yield from _extras_of_price(name, model, config)
+
+    def _model_names(self, config: "Config") -> set[str]:
+        """Return the models that this process would load or call."""
+        from wsaios.config.lanes import remote_lanes
+
+        names = {*filter(None, [*self.models, self.cheap_model]), *_MODEL_OF_STEP.findall(_text(self.definition))}
+        if self.role == "scheduler":
+            names |= set(config.models)
+        if self.role == "worker":
+            return names
+        on_workers = {handler for lane in remote_lanes(config.lanes).values() for handler in lane.handlers}
+        return {name for name in names if f"model/{name}" not in on_workers}
+
+    def _extras_of_tables(self, text: str) -> Iterator[str]:
+        # A malformed file gets its own error once the extras are installed.
+        with suppress(tomllib.TOMLDecodeError, AttributeError):
+            tables = tomllib.loads(text)
+            if tables.get("traces", {}).get("endpoint"):
+                yield "traces"
+            if "plugins" in tables:
+                yield "plugins"
+            if self.role == "worker":
+                return
+            engines = [lane.get("engine") for lane in tables.get("lanes", {}).values()]
+            yield from (extra for extra in ("celery", "ray") if extra in engines)
+            if "celery" in tables:
+                yield "celery"
+            if "server" in self.flags and "mqtt" in tables:
+                yield "mqtt"
 
 
 @contextmanager
 def naming_missing_extras(needs: Needs) -> Iterator[None]:
-    """Add the other extras that are needed and missing to a `MissingExtra` that the block raises."""
+    """Add the other extras that are needed and missing to an error of the block that asks for one extra."""
     try:
         yield
     except MissingExtra as error:
-        missing = {extra for extra in needs.extras() if not all(map(find_spec, _MODULES[extra]))}
-        if others := sorted(missing - {error.extra}):
-            raise MissingExtra(error.what, error.extra, error.then, others=others) from error
+        if others := _missing(needs) - {error.extra}:
+            raise _with_others(error, others) from error
         raise
+    except InvalidInput as error:
+        missing = _missing(needs) if error.code == "no_price" else set()
+        if "prices" in missing and (others := missing - {"prices"}):
+            what = "genai-prices, which --max-cost needs unless you give each model's price,"
+            raise _with_others(MissingExtra(what, "prices"), others) from error
+        raise
+
+
+def _missing(needs: Needs) -> set[str]:
+    return {extra for extra in needs.extras() if not all(map(find_spec, _MODULES[extra]))}
+
+
+def _with_others(error: MissingExtra, others: set[str]) -> MissingExtra:
+    from wsaios.inference.weights import MINILM_EXTRA, MINILM_WEIGHTS
+
+    then = MINILM_WEIGHTS if MINILM_EXTRA in others else error.then
+    return MissingExtra(error.what, error.extra, then, others=sorted(others))
 
 
 def _extras_of_input(name: str) -> Iterator[str]:
@@ -104,27 +181,25 @@ def _extras_of_input(name: str) -> Iterator[str]:
         yield "documents"
 
 
-def _extras_of_models(models: Iterable[str | None]) -> Iterator[str]:
-    from wsaios.config.models import LOCAL_FORM, TRANSFORMERS
-    from wsaios.inference.weights import MINILM, MINILM_EXTRA
+def _extras_of_price(name: str, model: "ModelConfig", config: "Config") -> Iterator[str]:
+    """Yield ``prices`` if the model has no price of the user's, and may have a published one."""
+    from wsaios.inference.openai.server import endpoints_of
+    from wsaios.inference.published_prices import is_public
+    from wsaios.inference.serving.pricing import own_price
 
-    for model in filter(None, models):
-        if model == MINILM:
-            yield MINILM_EXTRA
-        elif model.startswith(LOCAL_FORM):
-            yield TRANSFORMERS
+    is_hosted = any(is_public(endpoint.base_url) for endpoint in endpoints_of(name, model))
+    if is_hosted and own_price(name, model, config) is None:
+        yield "prices"
 
 
-def _extras_of_config(text: str, *, serves: bool) -> Iterator[str]:
-    # A malformed file gets its own error once the extras are installed.
-    with suppress(tomllib.TOMLDecodeError, AttributeError):
-        tables = tomllib.loads(text)
-        engines = [lane.get("engine") for lane in tables.get("lanes", {}).values()]
-        yield from (extra for extra in ("celery", "ray") if extra in engines)
-        if "celery" in tables:
-            yield "celery"
-        if serves and "mqtt" in tables:
-            yield "mqtt"
+def _valid_config(name: str | None) -> "Config":
+    """Return the configuration, or an empty one if it cannot be read."""
+    from wsaios.config.file import Config, read_config
+
+    try:
+        return read_config(name, Path.cwd())
+    except WsaiosError:
+        return Config(Path.cwd())
 
 
 def _text(name: str | None) -> str:

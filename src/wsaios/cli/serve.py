@@ -103,7 +103,7 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
     printed. Only registered handlers, models and published workflows can be named. Changes of the configuration file
     apply while it runs, and at once on SIGHUP.
     """
-    needs = Needs(ledger=ledger, flags={"server": True, "grpc": grpc_port is not None}, config=config or "wsaios.toml")
+    needs = Needs(role="scheduler", ledger=ledger, flags={"server": True, "grpc": grpc_port is not None}, config=config)
     with reporting_errors(), naming_missing_extras(needs):
         from wsaios.cli.workflow.follow import run_loop
         from wsaios.ledger.location import locate

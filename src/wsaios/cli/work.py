@@ -92,7 +92,7 @@ def work(
     from wsaios.cli.workflow.follow import run_loop
 
     flags = {"reload": reload, "workflows": watch or rules, "metrics": metrics_port is not None}
-    needs = Needs(ledger=ledger, flags=flags, config=config or "wsaios.toml")
+    needs = Needs(role="scheduler", ledger=ledger, flags=flags, config=config)
     with reporting_errors(), naming_missing_extras(needs):
         if watch is not None and not Path(watch).is_dir():
             raise InputError(watch, "", "there is no such folder")

@@ -8,6 +8,7 @@ import typer
 
 from wsaios.cli.connect import open_client
 from wsaios.cli.errors import reporting_errors
+from wsaios.cli.needed_extras import Needs, naming_missing_extras
 from wsaios.cli.options import (
     ConfigOption,
     JsonOption,
@@ -65,7 +66,10 @@ def start(
     log_format: LogFormatOption = LogFormat.TEXT,  # noqa: ARG001  # its callback applies it
 ) -> None:
     """Run the tasks of a remote lane, until SIGINT or SIGTERM drains the worker."""
-    with reporting_errors():
+    models = [name.removeprefix("model/") for name in handler or () if name.startswith("model/")]
+    flags = {"celery": True, "metrics": metrics_port is not None}
+    needs = Needs(role="worker", ledger=None, flags=flags, config=config, models=models)
+    with reporting_errors(), naming_missing_extras(needs):
         from wsaios.system import features
 
         features.require(features.REMOTE_WORKER, "worker")

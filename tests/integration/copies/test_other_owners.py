@@ -28,7 +28,7 @@ def test_a_newer_copy_runs_a_handler_that_the_leader_lacks(sqlite_site):
         source.write("\n@scheduler.cron('@daily')\ndef added():\n    return os.getpgrp()\n")
     newer = sqlite_site.copy()
     assert sqlite_site.run("added") == newer.pid
-    newer.wait_for("nobody fires some triggers of this application triggers='added'")
+    newer.wait_for("some triggers of this application will not fire triggers='added'")
 
 
 async def test_a_plain_standby_says_that_it_runs_nothing(tmp_path, capsys):

@@ -137,6 +137,10 @@ def _needs_of(flags: RunFlags) -> Needs:
         out=flags.out,
         models=[flags.model],
         cheap_model=flags.cheap_model,
+        config=flags.config,
+        base_url=flags.base_url,
+        max_cost=flags.max_cost,
+        priced=[flags.price and flags.model, flags.cheap_price and flags.cheap_model],
     )
 
 

@@ -36,6 +36,10 @@ def run_compare(flags: dict[str, Any]) -> None:
         inputs=[*source, flags["expect_file"]],
         out=flags["out"],
         models=flags["model"] or (),
+        config=flags["config"],
+        base_url=flags["base_url"],
+        max_cost=flags["max_cost"],
+        priced=(flags["price"] and flags["model"]) or (),
     )
     with (
         signals.handling(lambda *_: sys.exit(TERMINATED), signals.TERMINATE),

@@ -80,7 +80,10 @@ def _run(request: RunOptions) -> None:
     from wsaios.sdk.workflow_command.earlier_runs import plans_of_run
 
     needs = Needs(
+        role="workflow",
         ledger=request.ledger,
+        config=request.config,
+        max_cost=request.max_cost,
         flags={"workflows": True},
         inputs=[named.partition("=")[2] for named in request.input_files or ()],
         out=request.out,

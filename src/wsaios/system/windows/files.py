@@ -69,7 +69,7 @@ def unlock(descriptor: int) -> None:
 
 
 def _locked_byte() -> Any:
-    """Return an OVERLAPPED structure for a byte far beyond the file's end, because nobody can read a locked byte."""
+    """Return an OVERLAPPED structure for a byte far beyond the file's end, because a locked byte cannot be read."""
     return ctypes.create_string_buffer(struct.pack("PPQP", 0, 0, 1 << 60, 0))
 
 

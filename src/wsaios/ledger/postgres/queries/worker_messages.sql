@@ -19,7 +19,7 @@ SELECT NULL, NULL FROM unnest(:channels::text[]) AS channel WHERE pg_notify(chan
 ORDER BY id;
 
 -- name: worker_messages_expire
--- Delete the messages that nobody has read for this long. Those that are being read now are skipped.
+-- Delete the messages that have been unread for this long. Those that are being read now are skipped.
 -- Parameters: age_us
 DELETE FROM worker_message WHERE (recipient, id) IN (
     SELECT recipient, id FROM worker_message WHERE at_us < (SELECT server_now_us() - :age_us::bigint) FOR UPDATE SKIP LOCKED

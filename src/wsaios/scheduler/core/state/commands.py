@@ -93,7 +93,7 @@ class Commands:
         self.handlers_changed()
 
     def prune(self) -> None:
-        """Delete the records of finished work. If that is replayed, it belongs to whoever replays it."""
+        """Delete the records of finished work. A replay belongs to the process that asks for it."""
         for name in [name for name in self.work if not self._is_unfinished(name)]:
             del self.work[name]
             self._table.commit.facts.append((COMMANDS, name, None))

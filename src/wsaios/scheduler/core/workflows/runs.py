@@ -579,7 +579,7 @@ class Runs:
             self._steps.gone += stored
             self._touched[run.id] = alive
             if event.scope.name:
-                # Whoever names a step to begin from wants new answers.
+                # A retry from a named step asks for new answers.
                 self.accounts.stop_reusing(run.id)
             self._table.reply(event.token, alive.state)
             self._activate(live_run, waiting)
