@@ -50,6 +50,20 @@ def test_following_a_document_prints_what_it_says(
     assert followed
 
 
+@pytest.mark.slow
+def test_the_folder_example_of_the_readme_grades_each_field(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    files = [block for block in blocks(DOCS / "tutorials" / "extract-invoices.md") if block.file]
+    (example,) = (block for block in blocks(ENGLISH) if "batch run invoices/" in block.text)
+    with model_service() as service:
+        service.script = lambda request: enforce_rules(request) or read_invoice(request)
+        for variable, value in service.environment.items():
+            monkeypatch.setenv(variable, value)
+        (outcome,) = follow([*files, example._replace(marks=frozenset({"runnable"}))], tmp_path)
+    assert "vendor: 100.0%" in outcome.found
+    assert "expected 117, got 105" in outcome.found
+    assert (tmp_path / "work" / "invoices.xlsx").exists()
+
+
 @pytest.mark.parametrize("block", PYTHON, ids=lambda block: block.place)
 def test_python_in_a_document_is_python(block: Block) -> None:
     code = compile(block.text, block.place, "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT | ast.PyCF_ONLY_AST)

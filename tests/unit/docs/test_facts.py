@@ -127,3 +127,12 @@ def test_public_names_that_are_mentioned_exist() -> None:
     dotted = {name for page in pages for name in re.findall(r"`wsaios\.([A-Z]\w+)", page.read_text(encoding="utf-8"))}
     assert imported | dotted
     assert sorted((imported | dotted) - set(wsaios.__all__)) == []
+
+
+@pytest.mark.parametrize("page", ["designs.md", "designs.zh-CN.md"])
+def test_the_http_figures_beside_the_designs_are_those_of_the_performance_page(page: str) -> None:
+    ours = [line.split("|")[3:] for line in text(f"explanation/{page}").splitlines() if line.startswith("| WSAIOS |")]
+    figures = [figure for cells in ours for figure in re.findall(r"\b\d[\d,.]+", " ".join(cells))]
+    service = text("explanation/performance.md").split("## The service")[1].split("\n## ")[0]
+    assert figures
+    assert [figure for figure in figures if f"| {figure}" not in service] == []
