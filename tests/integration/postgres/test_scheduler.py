@@ -19,9 +19,12 @@ from wsaios.bootstrap.ledgers import live_owner
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, MissingExtra, Unacknowledged, UnknownTask
 from wsaios.kernel.extras import install_command
+from wsaios.kernel.ids import decode
 from wsaios.ledger.postgres.ledger import PostgresLedger
+from wsaios.scheduler.api.requests import RunStepItems
 from wsaios.sdk.admin.copy import copy
 from wsaios.sdk.admin.health import contradictions, examine
+from wsaios.sdk.embedded.scheduler import view_of
 
 
 def _scheduler(url: str) -> Scheduler:
@@ -281,3 +284,11 @@ async def test_a_short_program_drops_a_day_that_is_counted_in_several_steps(
     async with AsyncClient(url) as client:
         with pytest.raises(UnknownTask):
             await client.status(batch[0].id)
+
+
+async def test_a_page_of_items_beyond_the_largest_index_is_empty(postgres: PostgresServer) -> None:
+    step = {"id": "twice", "handler": "double", "foreach": "[1]", "args": {"n": "${item}"}}
+    async with _scheduler(postgres.fresh()) as scheduler:
+        run = await scheduler.run_workflow({"name": "flow", "steps": [step]})
+        await run.result(timeout_s=30)
+        assert await view_of(scheduler).ask(RunStepItems(decode(run.id, "run"), "twice", 1 << 40, 10)) == []

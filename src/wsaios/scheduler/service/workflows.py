@@ -20,6 +20,7 @@ from wsaios.definitions.workflow.batches import PreparedBatch
 from wsaios.definitions.workflow.check import check_text
 from wsaios.definitions.workflow.definition import handler_of, handlers_of
 from wsaios.definitions.workflow.inputs import bind_input, with_run_options
+from wsaios.definitions.workflow.limits import MAX_ITEMS
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.codec.json_value import JsonValue, checked
@@ -387,7 +388,8 @@ class WorkflowService:
         position = next((at for at, step in enumerate(plan.steps) if step.id == step_id and step.foreach), None)
         if position is None:
             raise InvalidInput("step", f"the run has no foreach step {step_id!r:.200}")
-        page = await self._read(self._reads.asked, StepsOf(number, position, first - 1, min(limit, _PAGE)))
+        after = min(first, MAX_ITEMS) - 1  # PostgreSQL stores an index in 32 bits
+        page = await self._read(self._reads.asked, StepsOf(number, position, after, min(limit, _PAGE)))
         rows = [row for row in page.steps if row.number == position]
         tasks = await self._tasks([row.task for row in rows if row.task])
         return [item_view(row, tasks) for row in rows]
