@@ -34,6 +34,7 @@ from wsaios.server.uploaded_file import UploadedFile
 from wsaios.tables.source import InputTable
 
 MAX_ID_LENGTH: Final = 256
+_MAX_NAME_CHARS: Final = 255
 _SEARCHED_ROWS: Final = 100
 _SHOWN_ROWS: Final = 5
 _SHOWN_CHARS: Final = 500
@@ -79,7 +80,9 @@ class UploadPlan:
         meta = dict[str, Any]()
         if plan.trial is not None:
             # A submitter may not read the settings of the operator's models.
-            meta = plan.meta() | {"file": plan.file.path.name, "name": None, "key": None, METHOD: None}
+            meta = plan.meta() | {"name": None, "key": None, METHOD: None}
+        # A browser sends a quotation mark in a file's name as %22.
+        meta["file"] = plan.file.path.name.replace("%22", '"')[:_MAX_NAME_CHARS] or None
         meta["notes"] = _spelled(plan.table.notes) or None
         return {name: value for name, value in meta.items() if value is not None}
 

@@ -90,7 +90,7 @@ def test_too_many_rows_are_refused(http):
         ("rows.csv", "a,b\n1,2\n3,\n", {}),
         ("rows.csv", "x,y,other\n1,2,\n3,1,\n", {"map": ["a=x", "b=y"]}),
         pytest.param("rows.csv.gz", gzip.compress(b"a;b;c\n1;2;x\n3;1;y\n"), {}, id="gzip"),
-        ("rows.json", '[{"a": 1, "b": 2}, {"a": 3}]', {}),
+        ('数据 "May".json', '[{"a": 1, "b": 2}, {"a": 3}]', {}),
         ("rows.jsonl", '{"a": 1, "b": 2}\n{"a": 3}\n', {}),
     ],
 )
@@ -98,7 +98,7 @@ def test_a_file_becomes_a_batch(http, name, content, fields):
     batch = ok(upload(http, name, content, handler="add", options='{"name": "mine"}', **fields), 201)
     assert results(http, batch) == [3, 4]
     notes = {"notes": batch["notes"]} if "notes" in batch else {}
-    assert ok(http.get(f"/batches/{batch['id']}"))["meta"] == {"name": "mine"} | notes
+    assert ok(http.get(f"/batches/{batch['id']}"))["meta"] == {"name": "mine", "file": name} | notes
 
 
 @pytest.mark.parametrize(
