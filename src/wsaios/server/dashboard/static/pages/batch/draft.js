@@ -2,7 +2,7 @@
 import { credential } from "../../lib/api.js";
 
 let draft = null;
-// Whoever signs in next must not see the file or the prompt.
+// The next user to sign in must not see the file or the prompt.
 addEventListener("wsaios:refresh", () => {
   if (draft?.key !== credential.get()) draft = null;
 });
