@@ -43,6 +43,10 @@ def open_tab(page, name):
     expect(page.locator(".views [aria-current]")).to_contain_text(name)
 
 
+def scrolls_sideways(table):
+    return table.evaluate("table => table.parentElement.scrollWidth > table.parentElement.clientWidth")
+
+
 def shows_state(page, state):
     expect(page.locator("header .badge")).to_have_text(state)
 
@@ -439,20 +443,55 @@ def test_a_workbook_goes_through_graded_trials_to_a_download(page, key, provider
 
 def test_a_matrix_of_many_labels_keeps_the_confused_ones_and_counts_failed_rows(served, page, key, provider):
     def reply(request):
-        label = re.search(r"topic \d+", request.body["messages"][-1]["content"])[0]
-        return error(400, "Invalid prompt") if label == "topic 13" else chat(label.replace("15", "14"))
+        label = re.search(r"about (\w+_\d+)", request.body["messages"][-1]["content"])[1]
+        return error(400, "Invalid prompt") if label.endswith("13") else chat(label.replace("15", "14"))
 
     provider.script = reply
-    labels = [f"topic {n}" for n in range(1, 16)]
+    labels = [f"a_long_name_of_the_topic_{n}" for n in range(1, 16)]
     form = {"handler": "model/big", "prompt": "{text}", "expect": "topic", "options": json.dumps({"labels": labels})}
     file = "text,topic\n" + "".join(f"about {label},{label}\n" for label in labels)
     batch = ok(served.client(key).post("/batches/upload", data=form, files={"file": ("in.csv", file)}), 201)
     sign_in(page, key, f"#/batches/{batch['id']}?view=accuracy")
     expect(page.locator(".matrix tbody tr")).to_have_count(12)
-    expect(page.locator(".matrix thead th")).to_contain_text(["topic 13", "topic 14", "topic 15", "failed"])
+    expect(page.locator(".matrix thead th")).to_contain_text([*labels[-3:], "failed"])
+    assert not scrolls_sideways(page.locator(".matrix"))
     expect(page.locator(".matrix tbody tr").last.locator("td")).to_have_text(["0"] * 10 + ["1", "0", "0"])
     page.get_by_text("All mistakes").click()
     expect(page.locator(".grades details tbody tr")).to_have_count(2)
+
+
+def test_several_labels_of_a_row_are_listed_and_each_is_graded(page, key, provider, tmp_path):
+    answers = {1: ["price", "taste"], 2: [], 3: ["taste"]}
+
+    def reply(request):
+        labels = answers.get(number_in(request))
+        return error(400, "Invalid prompt") if labels is None else chat(json.dumps({"labels": labels}))
+
+    provider.script = reply
+    (tmp_path / "in.csv").write_text("prompt,topics\norder 1,price; taste\norder 2,price\norder 3,none\norder 4,none\n")
+    sign_in(page, key, "#/upload?model=big")
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
+    page.get_by_label("Labels", exact=True).fill("price\ntaste")
+    page.get_by_label("A row can have several labels, or none").check()
+    page.get_by_label("Column of expected answers").fill("topics")
+    press(page, "Try 10 rows")
+    expect(page.locator("#trials tbody tr")).to_contain_text("Labels: price; taste4Failed (1)25.0%")
+    expect(page.locator(".rows td.answer")).to_have_text(["price; taste", "(none)", "taste", re.compile("Invalid")])
+    expect(page.locator(".matrix tr")).to_have_text(["LabelRightly givenMissedWrongly given", "price110", "taste101"])
+    expect(page.locator(".wrong-rows tbody tr").first).to_have_text("2order 2price(none)")
+    expect(card(page, "Figures by label")).to_contain_text("Always answering “(none)”")
+
+
+def test_many_fields_take_the_place_of_inputs_that_were_not_sent(served, page, key, provider):
+    fields = [f"field_name_{n}" for n in range(7)]
+    provider.script = lambda _: chat(json.dumps(dict.fromkeys(fields, "2026-03-31")))
+    form = {"handler": "model/big", "prompt": "{text}", "fields": fields}
+    file = "sender,recipient,copy,text\n" + "accounting@example.com," * 3 + "An invoice\n"
+    batch = ok(served.client(key).post("/batches/upload", data=form, files={"file": ("in.csv", file)}), 201)
+    page.set_viewport_size({"width": 1366, "height": 768})
+    sign_in(page, key, f"#/batches/{batch['id']}")
+    expect(page.locator(".rows .value")).to_have_text(["An invoice"] + ["2026-03-31"] * 7)
+    assert not scrolls_sideways(page.locator(".rows"))
 
 
 def test_fields_are_extracted_and_graded_and_their_answers_are_in_view_on_a_phone(page, key, provider, tmp_path):
@@ -512,6 +551,30 @@ def test_a_foreach_step_links_to_its_rows(served, page, key):
     page.locator(".graph a", has_text="ask").click()
     page.get_by_role("link", name="Open as a batch").click()
     expect(page.locator(".rows td.answer")).to_have_text(["odd", "even", "odd"])
+
+
+def test_a_step_counts_its_failed_rows_and_its_batch_offers_no_replay_or_deletion(served, page, key, provider):
+    provider.script = lambda request: error(400, "Invalid prompt") if number_in(request) == 2 else answer(request)
+    step = {"id": "ask", "model": "big", "foreach": "[1, 2, 3]", "prompt": "order {item}", "on_failure": "continue"}
+    run = ok(served.client(key).post("/runs", json={"definition": {"name": "orders", "steps": [step]}}), 201)
+    sign_in(page, key, f"#/runs/{run['id']}")
+    expect(page.locator(".graph .state")).to_have_text("failed 1/3")
+    page.get_by_role("link", name="Rows: 3").click()
+    page.get_by_role("link", name="Open as a batch").click()
+    open_tab(page, "Details")
+    expect(page.locator("main").get_by_role("button")).to_have_text(["Download"])
+
+
+def test_a_list_without_a_header_is_read_as_its_note_advises(page, key, tmp_path):
+    (tmp_path / "in.csv").write_text("Why is the sky blue?\nWhy is grass green?\n")
+    open_form(page, key)
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
+    expect(page.locator("#first-rows")).to_contain_text(
+        "“File options \u203a Format: Text with one prompt on each line”"
+    )
+    page.get_by_text("File options", exact=True).click()
+    page.get_by_label("Format").select_option("text")
+    expect(page.locator("#first-rows td")).to_have_text(["Why is the sky blue?", "Why is grass green?"])
 
 
 def test_the_file_options_unfold_when_an_error_asks_for_one(page, key, tmp_path):
@@ -618,7 +681,7 @@ def test_a_viewer_sees_why_a_batch_is_held_but_not_what_it_asks(served, page, pr
 
 @pytest.mark.parametrize(
     "role, offered",
-    [("viewer", []), ("submitter", ["Cancel"]), ("operator", ["Resume", "Cancel", "Save and resume"])],
+    [("viewer", []), ("submitter", ["Cancel"]), ("operator", ["Cancel", "Save and resume"])],
 )
 def test_a_capped_batch_offers_only_what_the_key_may_do(served, page, provider, role, offered):
     provider.reset()

@@ -21,6 +21,9 @@ function places(steps) {
   };
 }
 
+// Beside the word "failed", a count of all finished rows would read as if all had failed.
+const rowsInState = (step) => (step.state === "failed" ? step.failed : step.done - step.cancelled);
+
 /** Draw the steps. Each links to the address that `addressOf` returns for it, if there is one. */
 export function graph(steps, addressOf) {
   const { found, width, height } = places(steps);
@@ -44,7 +47,7 @@ export function graph(steps, addressOf) {
         "text",
         { x: 12, y: 40, class: "state" },
         t(step.state),
-        step.items !== null && ` ${step.done - step.cancelled}/${step.items}`,
+        step.items !== null && ` ${rowsInState(step)}/${step.items}`,
       ),
     );
   });

@@ -108,8 +108,11 @@ export function action(label, path, { body, question, kind, role = "operator" } 
   return h("button", { onclick, class: kind, "data-path": path }, label);
 }
 
+export const cancelButton = (path) =>
+  action(t("Cancel"), `${path}/cancel`, { question: t("Cancel this work?"), kind: "danger", role: "submitter" });
+
 /** Return the buttons that pause, resume and cancel unfinished work. */
 export const controls = (path, paused) => [
   paused ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`),
-  action(t("Cancel"), `${path}/cancel`, { question: t("Cancel this work?"), kind: "danger", role: "submitter" }),
+  cancelButton(path),
 ];

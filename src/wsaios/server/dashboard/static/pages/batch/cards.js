@@ -31,11 +31,14 @@ const stopReasons = () => ({
   cheap_model: t("The cheap model cannot be used."),
 });
 
+/** Return whether a batch has paused at its own cap, so that it can go on only under a higher one. */
+export const isAtCap = (batch) => batch.stopped?.reason === "cap" && !batch.finished;
+
 /** Return why a batch has stopped, or what its `hold` says that it waits for; nothing if it simply runs. */
 export function statusCard(batch, hold, { changeable = true } = {}) {
   if (batch.stopped) {
     const { reason, message } = batch.stopped;
-    const raisable = changeable && hasRole("operator") && reason === "cap" && !batch.finished;
+    const raisable = changeable && hasRole("operator") && isAtCap(batch);
     return attention(
       t("Why it stopped"),
       h("p", {}, stopReasons()[reason]),

@@ -9,7 +9,7 @@ import { serverText } from "../../lib/messages.js";
 import { table } from "../../lib/widgets.js";
 import { offerGrading } from "./expected.js";
 
-export const FILE_OPTIONS = ["sheet", "header_line", "encoding", "delimiter", "quoting", "skip"];
+export const FILE_OPTIONS = ["sheet", "header_line", "encoding", "delimiter", "quoting", "skip", "format"];
 const ENCODINGS = ["utf-8", "utf-16", "cp1252", "gb18030", "shift_jis"];
 const NAMED_OPTION = new RegExp(`\\b(${FILE_OPTIONS.join("|")})=(…|[\\w-]+(?:,\\w+)?)`, "g");
 
@@ -67,6 +67,13 @@ export const fileOptions = () =>
           ["headers,hidden", t("Extra header rows and hidden rows")],
         ),
       ),
+    ),
+    field(
+      t("Format"),
+      "select",
+      { name: "format" },
+      null,
+      choices(detected(), ["csv", "CSV"], ["jsonl", "JSON Lines"], ["text", t("Text with one prompt on each line")]),
     ),
     h("datalist", { id: "encodings" }, choices(...ENCODINGS.map((name) => [name]))),
     h("datalist", { id: "delimiters" }, choices([","], [";"], ["tab"], ["|"])),

@@ -84,7 +84,9 @@ export const steps = (models, chosen) => [
         t("Fields"),
         "textarea",
         { name: "fields", rows: 3, placeholder: "vendor\ntotal number\ndue_date date" },
-        t("Or to extract: each becomes a column. A name may be followed by number, integer, boolean, date or list."),
+        t(
+          "Or to extract: each becomes a column. Write one per line; number, integer, boolean, date or list may follow.",
+        ),
       ),
     ),
     checkbox({ name: "multi_label" }, t("A row can have several labels, or none")),

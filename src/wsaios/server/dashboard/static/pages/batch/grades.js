@@ -7,12 +7,14 @@ import { t } from "../../lib/language.js";
 import { serverText } from "../../lib/messages.js";
 import { currencyOf, money } from "../../lib/usage.js";
 import { card, facts, folded, link, note, table } from "../../lib/widgets.js";
-import { confusionMatrix, labelBars, omitsLabels } from "./label_charts.js";
+import { confusionMatrix, labelBars, multiLabelMatrix, omitsLabels } from "./label_charts.js";
 
 const WRONG_ROWS = 50;
 
 const share = (value) => `${(value * 100).toFixed(1)}%`;
-const clamped = (words, kind = "") => h("div", { class: `clamp ${kind}` }, shortened(words, 400));
+// An empty set of labels is an empty text.
+const orNone = (words) => words || t("(none)");
+const clamped = (words, kind = "") => h("div", { class: `clamp ${kind}` }, shortened(orNone(words), 400));
 
 export const accuracyText = (accuracy) => accuracy && share(accuracy.share);
 
@@ -79,34 +81,36 @@ function figuresCard(accuracy) {
     facts(
       [t("Macro-F1"), score(accuracy.macro_f1)],
       [t("Cohen's kappa"), score(accuracy.kappa)],
-      [t("Always answering “{0}”", shortened(accuracy.commonest_label, 60)), share(accuracy.commonest_share)],
+      [t("Always answering “{0}”", shortened(orNone(accuracy.commonest_label), 60)), share(accuracy.commonest_share)],
     ),
     h("div", { class: "figures" }, part(t("The worst labels first, with 95% intervals"), figureTable(accuracy))),
   );
 }
 
-const answerText = ({ answer }) => (answer === null ? t("failed") : shortened(answer, 60));
+const answerText = ({ answer }) => (answer === null ? t("failed") : shortened(orNone(answer), 60));
 
 const mistakeTable = (cells) =>
   table(cells, [
-    [t("Expected"), (cell) => shortened(cell.expected, 60)],
+    [t("Expected"), (cell) => shortened(orNone(cell.expected), 60)],
     [t("Answer"), answerText],
     [t("Rows"), (cell) => number(cell.rows), "number"],
   ]);
 
 /** Return the confusions of labels as a matrix, and those of other answers as a list. */
-function confusions({ table: cells, confusions: frequent, field }) {
+function confusions({ table: cells, confusions: frequent, field, labels, items }) {
   if (!cells.length) return part(t("Most frequent mistakes"), mistakeTable(frequent));
+  // Only answers that are sets of labels have both a table and items.
+  const isMultiLabel = Boolean(items);
+  const mistakes = cells.filter(({ expected, answer }) => expected !== answer);
   return part(field ? t("Confusion matrix: {0}", field) : t("Confusion matrix"), [
-    confusionMatrix(cells),
-    omitsLabels(cells) &&
-      folded(t("All mistakes"), mistakeTable(cells.filter(({ expected, answer }) => expected !== answer))),
+    isMultiLabel ? multiLabelMatrix(labels) : confusionMatrix(cells),
+    (isMultiLabel || omitsLabels(cells)) && mistakes.length > 0 && folded(t("All mistakes"), mistakeTable(mistakes)),
   ]);
 }
 
 function fieldTable(fields) {
   const mistake = ({ confusions: [first] }) =>
-    first && `${shortened(first.expected, 60)} → ${answerText(first)} (${number(first.rows)})`;
+    first && `${shortened(orNone(first.expected), 60)} → ${answerText(first)} (${number(first.rows)})`;
   const itemColumns = [
     [t("Precision"), ({ items }) => itemShare(items, "precision"), "number"],
     [t("Recall"), ({ items }) => itemShare(items, "recall"), "number"],

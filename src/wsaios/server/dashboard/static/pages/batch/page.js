@@ -9,10 +9,22 @@ import { serverText } from "../../lib/messages.js";
 import { hasRole } from "../../lib/roles.js";
 import { unsuccessful } from "../../lib/samples.js";
 import { cost, currencyOf, details, money } from "../../lib/usage.js";
-import { action, bar, busy, card, controls, empty, facts, itemHeading, note, tiles } from "../../lib/widgets.js";
+import {
+  action,
+  bar,
+  busy,
+  cancelButton,
+  card,
+  controls,
+  empty,
+  facts,
+  itemHeading,
+  note,
+  tiles,
+} from "../../lib/widgets.js";
 import { nameOf, stateOf } from "../batches.js";
 import { workLink } from "../task_details.js";
-import { cascadeCard, errorsCard, GROUPED_ERRORS, providerCard, statusCard, templateCard } from "./cards.js";
+import { cascadeCard, errorsCard, GROUPED_ERRORS, isAtCap, providerCard, statusCard, templateCard } from "./cards.js";
 import { downloadControls } from "./download.js";
 import { inFormWords } from "./file.js";
 import { accuracyText, gradeCards, projectionText, readWrongRows } from "./grades.js";
@@ -23,6 +35,8 @@ let lastSummary = { version: null, summary: null };
 
 const viewAddress = (batch, view) => `#/batches/${batch.id}${view ? `?view=${view}` : ""}`;
 const tab = (href, label, isCurrent) => h("a", { href, "aria-current": isCurrent && "true" }, label);
+// The batch of a workflow's step is repeated and deleted only with its run.
+const isStep = (batch) => batch.parent?.startsWith("run_");
 const notesOf = ({ meta }) => (Array.isArray(meta.notes) ? meta.notes : []);
 
 // A summary reads every row. So it is read only while no rows finish, and is kept for the batch's other tabs.
@@ -33,6 +47,17 @@ const knownSummary = (batch) =>
 
 async function loadSummary(batch) {
   lastSummary = { version: versionOf(batch), summary: await get(`/batches/${batch.id}/summary`) };
+}
+
+function batchActions(batch, path) {
+  // At its cap, the batch is resumed by the form that raises the cap.
+  const buttons = isAtCap(batch) ? cancelButton(path) : controls(path, batch.paused);
+  return h(
+    "div",
+    { class: "actions" },
+    unsuccessful(batch.ended) > 0 && !isStep(batch) && action(t("Replay failed rows"), `${path}/replay`),
+    !batch.finished && batch.state === "sealed" && buttons,
+  );
 }
 
 function keyFigures(batch, usage, summary) {
@@ -144,7 +169,7 @@ function detailsView({ batch, usage }) {
     templateCard(batch),
     cascadeCard(batch),
     providerCard(batch),
-    batch.finished && hasRole("operator") && deleteCard(`/batches/${batch.id}`),
+    batch.finished && !isStep(batch) && hasRole("operator") && deleteCard(`/batches/${batch.id}`),
   ];
 }
 
@@ -181,12 +206,7 @@ export function batchPage({ root, id, query, signal }) {
         t("Batches"),
         nameOf(batch),
         stateOf(batch),
-        h(
-          "div",
-          { class: "actions" },
-          unsuccessful(batch.ended) > 0 && action(t("Replay failed rows"), `${path}/replay`),
-          !batch.finished && batch.state === "sealed" && controls(path, batch.paused),
-        ),
+        batchActions(batch, path),
         downloadControls(batch, rows.hasInputs),
       ),
       keyFigures(batch, usage, summary),

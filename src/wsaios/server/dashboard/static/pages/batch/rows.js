@@ -9,6 +9,9 @@ import { contentText, conversation, messagesOf } from "../../lib/prompts.js";
 import { badge, busy, facts, link, note } from "../../lib/widgets.js";
 
 const INPUT_COLUMNS = 4;
+// The columns of inputs and of fields that fit a laptop's window together.
+const VALUE_COLUMNS = 8;
+const UNWRAPPED_CHARS = 14;
 const FAILED = ["failed", "lost", "expired"];
 // The key's role is too low, or the ledger does not have the inputs.
 const UNAVAILABLE = [403, 404, 409];
@@ -42,9 +45,8 @@ export function rowReader(id) {
 
 const fieldOf = (object, name) =>
   object !== null && typeof object === "object" && Object.hasOwn(object, name) ? object[name] : null;
-const clamped = (value, kind = "") => h("div", { class: `clamp ${kind}` }, shortened(text(value ?? ""), 400));
 const isListOfTexts = (value) => Array.isArray(value) && value.every((item) => typeof item === "string");
-const fieldText = (value) => (isListOfTexts(value) && value.length ? value.join("; ") : value);
+const listText = (value) => (isListOfTexts(value) ? value.join("; ") || t("(none)") : value);
 // The rows of a sample keep the numbers that they have in the file.
 const rowNumber = (batch, row) =>
   number((Array.isArray(batch.meta.sample) && batch.meta.sample[row.row - 1]) || row.row);
@@ -62,6 +64,13 @@ const marks = (row) => [
       ],
     ),
 ];
+
+/** Return the start of a value. A short one, such as an id or a date, stays on one line. */
+function clamped(value, kind = "") {
+  const words = text(value ?? "");
+  const wrapping = words.length <= UNWRAPPED_CHARS ? "unwrapped" : "";
+  return h("div", { class: `clamp ${wrapping} ${kind}` }, shortened(words, 400));
+}
 
 /** Return the names of all inputs: the id, then those in the template, then the others. */
 function inputNames(batch, rows) {
@@ -119,12 +128,13 @@ function answerCells(batch, row, fields) {
       prompt && clamped(t("Prompt: {0}", contentText(prompt.content)), "asked"),
     );
   }
-  if (!fields.length || typeof row.result !== "object" || Array.isArray(row.result)) return whole(clamped(row.result));
+  if (!fields.length || typeof row.result !== "object" || Array.isArray(row.result))
+    return whole(clamped(listText(row.result)));
   return fields.map((name, index) =>
     h(
       "td",
       { class: index ? "value answer-field" : "value answer answer-field", "data-label": name },
-      clamped(fieldText(fieldOf(row.result, name))),
+      clamped(listText(fieldOf(row.result, name))),
     ),
   );
 }
@@ -132,7 +142,9 @@ function answerCells(batch, row, fields) {
 /** Return the table of a page that `rowReader` has read. */
 export function rowTable(batch, { items: rows, fields }) {
   const all = inputNames(batch, rows);
-  const inputs = all.slice(0, INPUT_COLUMNS);
+  // Many fields leave room only for the id and one input.
+  const room = Math.max(VALUE_COLUMNS - fields.length, batch.meta.id_column ? 2 : 1);
+  const inputs = all.slice(0, Math.min(room, INPUT_COLUMNS));
   const input = (row, name) => fieldOf(row.input, name) ?? (name === batch.meta.id_column ? row.input_id : null);
   const column = (label, kind) => h("th", { scope: "col", class: kind }, label);
   // The table keeps unchanged elements when it is redrawn, so the button changes with the state that its listener knows.

@@ -67,6 +67,14 @@ async function followTrial(panel, id, signal) {
   });
 }
 
+/** Return the labels or the fields that a trial asked for, which can be all that sets it apart from another. */
+function answerForm(trial) {
+  const { labels, fields } = JSON.parse(trial.form?.options ?? "{}");
+  if (fields) return t("Fields: {0}", fields.join("; "));
+  const described = Object.entries(labels ?? {}).map((pair) => pair.filter(Boolean).join(": "));
+  return labels && t("Labels: {0}", described.join("; "));
+}
+
 function comparison(form, trials, shown, { show, runAll }) {
   const button = (label, trial, work, attributes) =>
     h("button", { type: "button", onclick: busy(() => work(trial)), ...attributes }, label);
@@ -76,7 +84,15 @@ function comparison(form, trials, shown, { show, runAll }) {
   ];
   const prompt = (trial) => [
     h("div", { class: "clamp" }, shortened(trial.prompt ?? "", 400)),
-    trial.system && h("div", { class: "clamp asked" }, shortened(trial.system, 400)),
+    [trial.system, answerForm(trial)].map(
+      (words) => words && h("div", { class: "clamp asked" }, shortened(words, 400)),
+    ),
+  ];
+  // Failed rows count as wrong, so they explain a low accuracy.
+  const rows = ({ summary }) => [
+    h("span", {}, number(summary.rows)),
+    unsuccessful(summary.ended) > 0 &&
+      h("small", { class: "error" }, t("Failed ({0})", number(unsuccessful(summary.ended)))),
   ];
   // A full run that starts before its trial has ended would pay for the trial's rows again.
   const actions = (trial) => [
@@ -89,7 +105,7 @@ function comparison(form, trials, shown, { show, runAll }) {
       [t("Model"), modelOf],
       [t("Prompt template"), prompt, "value"],
       ...fileOptionsColumns(form, trials),
-      [t("Rows"), ({ summary }) => number(summary.rows), "number"],
+      [t("Rows"), rows, "number"],
       [t("Accuracy"), accuracy, "number"],
       [t("Cost of the trial"), ({ summary }) => (summary.usage ? cost(summary.usage) : "–"), "number"],
       [t("All rows, projected"), (trial) => projectionText(trial.summary.projection, trial.handler) ?? "–", "number"],
