@@ -1,6 +1,7 @@
 """Documents in the front ends: what is sent and marked, and what is asked again when a text is read differently."""
 
 import json
+from email.message import EmailMessage
 from pathlib import Path
 
 import pytest
@@ -41,6 +42,16 @@ def logged(text: str) -> str:
     with Path("calls.log").open("a") as log:
         log.write(f"{text}\n")
     return text
+
+
+def test_the_note_on_an_attachment_says_how_to_have_it_read(command):
+    mail = EmailMessage()
+    mail.set_content("The invoice is attached.")
+    mail.add_attachment(drawn_pdf(typed("invoice")), "application", "pdf", filename="invoice.pdf")
+    write({"in/mail.eml": mail.as_bytes()})
+    said = command(*RUN, "--dry-run")
+    assert "the text of 'mail.eml' lacks 1 attachment" in said
+    assert "save them as files in the folder" in said
 
 
 def test_unreadable_pages_are_named_and_marked_and_the_advice_buys_only_the_scans(command, provider, scans):

@@ -248,13 +248,24 @@ def test_a_table_of_answers_is_joined_by_path_even_from_inside_the_folder(run, p
         ("false", "title"),
         ("", ""),
     ]
-    assert "1 id matched none of the input's rows, such as 'z.txt'" in printed
+    assert "1 id matched none of the input's rows, such as 'z.txt'; write each path with its subfolder" in printed
     assert "several rows share 1 id, such as 'c.txt'" in printed
     assert "not graded, because they are empty or name no field: 'Note'" in printed
     assert "1 of the 2 rows with an expected answer are wholly right" in printed
     assert "  title: 50.0% (95% interval: 9.5% to 90.5%), 1 of 2 rows" in printed
     only_days = run(*SHORT, "--expect-file", "bills/answers.csv", "--expect", "day", "--json")["accuracy"]
     assert (only_days["field"], only_days["correct"], len(provider.requests)) == ("day", 2, 3)
+
+
+def test_a_field_without_a_column_of_answers_is_named(run):
+    Path("answers.csv").write_text("path,title,Invoice day\na.txt,Nord,3.3.2026\n")
+    printed = run(*SHORT, "--expect-file", "answers.csv")
+    assert "name no field: 'Invoice day'; to grade a field, name a column like it: 'day', 'tags'" in printed
+
+
+def test_a_changed_field_is_named_by_its_option(run):
+    run("--field", "title")
+    assert ": --schema or --field" in run("--field", "day date", out="days.csv")
 
 
 def test_answers_are_not_joined_by_row_number_if_the_input_has_ids(run):

@@ -42,7 +42,7 @@ _LABELS: Final = {
     "attachments": "the attached files",
     "system": option("system"),
     "params": option("params"),
-    "schema": option("schema"),
+    "schema": _any_of("schema", "fields"),
     "labels": option("labels"),
     "cheap": _any_of("cheap_model", "agreement", "recall", "confidence"),
     "models": "the model's settings",

@@ -96,7 +96,10 @@ def _with_joined_answers(
         # A table that is still being filled in has empty columns.
         columns = [column for column in columns if any(has_answer(row.values[column]) for row in rows)] or columns
         if unused := [column for column in answers.columns if column not in columns]:
-            note(f"{answers.name}: not graded, because they are empty or name no field: {listed(unused)}")
+            problem = f"{answers.name}: not graded, because they are empty or name no field: {listed(unused)}"
+            without_column = [field for field in dict.fromkeys(fields) if field not in answers.columns]
+            hint = f"; to grade a field, name a column like it: {listed(without_column)}" if without_column else ""
+            note(problem + hint)
     expected: dict[str, Expected] = {}
     for column in columns:
         if file.covers(name):

@@ -19,6 +19,7 @@ from wsaios.tables.source import InputTable, Source
 
 _RESULT_ID: Final = "id"
 """The column in which a results file has the ids, so that a corrected one can serve as the answers."""
+_PATH_HINT: Final = "; write each path with its subfolder, its suffix and its exact letter case"
 _READING_HINT: Final = " (that option applies only to the input, so change the file of answers instead)"
 
 
@@ -31,6 +32,7 @@ class InputIds:
         rows_name: What messages call those rows.
         columns: The columns of the first row.
         numbers: The number of each row, by its id as text.
+        spelling_hint: How to write an id, for the end of a message about ids that match no row.
     """
 
     def __init__(self, source: Source, table: InputTable, column: str | None, limit: int | None) -> None:
@@ -45,6 +47,7 @@ class InputIds:
             self.columns = self.columns or list(row.values)
             self.count = row.number
         self._folder = f"/{source.path.name}/" if table.kind == "documents" else None
+        self.spelling_hint = "" if self._folder is None else _PATH_HINT
         self._by_plain_id = {self._plain(input_id): number for input_id, number in self.numbers.items()}
 
     def number_of(self, given: str) -> int | None:
@@ -93,7 +96,7 @@ class AnswersFile:
         columns = dict.fromkeys(column for row in rows for column in row.values)
         self._id_column = next((column for column in id_names if column in columns), id_names[0])
         if self._id_column not in columns:
-            hint = "; it joins the answers to the input's rows"
+            hint = "; give that name to the column that joins the answers to the input's rows"
             if id_column is None:
                 hint += " by their numbers; to join them by another column, name that with " + option("id_column")
             raise missing_column(rows[0], self._id_column, self.name, hint)
@@ -126,7 +129,8 @@ class AnswersFile:
             reason = f"none of its ids, {such_as(unmatched)}, is that of one of {ids.rows_name}, {such_as(ids.numbers)}"
             raise InputError(self.name, "", reason)
         if unmatched:
-            note(f"{self.name}: {amount(len(unmatched), 'id')} matched none of {ids.rows_name}, {such_as(unmatched)}")
+            problem = f"{amount(len(unmatched), 'id')} matched none of {ids.rows_name}, {such_as(unmatched)}"
+            note(f"{self.name}: {problem}{ids.spelling_hint}")
         if repeated:
             effect = "; where their answers differ, the row is not graded" if contradicted else ""
             note(f"{self.name}: several rows share {amount(len(repeated), 'id')}, {such_as(repeated.values())}{effect}")

@@ -129,24 +129,28 @@ def _accuracy_lines(accuracy: Accuracy) -> Iterator[str]:
     elif accuracy.field is not None:
         graded += f" for {accuracy.field}"
     yield f"accuracy: {_share_text(accuracy)}, {graded}"
-    yield from _confusion_lines(accuracy.confusions, "  ")
+    yield from _mistake_lines(accuracy, accuracy.confusions, "  ")
     if accuracy.items is not None and not accuracy.labels:
         yield _items_text(accuracy.items)
     for field in accuracy.fields:
         line = f"  {field.field}: {_share_text(field)}, {field.correct:,} of {amount(field.rows, 'row')}"
         yield line if field.items is None else f"{line}; {_items_text(field.items)}"
-        yield from _confusion_lines(field.confusions[:_CONFUSIONS_OF_A_FIELD], "    ")
+        yield from _mistake_lines(field, field.confusions[:_CONFUSIONS_OF_A_FIELD], "    ")
 
 
 def _share_text(accuracy: Accuracy) -> str:
     return f"{accuracy.share:.1%} (95% interval: {accuracy.low:.1%} to {accuracy.high:.1%})"
 
 
-def _confusion_lines(confusions: Sequence[Confusion], indent: str) -> Iterator[str]:
-    for confusion in confusions:
+def _mistake_lines(accuracy: Accuracy, shown: Sequence[Confusion], indent: str) -> Iterator[str]:
+    """Yield a line for each of the `shown` confusions, and one for the wrong rows that they leave out."""
+    for confusion in shown:
         expected, answer = _where_they_differ(confusion.expected, confusion.answer or "")
         outcome = "failed" if confusion.answer is None else f"got {answer or 'nothing'}"
         yield f"{indent}{amount(confusion.rows, 'row')}: expected {expected or 'nothing'}, {outcome}"
+    left_out = accuracy.rows - accuracy.correct - sum(confusion.rows for confusion in shown)
+    if shown and left_out > 0:
+        yield f"{indent}and {amount(left_out, 'other wrong row')}"
 
 
 def _where_they_differ(expected: str, answer: str) -> tuple[str, str]:

@@ -21,6 +21,8 @@ _ABSENT: Final = (NONE, "null")
 _BOOLEANS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _BETWEEN_ITEMS: Final = re.compile("[;\uff1b\n]")
 _CURRENCY_CODE: Final = re.compile(r"^[A-Z]{3}\b|\b[A-Z]{3}$")
+_IN_PARENTHESES: Final = re.compile(r"\(([^()+-]+)\)")
+"""A negative amount, as accountants write it."""
 _ORDINAL: Final = re.compile(r"(?<=\d)(?:st|nd|rd|th)\b")
 _SERIAL_DAY: Final = re.compile(r"\d{5}(?:\.0+)?")
 """A date in a spreadsheet's cell that has lost its format: the number of days since `_SERIAL_START`."""
@@ -71,11 +73,18 @@ def number_of(value: object, *, decimal_comma: bool = False) -> Decimal | None:
 
 def amount_of(cell: object, *, decimal_comma: bool) -> Decimal | None:
     """Return the number in a cell, which may also have a currency's sign or code; None if it has none."""
-    if isinstance(cell, str):
-        text = unicodedata.normalize("NFKC", cell).replace("\u2212", "-")
-        without_sign = "".join(character for character in text if unicodedata.category(character) != "Sc")
-        cell = _CURRENCY_CODE.sub("", without_sign.strip())
-    return number_of(cell, decimal_comma=decimal_comma)
+    if not isinstance(cell, str):
+        return number_of(cell)
+    text = unicodedata.normalize("NFKC", cell).replace("\u2212", "-")
+    without_sign = "".join(character for character in text if unicodedata.category(character) != "Sc")
+    text = _without_currency_code(without_sign)
+    if negative := _IN_PARENTHESES.fullmatch(text):
+        text = "-" + _without_currency_code(negative[1])
+    return number_of(text, decimal_comma=decimal_comma)
+
+
+def _without_currency_code(text: str) -> str:
+    return _CURRENCY_CODE.sub("", text.strip()).strip()
 
 
 def as_displayed(number: Decimal) -> Decimal:

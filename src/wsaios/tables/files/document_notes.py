@@ -9,7 +9,7 @@ from typing import Final
 from wsaios.kernel.message import option
 from wsaios.kernel.views import amount
 from wsaios.tables.documents.document import Document
-from wsaios.tables.documents.reading import suffix_of
+from wsaios.tables.documents.reading import MAIL_SUFFIX, suffix_of
 from wsaios.tables.file_notes import MAX_NAMED, encoding_notes, file_list
 
 ATTACH_SCANS: Final = option("attach_scans", value=True)
@@ -51,6 +51,8 @@ class DocumentNotes:
             yield f"the text of {self._names[index]!r} lacks {unread}"
         if (others := len(self._unread) - MAX_NAMED) > 0:
             yield f"the texts of {amount(others, 'other document')} are incomplete too; see the column prompt_warning"
+        if any(suffix_of(self._names[index]) == MAIL_SUFFIX for index in self._unread):
+            yield "to let the model read an e-mail's attachments, save them as files in the folder"
         if failed := sorted(self._failed.union(number - 1 for number in failed_rows)):
             names = file_list([repr(self._names[index]) for index in failed])
             yield f"{amount(len(failed), 'document')} cannot be sent, and will fail at no cost: {names}"

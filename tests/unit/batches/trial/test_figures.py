@@ -83,6 +83,14 @@ def test_the_summary_shows_the_worst_labels_and_says_who_answered_the_graded_row
     ]
 
 
+def test_the_summary_counts_the_wrong_rows_that_it_does_not_show():
+    score = Score(Grader.of("right"))
+    for expected in "abcdefg":
+        score.add(expected, "z")
+    lines = list(trial_lines((), score.accuracy(), None))
+    assert lines[-2:] == ["  1 row: expected e, got z", "  and 2 other wrong rows"]
+
+
 def test_the_whole_summary_has_the_confusion_table():
     score = score_of(["a", "a", "b"], ["a", "failed", "a"], ["a", "b"])
     assert list(trial_lines((), score.accuracy(), None, whole=True))[-3:] == [
