@@ -2,6 +2,7 @@
 import { credential } from "./lib/api.js";
 import { h } from "./lib/dom.js";
 import { language, switchLanguage, t } from "./lib/language.js";
+import { errorText } from "./lib/messages.js";
 import { hideNotice, showError } from "./lib/notice.js";
 import { hasRole, loadRole } from "./lib/roles.js";
 import { loadCurrencies } from "./lib/usage.js";
@@ -140,7 +141,7 @@ async function show() {
   } catch (error) {
     if (signal.aborted) return;
     if (root.childElementCount) showError(error);
-    else root.append(empty(t("This page cannot be shown."), error.message));
+    else root.append(empty(t("This page cannot be shown."), errorText(error)));
   }
 }
 

@@ -1,7 +1,6 @@
 // Call the REST API. The key travels only in the Authorization header, and lasts as long as the tab.
 import { refresh } from "./dom.js";
 import { t } from "./language.js";
-import { serverText } from "./messages.js";
 
 const BASE = new URL("../api/v1", location.href).href;
 
@@ -19,7 +18,7 @@ export const credential = {
 
 /**
  * A failed request. `status` is 0 if the server did not answer. `code` is the cause that it names,
- * and `options` are the options that it mentions.
+ * and `options` are the options that it mentions. `errorText` shows it in the page's language.
  */
 export class ApiError extends Error {
   constructor(status, message, retryAfterS = 0, code = "", options = []) {
@@ -51,7 +50,7 @@ export async function request(path, { query = {}, key = credential.get(), header
   const retryAfterS = Number(response.headers.get("Retry-After")) || 0;
   throw new ApiError(
     response.status,
-    serverText(problem.detail) ?? `HTTP ${response.status}`,
+    problem.detail ?? `HTTP ${response.status}`,
     retryAfterS,
     problem.code,
     problem.options,

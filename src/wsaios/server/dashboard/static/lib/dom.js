@@ -21,6 +21,19 @@ export const svg = (tag, attributes = {}, ...children) =>
 
 const CONTAINERS = new Set(["DIV", "SECTION", "HEADER", "TABLE", "TBODY", "TR", "DL"]);
 
+const foldsIn = (element) =>
+  [element, ...element.querySelectorAll("details")].filter((node) => node.matches("details"));
+
+/** Replace an element, unless it differs only in what the visitor has unfolded. That stays unfolded. */
+function replaceKeepingFolds(old, next) {
+  if (old instanceof Element && next instanceof Element) {
+    const before = foldsIn(old);
+    for (const [index, fold] of foldsIn(next).entries())
+      fold.open ||= before[index]?.open && before[index].firstChild.isEqualNode(fold.firstChild);
+  }
+  if (!old.isEqualNode(next)) old.replaceWith(next);
+}
+
 /** Give `parent` these child elements. Unchanged ones stay, so that focus, selection and scrolling survive. */
 export function update(parent, ...children) {
   const wanted = flat(children);
@@ -30,7 +43,7 @@ export function update(parent, ...children) {
     else if (old.isEqualNode(next)) return;
     else if (CONTAINERS.has(old.nodeName) && old.cloneNode().isEqualNode(next.cloneNode()))
       update(old, [...next.childNodes]);
-    else old.replaceWith(next);
+    else replaceKeepingFolds(old, next);
   });
   while (parent.childNodes.length > wanted.length) parent.lastChild.remove();
 }

@@ -1,6 +1,5 @@
 // Format numbers, times and values for display.
 import { language } from "./language.js";
-import { serverText } from "./messages.js";
 
 const NONE = "–";
 
@@ -36,7 +35,5 @@ export const pairs = (object) =>
   Object.entries(object ?? {})
     .map(([name, value]) => `${name}=${text(value)}`)
     .join(", ");
-
-export const failure = (error) => (error ? `${error.kind}: ${serverText(error.message)}` : "");
 
 export const sum = (values) => values.reduce((total, value) => total + (value ?? 0), 0);

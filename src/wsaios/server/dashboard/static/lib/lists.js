@@ -3,6 +3,7 @@ import { get } from "./api.js";
 import { h, update } from "./dom.js";
 import { t } from "./language.js";
 import { poll } from "./live.js";
+import { errorText } from "./messages.js";
 import { card, empty, table } from "./widgets.js";
 
 /** Return the current address with these parameters changed. An empty one is left out. */
@@ -66,7 +67,7 @@ export function pagedList({ root, query, signal }, { head, path, filters, column
       update(list, table(page.items, columns, nothing()), pager(query, page.next));
     } catch (error) {
       if (error.temporary) throw error;
-      update(list, empty(t("This page cannot be shown."), error.message));
+      update(list, empty(t("This page cannot be shown."), errorText(error)));
     }
   });
 }

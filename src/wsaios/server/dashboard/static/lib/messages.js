@@ -1,59 +1,44 @@
-// Translate the server's messages, which arrive in English, by matching them against their templates.
-import { CHINESE_MESSAGES } from "./chinese_messages.js";
+// Show the server's messages, which arrive in English, in the page's language.
+import { ERROR_CODES, STATUSES, WAIT_REASONS } from "./chinese_causes.js";
 import { h } from "./dom.js";
 import { language, t } from "./language.js";
+import { isOwnFailure, translateMessage } from "./message_translation.js";
 
-const MAX_CHARS = 2000;
+const unchanged = (words) => words;
 
-/** In a template, {0} stands for any text, {#0} for a number, and (s) for the ending of a plural. */
-function patternOf(template) {
-  const source = template
-    .replace(/[.*+?^$()|[\]\\]/g, "\\$&")
-    .replaceAll("\\(s\\)", "s?")
-    .replace(/\{(#?)(\d)\}/g, (_, numeric, index) => `(?<v${index}>${numeric ? "[\\d.,]+%?" : ".+?"})`);
-  return new RegExp(`^${source}$`);
+const withOriginal = (summary, original) =>
+  h(
+    "details",
+    { class: "original" },
+    h("summary", {}, summary && `${summary} `, h("small", {}, t("English original"))),
+    h("div", { lang: "en" }, original),
+  );
+
+/**
+ * Return a message as a string or, if a part of it has no translation, as an element that folds the original away.
+ * `cause` says in Chinese what kind of message it is, and `format` changes the words that are in view.
+ */
+export function serverText(message, { cause = "", format = unchanged } = {}) {
+  if (!message) return "";
+  if (language() !== "zh") return format(message);
+  const { text, isPartial, lacksCause } = translateMessage(message);
+  if (!isPartial) return format(text);
+  return withOriginal(format([lacksCause && cause, text].filter(Boolean).join("：")), message);
 }
 
-const templates = Object.entries(CHINESE_MESSAGES).map(([english, chinese]) => [patternOf(english), chinese]);
-
-function translateClause(clause) {
-  for (const [pattern, chinese] of templates) {
-    const match = pattern.exec(clause);
-    if (match) return chinese.replace(/\{(\d)\}/g, (_, index) => translateClause(match.groups[`v${index}`]));
-  }
-  // A message often starts with its subject, such as a file's name.
-  const [, subject, rest] = /^(.*?): (.*)$/.exec(clause) ?? [];
-  return rest ? `${translateClause(subject)}: ${translateClause(rest)}` : clause;
+/** Show the error of a request, or one that a page has thrown. */
+export function errorText({ message, status, code, format = unchanged }) {
+  if (!status) return format(message);
+  return serverText(message, { cause: ERROR_CODES[code] ?? STATUSES[status] ?? t("The request failed"), format });
 }
 
-/** Return a message of the server in the page's language. A clause without a template stays as it is. */
-export function serverText(message) {
-  if (language() !== "zh" || typeof message !== "string" || message.length > MAX_CHARS) return message;
-  const translated = message.split("\n").map((line) => {
-    const clauses = line.split("; ").map(translateClause);
-    return clauses.join("; ") === line ? line : clauses.join("；");
-  });
-  return translated.join("\n");
-}
+/** Show why a task, a step or a run has failed. A row that did not run has a failure without a kind. */
+export const failureText = (failure, options) =>
+  failure ? serverText([failure.kind, failure.message].filter(Boolean).join(": "), options) : "";
 
-const waitReasons = () => ({
-  dependency: t("It waits for the tasks that it depends on."),
-  time: t("It waits until it is due."),
-  event: t("It waits for an event."),
-  child: t("It waits for work that it has started."),
-  pause: t("It is paused."),
-  slot: t("It waits for a free slot."),
-  limit: t("It waits for a limit."),
-  handler: t("Its handler is not available."),
-  lane: t("Its lane is not available."),
-  order: t("It waits for its turn."),
-  queue: t("The queue of its next stage is full."),
-  alone: t("A task that may have caused a crash must run alone first."),
-});
+/** Show a failure's traceback. That of a failure of ours repeats its English message. */
+export const tracebackText = ({ kind, traceback }) =>
+  language() === "zh" && isOwnFailure(kind) ? withOriginal(t("Details"), traceback) : traceback;
 
-/** Say why a task waits. A detail that has no translation is folded away under the kind of its reason. */
-export function waitText({ waits_for: kind, detail }) {
-  const translated = serverText(detail);
-  const reason = language() === "zh" && translated === detail && waitReasons()[kind];
-  return reason ? h("details", {}, h("summary", {}, reason), detail) : translated;
-}
+/** Say why a task waits. */
+export const waitText = ({ waits_for: kind, detail }) => serverText(detail, { cause: WAIT_REASONS[kind] });

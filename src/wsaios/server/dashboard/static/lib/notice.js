@@ -1,11 +1,12 @@
 // Show one error at a time, at the bottom of the window.
+import { errorText } from "./messages.js";
 
 const notice = document.getElementById("notice");
 let shown = null;
 
 export function showError(error) {
   shown = error;
-  notice.textContent = error.message;
+  notice.replaceChildren(errorText(error));
   notice.hidden = false;
 }
 
@@ -14,4 +15,4 @@ export function hideNotice(error = shown) {
   if (error === shown) notice.hidden = true;
 }
 
-notice.addEventListener("click", () => hideNotice());
+notice.addEventListener("click", ({ target }) => target.closest("details") || hideNotice());

@@ -1,8 +1,8 @@
 // The parts that pages are made of.
 import { post } from "./api.js";
 import { h, refresh } from "./dom.js";
-import { failure } from "./format.js";
 import { t } from "./language.js";
+import { failureText, tracebackText } from "./messages.js";
 import { hideNotice, showError } from "./notice.js";
 import { hasRole } from "./roles.js";
 
@@ -50,7 +50,11 @@ export const facts = (...entries) =>
 
 export const failureCard = (error) =>
   error &&
-  card(t("Error"), h("pre", { class: "error" }, failure(error)), error.traceback && h("pre", {}, error.traceback));
+  card(
+    t("Error"),
+    h("pre", { class: "error" }, failureText(error)),
+    error.traceback && h("pre", {}, tracebackText(error)),
+  );
 
 /** Show `rows` in columns of [label, cell, class], or `otherwise` if there are none. */
 export function table(rows, columns, otherwise) {

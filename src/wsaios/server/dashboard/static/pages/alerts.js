@@ -22,6 +22,7 @@ const names = () =>
     ["memory", t("Memory")],
     ["queue_length_forecast", t("Queue length above its forecast")],
     ["latency_forecast", t("Latency above its forecast")],
+    ["lstm_training", t("Training of the forecast failed")],
     ["scale_hook", t("Scaling failed")],
   ]);
 
@@ -51,7 +52,10 @@ const alertCard = (alert) =>
     table(alert.actions, [
       [t("Time"), (action) => moment(action.at)],
       [t("Action"), (action) => kinds()[action.kind] ?? action.kind],
-      [t("Applies to"), (action) => action.target],
+      [
+        t("Applies to"),
+        (action) => (["degrade", "hold"].includes(action.kind) ? serverText(action.target) : action.target),
+      ],
       [t("Change"), (action) => serverText(action.detail)],
       [t("Cause"), (action) => serverText(action.cause), "text"],
       [

@@ -99,7 +99,7 @@ export function goalPage({ root, id, signal }) {
             [t("Setting"), setting],
             [t("Value"), (cycle) => number(cycle.value), "number"],
             [t("Reward"), (cycle) => number(cycle.reward), "number"],
-            [t("Details"), (cycle) => shortened(serverText(cycle.error || cycle.why)), "text"],
+            [t("Details"), (cycle) => serverText(cycle.error || cycle.why, { format: shortened }), "text"],
           ]),
         ),
     );

@@ -14,8 +14,8 @@ import { batchColumns, newBatchButton, noBatches } from "./batches.js";
 function warnings({ owned, lacking, paused, suspects }) {
   const lines = [
     !owned && t("No scheduler is running."),
-    lacking.length && t("Tasks wait for: {0}", lacking.map(serverText).join(", ")),
-    paused.length && t("Paused: {0}", paused.map(serverText).join(", ")),
+    ...lacking.map((what) => serverText(what, { format: (words) => t("Tasks wait for: {0}", words) })),
+    paused.length && t("Paused: {0}", paused.map((name) => serverText(name)).join(", ")),
     suspects.length && t("Running during several crashes: {0}", suspects.map((task) => task.id).join(", ")),
   ];
   return h(

@@ -28,7 +28,7 @@ export async function runItemsPage({ root, id, query, signal }) {
   }
   const outcome = ({ error, details }) =>
     error
-      ? h("span", { class: "error" }, shortened(serverText(error), 400))
+      ? h("span", { class: "error" }, serverText(error, { format: (words) => shortened(words, 400) }))
       : details?.state === "succeeded" && shortened(text(details.result), 400);
   return poll(signal, async () => {
     const page = await get(`/runs/${id}/items`, { step, cursor: query.get("cursor"), limit: PAGE_ROWS });

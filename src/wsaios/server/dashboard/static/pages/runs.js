@@ -3,12 +3,12 @@
 import { get, items, patch } from "../lib/api.js";
 import { h, refresh, update } from "../lib/dom.js";
 import { field, numbersIn } from "../lib/fields.js";
-import { duration, failure, moment, number, secondsBetween, shortened, text } from "../lib/format.js";
+import { duration, moment, number, secondsBetween, shortened, text } from "../lib/format.js";
 import { inbox, stepWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
-import { serverText } from "../lib/messages.js";
+import { failureText, serverText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
 import { graph, timeline } from "../lib/run_diagrams.js";
 import { cost, currencyOf, money } from "../lib/usage.js";
@@ -96,6 +96,16 @@ function stopCard(run) {
   );
 }
 
+/** Say what a step does. */
+function workText({ event, does }) {
+  if (event) return t("waits for {0}", event);
+  const [, kind, name] = /^(command|workflow|waits for) (.*)$/s.exec(does) ?? [];
+  if (!kind) return does;
+  return { command: t("command {0}", name), workflow: t("workflow {0}", name), "waits for": t("waits for {0}", name) }[
+    kind
+  ];
+}
+
 /** Return a link to a step's task, or to the rows of a foreach step. */
 function workOf(run, step) {
   const href = rowsAddress(run.id, step);
@@ -155,7 +165,7 @@ function wholeRunPage({ root, id, signal }) {
           [t("Attempts"), (step) => step.items === null && step.attempts, "number"],
           [
             t("Details"),
-            (step) => shortened(failure(step.failure) || (step.event ? t("waits for {0}", step.event) : step.does)),
+            (step) => failureText(step.failure, { format: shortened }) || shortened(workText(step)),
             "text",
           ],
         ]),

@@ -2,6 +2,7 @@
 import { h } from "../lib/dom.js";
 import { clock, duration, moment, secondsBetween, shortened, text } from "../lib/format.js";
 import { t } from "../lib/language.js";
+import { serverText } from "../lib/messages.js";
 import { cost } from "../lib/usage.js";
 import { valueView } from "../lib/values.js";
 import { badge, card, link, note, table } from "../lib/widgets.js";
@@ -24,7 +25,8 @@ export function argumentsCard(answer) {
 }
 
 function outcome(step) {
-  if (step.error) return h("span", { class: "error" }, shortened(step.error, 500));
+  if (step.error)
+    return h("span", { class: "error" }, serverText(step.error, { format: (words) => shortened(words, 500) }));
   if (step.state === "waiting") return step.due_at && t("Until {0}", moment(step.due_at));
   return step.result !== null && h("div", { class: "clipped" }, shortened(text(step.result), 5000));
 }

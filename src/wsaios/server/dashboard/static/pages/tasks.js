@@ -2,12 +2,12 @@
 
 import { get, items } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
-import { duration, failure, moment, number, percent, secondsBetween, shortened, text } from "../lib/format.js";
+import { duration, moment, number, percent, secondsBetween, shortened, text } from "../lib/format.js";
 import { inbox, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
-import { serverText, waitText } from "../lib/messages.js";
+import { failureText, serverText, waitText } from "../lib/messages.js";
 import { cost, details } from "../lib/usage.js";
 import {
   action,
@@ -38,6 +38,11 @@ const STATES = [
 ];
 const latency = (task) => duration(secondsBetween(task.accepted_at, task.ended_at));
 
+function briefDetails({ failure, note, reason }) {
+  const format = (words) => shortened(words, 80);
+  return failureText(failure, { format }) || format(note ?? "") || serverText(reason, { format });
+}
+
 export const taskList = (page) =>
   pagedList(page, {
     head: heading(t("Tasks")),
@@ -55,11 +60,7 @@ export const taskList = (page) =>
       [t("Tenant"), (task) => task.tenant],
       [t("Submitted"), (task) => moment(task.accepted_at)],
       [t("Latency"), latency, "number"],
-      [
-        t("Details"),
-        (task) => shortened(failure(task.failure) || task.note || serverText(task.reason) || "", 80),
-        "text",
-      ],
+      [t("Details"), briefDetails, "text"],
     ],
     otherwise: empty(t("No tasks yet"), t("Start a batch, or submit a task through the API.")),
   });

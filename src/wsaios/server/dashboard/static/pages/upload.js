@@ -4,7 +4,7 @@ import { items, post } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { number } from "../lib/format.js";
 import { t } from "../lib/language.js";
-import { serverText } from "../lib/messages.js";
+import { errorText } from "../lib/messages.js";
 import { conversation } from "../lib/prompts.js";
 import { currencyOf } from "../lib/usage.js";
 import { busy, card, empty, heading, note } from "../lib/widgets.js";
@@ -16,6 +16,7 @@ import {
   filePreview,
   hasDocument,
   inFormWords,
+  noteOnFile,
   resetFileOptions,
   revealFileOptions,
 } from "./batch/file.js";
@@ -55,7 +56,7 @@ async function postUpload(form, path, body) {
     return await post(path, body);
   } catch (error) {
     revealFileOptions(form, error);
-    if (error.code !== "no_prompt") throw Object.assign(error, { message: inFormWords(error.message) });
+    if (error.code !== "no_prompt") throw Object.assign(error, { format: inFormWords });
     throw Object.assign(new Error(t("The file has no column “prompt”, so write a prompt template.")), { isHint: true });
   }
 }
@@ -63,7 +64,7 @@ async function postUpload(form, path, body) {
 // The notes on the file itself stand below its first rows.
 const firstPrompts = ({ first, notes, preview }) => [
   first.map((messages, index) => h("section", {}, h("h3", {}, t("Row {0}", index + 1)), conversation(messages))),
-  notes.filter((each) => !preview.notes.includes(each)).map((words) => note(inFormWords(serverText(words)))),
+  notes.filter((each) => !preview.notes.includes(each)).map((words) => note(noteOnFile(words))),
 ];
 
 /** Keep the first prompts in `panel`, the first rows in `rows`, and the form's costs in line with its fields. */
@@ -85,7 +86,7 @@ function livePreview(form, panel, rows, signal) {
       rows.show(found.preview);
     } catch (error) {
       if (asked === version)
-        show(null, error.isHint ? empty(error.message) : h("p", { class: "error" }, error.message));
+        show(null, error.isHint ? empty(error.message) : h("p", { class: "error" }, errorText(error)));
     }
   }
   function outdate() {

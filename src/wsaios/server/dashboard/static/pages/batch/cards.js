@@ -1,7 +1,7 @@
 // The cards of a batch's page that say what it asks, how it runs and why it does not.
 
 import { h } from "../../lib/dom.js";
-import { duration, failure, number, pairs, percent, shortened, text } from "../../lib/format.js";
+import { duration, number, pairs, percent, shortened, text } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { serverText, waitText } from "../../lib/messages.js";
 import { hasRole } from "../../lib/roles.js";
@@ -99,7 +99,10 @@ export function templateCard({ definition, model_versions: versions = [] }) {
 
 function cascadeStatus({ cascade, rows }) {
   const { phase, cheap_model: cheap } = cascade;
-  if (cascade.abandoned) return t("{0} was dropped, because {1}.", cheap, serverText(cascade.abandoned));
+  if (cascade.abandoned) {
+    const format = (reason) => t("{0} was dropped, because {1}.", cheap, reason);
+    return serverText(cascade.abandoned, { cause: t("it cannot be used"), format });
+  }
   if (cascade.kept) {
     return t(
       "With a confidence of {0}, at least {1} of all answers equal those of the main model.",
@@ -205,7 +208,7 @@ export function providerCard({ provider_batches: batches, definition }) {
 function causes(tasks) {
   const groups = new Map();
   for (const task of tasks) {
-    const message = failure(task.failure) || serverText(task.reason) || task.state;
+    const message = task.failure ? `${task.failure.kind}: ${task.failure.message}` : task.reason || t(task.state);
     const cause = message.replace(/[\w-]*\d[\w-]*/g, (word) =>
       /^[45]\d\d$/.test(word) && /HTTP|status|code/i.test(message) ? word : "#",
     );
@@ -220,7 +223,7 @@ export const errorsCard = (tasks, total) =>
     t("Errors by cause"),
     table(causes(tasks).slice(0, 20), [
       [t("Rows"), (group) => number(group.count), "number"],
-      [t("Error"), (group) => shortened(group.message), "text"],
+      [t("Error"), (group) => serverText(group.message, { format: shortened }), "text"],
       [t("Example"), ({ example }) => link("tasks", example.id, t("Row {0}", number(example.row)))],
     ]),
     tasks.length === GROUPED_ERRORS &&

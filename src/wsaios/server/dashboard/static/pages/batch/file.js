@@ -5,7 +5,7 @@ import { h, update } from "../../lib/dom.js";
 import { field, fieldRow } from "../../lib/fields.js";
 import { shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
-import { serverText } from "../../lib/messages.js";
+import { errorText, serverText } from "../../lib/messages.js";
 import { table } from "../../lib/widgets.js";
 import { offerGrading } from "./expected.js";
 
@@ -89,6 +89,8 @@ export function inFormWords(message) {
   });
 }
 
+export const noteOnFile = (words) => serverText(words, { cause: t("Notes on the file"), format: inFormWords });
+
 /** Return a request's body with the chosen file, and with the options by which it is read. */
 export function fileBody(form) {
   const body = new FormData();
@@ -138,9 +140,9 @@ function showPreview(form, preview, error) {
     table(
       rows,
       columns.map((name, index) => [name, (row) => shortened(row[index], 60)]),
-      error && h("p", { class: "error" }, inFormWords(error.message)),
+      error && h("p", { class: "error" }, errorText(Object.assign(error, { format: inFormWords }))),
     ),
-    notes.map((words) => h("p", { class: "file-note" }, inFormWords(serverText(words)))),
+    notes.map((words) => h("p", { class: "file-note" }, noteOnFile(words))),
   );
   update(form.querySelector("#columns"), choices(...columns.map((name) => [name])));
   update(

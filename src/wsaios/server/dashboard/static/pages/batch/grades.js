@@ -16,6 +16,9 @@ const share = (value) => `${(value * 100).toFixed(1)}%`;
 const orNone = (words) => words || t("(none)");
 const clamped = (words, kind = "") => h("div", { class: `clamp ${kind}` }, shortened(orNone(words), 400));
 
+const rowError = (message) =>
+  h("div", { class: "clamp error" }, serverText(message, { format: (words) => shortened(words, 400) }));
+
 export const accuracyText = (accuracy) => accuracy && share(accuracy.share);
 
 export const intervalText = (accuracy) => accuracy && t("{0} to {1}", share(accuracy.low), share(accuracy.high));
@@ -151,7 +154,7 @@ function wrongRowsCard(accuracy, wrong) {
         [t("Row"), (row) => link("tasks", row.id, number(row.row)), "number fit"],
         [t("Text"), (row) => clamped(row.text), "value"],
         [t("Expected"), (row) => clamped(row.expected)],
-        [t("Answer"), (row) => (row.answer === null ? clamped(serverText(row.error), "error") : clamped(row.answer))],
+        [t("Answer"), (row) => (row.answer === null ? rowError(row.error) : clamped(row.answer))],
       ]),
     ),
     total > wrong.length &&

@@ -5,7 +5,6 @@ import { moment, number, text } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { address, pager } from "../../lib/lists.js";
 import { follow } from "../../lib/live.js";
-import { serverText } from "../../lib/messages.js";
 import { hasRole } from "../../lib/roles.js";
 import { unsuccessful } from "../../lib/samples.js";
 import { cost, currencyOf, details, money } from "../../lib/usage.js";
@@ -26,7 +25,7 @@ import { nameOf, stateOf } from "../batches.js";
 import { workLink } from "../task_details.js";
 import { cascadeCard, errorsCard, GROUPED_ERRORS, isAtCap, providerCard, statusCard, templateCard } from "./cards.js";
 import { downloadControls } from "./download.js";
-import { inFormWords } from "./file.js";
+import { noteOnFile } from "./file.js";
 import { accuracyText, gradeCards, projectionText, readWrongRows } from "./grades.js";
 import { rowReader, rowTable } from "./rows.js";
 
@@ -147,7 +146,7 @@ function detailsView({ batch, usage }) {
     notesOf(batch).length > 0 &&
       card(
         t("Notes on the file"),
-        notesOf(batch).map((words) => note(inFormWords(serverText(text(words))))),
+        notesOf(batch).map((words) => note(noteOnFile(text(words)))),
       ),
     card(
       null,

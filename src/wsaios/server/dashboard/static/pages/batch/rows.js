@@ -2,9 +2,9 @@
 
 import { get } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { failure, number, shortened, text } from "../../lib/format.js";
+import { number, shortened, text } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
-import { serverText } from "../../lib/messages.js";
+import { failureText } from "../../lib/messages.js";
 import { contentText, conversation, messagesOf } from "../../lib/prompts.js";
 import { badge, busy, facts, link, note } from "../../lib/widgets.js";
 
@@ -51,7 +51,6 @@ const listText = (value) => (isListOfTexts(value) ? value.join("; ") || t("(none
 const rowNumber = (batch, row) =>
   number((Array.isArray(batch.meta.sample) && batch.meta.sample[row.row - 1]) || row.row);
 const isModel = (batch) => batch.handler.startsWith("model/");
-const errorOf = (row) => row.failure && (row.failure.kind ? failure(row.failure) : serverText(row.failure.message));
 const marks = (row) => [
   badge(row.state),
   row.truncated && h("span", { class: "badge", "data-state": "waiting" }, t("cut off")),
@@ -86,7 +85,7 @@ async function showRow(batch, row) {
   const given = await argumentsOf(row);
   const messages = isModel(batch) && messagesOf(given);
   const part = (title, content) => content && h("section", {}, h("h3", {}, title), content);
-  const block = (value, kind) => h("pre", { class: kind }, shortened(text(value, 2), 100_000));
+  const block = (value) => h("pre", {}, shortened(text(value, 2), 100_000));
   const dialog = h(
     "dialog",
     { class: "row", "aria-label": t("Row {0}", rowNumber(batch, row)), onclose: () => dialog.remove() },
@@ -102,7 +101,7 @@ async function showRow(batch, row) {
         h("button", { onclick: () => dialog.close() }, t("Close")),
       ),
     ),
-    part(t("Error"), row.failure && block(errorOf(row), "error")),
+    part(t("Error"), row.failure && h("pre", { class: "error" }, failureText(row.failure))),
     messages ? part(t("Prompt"), conversation(messages)) : part(t("Arguments"), given && block(given)),
     part(t("Thinking"), row.thinking && block(row.thinking)),
     part(row.model ? t("Answer of {0}", row.model) : t("Answer"), row.state === "succeeded" && block(row.result)),
@@ -124,7 +123,7 @@ function answerCells(batch, row, fields) {
   if (row.state !== "succeeded") {
     const prompt = isModel(batch) && messagesOf(row.asked)?.at(-1);
     return whole(
-      clamped(errorOf(row), "error"),
+      h("div", { class: "clamp error" }, failureText(row.failure, { format: (words) => shortened(words, 400) })),
       prompt && clamped(t("Prompt: {0}", contentText(prompt.content)), "asked"),
     );
   }
