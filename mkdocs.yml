@@ -21,6 +21,7 @@ plugins:
       # The default filter drops common words, but `most` and `then` are configuration keys.
       pipeline: []
 
+extra_css: [site.css]
 extra_javascript: [search_options.js]
 
 markdown_extensions:

@@ -15,6 +15,7 @@ from pymdownx.slugs import slugify
 
 ROOT = Path(__file__).resolve().parent.parent
 _TOP_PAGES = ("README.md", "README.zh-CN.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
+_ASSETS = ("search_options.js", "site.css")
 _KEYWORDS = {
     "docs/how-to/track-usage-and-cost.md": ["budget"],
     "docs/how-to/label-rows.md": ["labels"],
@@ -34,14 +35,14 @@ def on_config(config: MkDocsConfig) -> None:
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Replace the files of docs/ with the repository's pages, what they link to, llms.txt and the search's script."""
+    """Replace the files of docs/ with the repository's pages, what they link to, llms.txt and our own assets."""
     pages = _pages()
     linked = {(page.parent / target).resolve() for page in pages for _, target in _LINK.findall(_read(page))}
     paths = sorted(path.relative_to(ROOT).as_posix() for path in {*pages, *linked} if path.is_file())
     ours = [File(path, str(ROOT), config.site_dir, use_directory_urls=False) for path in paths]
     theme = [file for file in files if file.src_dir != config.docs_dir]
-    script = File.generated(config, "search_options.js", content=_read(ROOT / "tools" / "search_options.js"))
-    return Files([*theme, *ours, script, File.generated(config, "llms.txt", content=_llms_txt(config))])
+    assets = [File.generated(config, name, content=_read(ROOT / "tools" / name)) for name in _ASSETS]
+    return Files([*theme, *ours, *assets, File.generated(config, "llms.txt", content=_llms_txt(config))])
 
 
 def on_page_content(html: str, page: Page, **_: Any) -> str:
