@@ -23,7 +23,8 @@ WHOLE = {
     "ApiError: http://h/v1 answered 404: Not found; it has ended; check the model's name, 'm'": (
         "ApiError: http://h/v1 返回 404：Not found; it has ended；请检查模型名称 'm'"
     ),
-    "GiveUp: the order is gone": "GiveUp: the order is gone",
+    "GiveUp: A1: the order is gone": "GiveUp: A1: the order is gone",
+    "GiveUp: shop: the order is gone": "GiveUp: shop: the order is gone",
     "the answer is none of the labels\nAnswer: paused\nfor a while": "回答不是任何一个标签\n回答: paused\nfor a while",
 }
 FOLDED = {
@@ -32,6 +33,9 @@ FOLDED = {
     "it has ended; a rare sentence": "它已结束 ",
     "waits for its turn in lane 'a', where a rare thing happens": "原因 ",
     "TimedOut: a rare sentence": "原因：已超时 ",
+    "ApiError: h answered 401, and the key could not be renewed: a rare sentence": (
+        "原因：ApiError: h 返回 401，且无法更新密钥 "
+    ),
     "x " * 3000: "原因 ",
 }
 

@@ -12,6 +12,12 @@ export const CHINESE_ADVICE = {
   "check the model's name, {0}, and {1}": "请检查模型名称 {0} 和{1}",
   "check the model's name, {0}": "请检查模型名称 {0}",
   "{0} usually ends in /v1, so try {1}/v1": "{0}通常以 /v1 结尾，请尝试 {1}/v1",
+  "it may be overloaded": "它可能已过载",
+  "the model behind it may be down": "其背后的模型可能已中断服务",
+  "this server takes no PDF by URL, so download the files and attach them by their paths":
+    "此服务不接受以网址提供的 PDF，请下载文件后按路径添加",
+  "this server's chat API takes no PDFs, so send their text ({text} in the prompt, with their folder as the input), or attach their pages as images":
+    "此服务的对话 API 不接受 PDF，请发送其文本（以所在文件夹为输入，并在提示词中使用 {text}），或将各页作为图片添加",
   "there is no API key": "没有 API 密钥",
   "set |the environment variable {0}": "请设置环境变量 {0}",
   "check the key in {0}": "请检查{0} 中的密钥",
@@ -249,9 +255,10 @@ export const CHINESE_MESSAGES = {
   "under a cap on tokens or cost, it waits until running calls show what they use":
     "设有 Token 或费用上限，需等待运行中的调用报告用量",
   "it has started {0}, which is paused: {1}": "它启动的 {0} 已暂停：{1}",
+  "the batch |has cost {0}, which reaches its {1} of {2}": "此批次已花费 {0}，达到了{1} {2}",
+  "the batch |has used {#0} token(s), which reaches its {1} of {2}": "此批次已使用 {0} 个 Token，达到了 {1} {2}",
   "{0} has cost {1}, which reaches its {2} of {3}": "{0} 已花费 {1}，达到了{2} {3}",
   "{0} has used {#1} token(s), which reaches its {2} of {3}": "{0} 已使用 {1} 个 Token，达到了{2} {3}",
-  "the batch": "此批次",
   "it waits until that cap is raised": "提高该上限后才会继续",
   "the model reports no token counts or has no price, so its cap cannot work":
     "模型未报告 Token 数或未设价格，因此无法执行上限",
@@ -319,6 +326,10 @@ export const CHINESE_MESSAGES = {
   "{0} answered {#1} in a batch: {!2}": "{0} 在批量调用中返回 {1}：{2}",
   "{0} answered with an error: {!1}": "{0} 返回了错误：{1}",
   "{0} answered {#1}, and the key could not be renewed": "{0} 返回 {1}，且无法更新密钥",
+  "{0} has no API at this address": "{0} 在此地址没有提供 API",
+  "{0} closed the response without an answer": "{0} 未作答就关闭了响应",
+  "{0} gave an empty answer that used no tokens": "{0} 给出了空回答，且未消耗 Token",
+  "the provider has not returned the answer": "服务商尚未返回回答",
   "cannot connect to {0} within {#1} s": "{1} 秒内未能连接到 {0}",
   "cannot connect to {0}": "无法连接到 {0}",
   "{0} did not answer within {#1} s": "{0} 未在 {1} 秒内响应",

@@ -64,7 +64,8 @@ function translateFailure(kind, message) {
     if (!own) return { text: FAILURE_KINDS[kind], isPartial: true };
     return { ...own, text: own.isPartial ? `${FAILURE_KINDS[kind]}：${own.text}` : `${kind}: ${own.text}` };
   }
-  if (own && !own.isPartial) return { ...own, text: `${kind}: ${own.text}`, isForeign: true };
+  // Only a template shows that the message of a shared kind is ours.
+  if (own && !message.startsWith(own.text)) return { ...own, text: `${kind}: ${own.text}`, isForeign: true };
   // "Answer" and "Output" look like the names of exceptions, and a user's text follows them too.
   return { text: `${translateClause(kind).text}: ${message}`, isForeign: true };
 }

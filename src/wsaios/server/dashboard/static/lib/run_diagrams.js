@@ -24,6 +24,16 @@ function places(steps) {
 // Beside the word "failed", a count of all finished rows would read as if all had failed.
 const rowsInState = (step) => (step.state === "failed" ? step.failed : step.done - step.cancelled);
 
+/** Say what a step does. */
+export function workText({ event, does }) {
+  if (event) return t("waits for {0}", event);
+  const [, kind, name] = /^(command|workflow|waits for) (.*)$/s.exec(does) ?? [];
+  if (!kind) return does;
+  return { command: t("command {0}", name), workflow: t("workflow {0}", name), "waits for": t("waits for {0}", name) }[
+    kind
+  ];
+}
+
 /** Draw the steps. Each links to the address that `addressOf` returns for it, if there is one. */
 export function graph(steps, addressOf) {
   const { found, width, height } = places(steps);
@@ -40,7 +50,7 @@ export function graph(steps, addressOf) {
     return svg(
       href ? "a" : "g",
       { href, "data-state": step.state, transform: `translate(${x} ${y})` },
-      svg("title", {}, `${step.id}: ${step.does}`),
+      svg("title", {}, `${step.id}: ${workText(step)}`),
       svg("rect", { width: WIDTH, height: HEIGHT, rx: 8 }),
       svg("text", { x: 12, y: 22 }, shortened(step.id, 18)),
       svg(

@@ -10,7 +10,7 @@ import { pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { failureText, serverText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
-import { graph, timeline } from "../lib/run_diagrams.js";
+import { graph, timeline, workText } from "../lib/run_diagrams.js";
 import { cost, currencyOf, money } from "../lib/usage.js";
 import {
   action,
@@ -94,16 +94,6 @@ function stopCard(run) {
     h("pre", {}, serverText(run.stopped)),
     run.max_cost !== null && hasRole("operator") && form,
   );
-}
-
-/** Say what a step does. */
-function workText({ event, does }) {
-  if (event) return t("waits for {0}", event);
-  const [, kind, name] = /^(command|workflow|waits for) (.*)$/s.exec(does) ?? [];
-  if (!kind) return does;
-  return { command: t("command {0}", name), workflow: t("workflow {0}", name), "waits for": t("waits for {0}", name) }[
-    kind
-  ];
 }
 
 /** Return a link to a step's task, or to the rows of a foreach step. */
