@@ -30,6 +30,12 @@ def test_every_copy_runs_the_functions(pair, handler):
     assert Counter(pair.release(gate, tasks)) == {pair.leader.pid: 2, pair.other.pid: 2}
 
 
+def test_idle_copies_take_turns(pair):
+    pair.release("turns")
+    copies = [pair.run("hold", {"name": f"turns-{number}"}) for number in range(4)]
+    assert Counter(copies) == {pair.leader.pid: 2, pair.other.pid: 2}
+
+
 def test_a_lane_has_the_slots_of_all_copies(pair):
     tasks = pair.hold("hold_in_process", "processes", 2)
     assert len(set(pair.release("processes", tasks))) == 2

@@ -4,6 +4,7 @@ import hashlib
 import heapq
 import math
 from collections.abc import Callable, Iterator, Sequence
+from itertools import count
 
 from wsaios.config.lanes import Balance
 from wsaios.engines.remote.capacity import Capacity
@@ -16,6 +17,8 @@ class Balancer:
     def __init__(self, method: Balance) -> None:
         self._method = method
         self._credits: dict[str, float] = {}
+        self._turns = count(1)
+        self._last_turns: dict[str, int] = {}
 
     def key_of(self, work: Work) -> str:
         """Return the key that ties a call to one worker, or "" if it may run on any."""
@@ -37,11 +40,12 @@ class Balancer:
             if self._method in {"round_robin", "weighted"}:
                 yield from self._in_turn(work, group)
             else:
-                yield from _lowest_first(work, group, _load if self._method == "load" else _connections)
+                yield from self._lowest_first(work, group, _load if self._method == "load" else _connections)
 
     def forget(self, worker: str) -> None:
         """Drop what is kept about a worker."""
         self._credits.pop(worker, None)
+        self._last_turns.pop(worker, None)
 
     def _in_turn(self, work: Work, workers: Sequence[Capacity]) -> Iterator[Capacity]:
         """Pick by smooth weighted round robin, which interleaves the workers."""
@@ -56,18 +60,24 @@ class Balancer:
             balance[chosen.worker] -= total
             yield chosen
 
+    def _lowest_first(
+        self, work: Work, workers: Sequence[Capacity], score: Callable[[Capacity], float]
+    ) -> Iterator[Capacity]:
+        """Pick the worker with the lowest score, and among equals the one that was picked least recently.
 
-def _lowest_first(work: Work, workers: Sequence[Capacity], score: Callable[[Capacity], float]) -> Iterator[Capacity]:
-    """Pick from a heap, so that many calls on many workers need only one pass over the workers."""
-    heap = [(score(worker), index) for index, worker in enumerate(workers)]
-    heapq.heapify(heap)
-    while heap:
-        index = heap[0][1]
-        if workers[index].has_room(work):
-            yield workers[index]
-            heapq.heapreplace(heap, (score(workers[index]), index))
-        else:
-            heapq.heappop(heap)
+        With a heap, many calls on many workers need only one pass over the workers.
+        """
+        heap = [(score(worker), self._last_turns.get(worker.worker, 0), index) for index, worker in enumerate(workers)]
+        heapq.heapify(heap)
+        while heap:
+            index = heap[0][2]
+            chosen = workers[index]
+            if chosen.has_room(work):
+                self._last_turns[chosen.worker] = turn = next(self._turns)
+                yield chosen
+                heapq.heapreplace(heap, (score(chosen), turn, index))
+            else:
+                heapq.heappop(heap)
 
 
 def _connections(worker: Capacity) -> float:

@@ -54,6 +54,23 @@ def test_least_connections_fills_workers_in_proportion_to_their_slots_and_then_w
     assert placed("least_connections", workers, 21)[-1] is None
 
 
+@pytest.mark.parametrize("method", ["least_connections", "consistent_hash", "load"])
+def test_equally_free_workers_take_turns_when_each_call_ends_before_the_next(method):
+    workers = [worker("a"), worker("b"), worker("c")]
+    balancer = Balancer(method)
+    assert "".join(next(balancer.choices(call(), workers)).worker for _ in range(6)) == "abcabc"
+
+
+def test_turns_do_not_outweigh_a_loaded_model_or_a_shorter_queue():
+    busy = worker("busy")
+    busy.busy = 1
+    warm = worker("warm")
+    warm.load = Load(loaded=frozenset({"h"}))
+    balancer = Balancer("least_connections")
+    assert {next(balancer.choices(call(), [busy, worker("idle")])).worker for _ in range(3)} == {"idle"}
+    assert {next(balancer.choices(call(), [worker("cold"), warm])).worker for _ in range(3)} == {"warm"}
+
+
 def test_least_connections_nearly_reaches_the_ideal_makespan_with_unequal_workers():
     speeds = {"a": 1, "b": 1, "c": 4}
     workers = {name: worker(name, 4) for name in speeds}
