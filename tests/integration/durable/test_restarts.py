@@ -291,6 +291,59 @@ async def test_a_counter_that_the_steps_change_is_not_taken_for_a_moved_item(sch
     assert seen == [3, 3]
 
 
+def changed_arguments(caplog):
+    return [record.getMessage() for record in caplog.records if "other arguments" in record.getMessage()]
+
+
+@pytest.mark.parametrize("kind", ["call", "call_many"])
+async def test_a_stored_call_with_other_arguments_keeps_its_result_and_is_logged_once(scheduler, caplog, kind):
+    prompts = iter(["old", "new", "old", "new"])
+    scheduler.add_handler("echo", lambda prompt: prompt)
+
+    async def function(context):
+        await context.call("unchanged", "echo", {"prompt": context.key("unchanged")})
+        arguments = {"prompt": next(prompts)}
+        if kind == "call":
+            return [await context.call(kind, "echo", arguments)]
+        return await context.call_many(kind, "echo", [arguments])
+
+    seen = twice(scheduler, function)
+    for _ in range(2):
+        seen.clear()
+        await run(scheduler, "twice")
+        assert seen == [["old"], ["old"]]
+    (warning,) = changed_arguments(caplog)
+    assert f"of twice reached the step {kind!r}" in warning
+
+
+async def test_a_call_that_is_still_running_with_other_arguments_is_logged(scheduler, caplog):
+    child_started = asyncio.Event()
+    may_answer = asyncio.Event()
+
+    @scheduler.handler()
+    async def answer(prompt):
+        child_started.set()
+        await may_answer.wait()
+        return prompt
+
+    @scheduler.handler()
+    async def edited(context: Context):
+        if child_started.is_set():
+            reply = asyncio.ensure_future(context.call("reply", "answer", {"prompt": "new"}))
+            await context.step("release", lambda: None)
+            may_answer.set()
+            return await reply
+        return await context.call("reply", "answer", {"prompt": "old"})
+
+    task = await scheduler.submit("edited")
+    await child_started.wait()
+    await scheduler.stop()
+    await scheduler.start()
+    assert await task.result(LIMIT_S) == "old"
+    (warning,) = changed_arguments(caplog)
+    assert warning.startswith(f"task {task.id} of edited reached the step 'reply'")
+
+
 async def test_the_lines_of_an_earlier_start_are_not_stored_again(scheduler):
     log = logging.getLogger("shop")
 

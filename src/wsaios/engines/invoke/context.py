@@ -281,7 +281,7 @@ class Context:
         The key is the same in every attempt and after a replay, and differs for each task and each repetition of the
         name.
         """
-        return self._steps().key(self._handler, name)
+        return self._steps().key(name)
 
     def _steps(self) -> "Journal":
         if self._journal is None:
@@ -289,7 +289,7 @@ class Context:
 
             if len(self._attempts) != 1 or getattr(getattr(self._call, "handler", None), "batched", False):
                 raise InvalidInput("step", "a batched handler has no steps; register the handler unbatched")
-            self._journal = Journal(self._owner, self._attempts, self._writer, self._call)
+            self._journal = Journal(self._owner, self._handler, self._attempts, self._writer, self._call)
             if hasattr(self._call, "journal"):
                 self._call.journal = self._journal
         return self._journal

@@ -14,6 +14,7 @@ import msgspec
 from wsaios.definitions.calls import check_name, seconds
 from wsaios.engines.invoke.call_log import CallLog
 from wsaios.engines.invoke.durable.chains import current_chain, moment
+from wsaios.engines.invoke.durable.changed_arguments import warn_of_changed_arguments
 from wsaios.engines.invoke.durable.connection import Connection, RunningCall
 from wsaios.engines.invoke.durable.errors import Origin, from_step
 from wsaios.engines.invoke.durable.exceptions import revived, stored
@@ -52,8 +53,11 @@ class Journal:
         cleaning_up: It is handling the cancellation of its task.
     """
 
-    def __init__(self, owner: Owner, attempts: Sequence[Attempt], writer: JsonWriter, call: RunningCall) -> None:
+    def __init__(
+        self, owner: Owner, handler: str, attempts: Sequence[Attempt], writer: JsonWriter, call: RunningCall
+    ) -> None:
         self.restarts = self.restarting = self.cleaning_up = False
+        self._handler = handler
         self._names = StepNames()
         self._connect = partial(Connection, owner, attempts, call)
         self._connection = self._first_connection = self._connect()
@@ -119,6 +123,7 @@ class Journal:
             step = await self._stored(name, "call", digest) or await self._await(
                 StepWait(name, "call", check_name("handler", handler), arguments=digest), [data], options
             )
+        self._compare_arguments(given, step, digest)
         if step.error is not None:
             raise self._failed(step, step.error)
         return self._as_type(name, msgspec.json.decode(step.result), kind)
@@ -137,6 +142,7 @@ class Journal:
                     return []
                 wait = StepWait(name, "call_many", check_name("handler", handler), arguments=digest)
                 step = await self._await(wait, encoded, options)
+            self._compare_arguments(given, step, digest)
             if step.error is not None and step.error.kind == MAX_COST_REACHED:
                 raise self._failed(step, step.error)
             with self._connection.working():
@@ -159,9 +165,9 @@ class Journal:
             raise self._final(TimeoutError(step.error.message), name)
         return self._as_type(name, msgspec.json.decode(step.result), kind)
 
-    def key(self, handler: str, given: str) -> str:
+    def key(self, given: str) -> str:
         """Return a step's idempotency key: 35 letters, digits, ``_`` and ``-``, which any service accepts."""
-        digest = blake2b(f"{handler}\0{self._names.current(given)}".encode(), digest_size=8).hexdigest()
+        digest = blake2b(f"{self._handler}\0{self._names.current(given)}".encode(), digest_size=8).hexdigest()
         return f"{self._task_id}-{digest}"
 
     def stored_name(self, given: str) -> str:
@@ -428,6 +434,14 @@ class Journal:
         except Exception as error:  # a user's validator may raise anything
             reason = f"the result of the step {name!r} does not fit: {error}. To get another, replay from that step"
             raise self._final(InvalidInput(source, reason), "") from error
+
+    def _compare_arguments(self, given: str, step: StepRecord, digest: str) -> None:
+        """Warn if a child was started with other arguments.
+
+        Plain steps are not compared: their hash covers captured variables, which skipped steps may have changed.
+        """
+        if digest and step.arguments and digest != step.arguments:
+            warn_of_changed_arguments(self._task_id, self._handler, given)
 
     def _check_kind(self, step: StepRecord, kind: StepKind) -> None:
         if step.kind != kind:
