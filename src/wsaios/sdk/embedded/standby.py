@@ -186,6 +186,13 @@ class Standby:
             self.taking_over = False
         self.waiting = False
         self.reaches_ledger = True
+        self._log_takeover()
+
+    def _log_takeover(self) -> None:
+        event = "this scheduler has taken over" if self._ownership.copy_name is None else "this copy now leads"
+        interrupted = self._ownership.interrupted_tasks
+        fields = {"reason": "they run again, except those that may run at most once"} if interrupted else {}
+        self._log.warning(event, interrupted_tasks=interrupted, **fields)
 
     async def _announce(self) -> None:
         """Announce this standby, so that clients that find no owner wait for it.
