@@ -91,6 +91,9 @@ def _url_of(alias: str) -> str:
 @cache
 def _client_of(url: str) -> Client:
     client = Client(url)
+    if is_test_run():
+        # Tests often enqueue tasks without running them.
+        client._inner._skip_owner_checks()  # noqa: SLF001  # no user's client needs this
     atexit.register(client.close)
     return client
 

@@ -42,6 +42,12 @@ class Transport(Protocol):
     def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
         """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once."""
 
+    async def unowned_ledger(self) -> str | None:
+        """Return the ledger's absolute path or its address if no scheduler runs or is about to take over, else None.
+
+        Call it just after a submission. It raises nothing, because that submission has succeeded.
+        """
+
     async def flush(self) -> None:
         """Wait until everything that the owner has received is committed; return at once if there is no owner."""
 

@@ -10,6 +10,8 @@ import pytest
 import wsaios
 from tests.integration.handler_features.sites import started
 from wsaios.kernel.errors import InvalidInput
+from wsaios.ledger.location import locate
+from wsaios.sdk.remote import client as client_module
 
 
 @pytest.fixture
@@ -49,3 +51,41 @@ def test_a_closed_async_client_opens_again_on_another_event_loop(served_url):
         return doubled
 
     assert [asyncio.run(use(number)) for number in (1, 2)] == [2, 4]
+
+
+def unowned_warnings(caplog):
+    return [record.getMessage() for record in caplog.records if "no worker" in record.getMessage()]
+
+
+@pytest.mark.parametrize("submit", ["task", "batch", "workflow"])
+def test_a_client_warns_once_that_no_worker_runs_on_its_ledger(url, submit, caplog, monkeypatch):
+    monkeypatch.setattr(client_module, "_OWNER_CHECK_S", 0, raising=False)
+    workflow = {"name": "doubling", "steps": [{"id": "double", "handler": "double"}]}
+    with wsaios.Client(url) as client:
+        for number in range(2):
+            if submit == "task":
+                client.submit("double", {"number": number})
+            elif submit == "batch":
+                client.submit_many("double", [{"number": number}])
+            else:
+                client.run_workflow(workflow)
+    (warning,) = unowned_warnings(caplog)
+    assert locate(url).name in warning
+    assert "WSAIOS_LEDGER" in warning
+
+
+async def test_the_warning_names_the_default_ledger_by_its_absolute_path(tmp_path, caplog, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("WSAIOS_LEDGER", raising=False)
+    async with wsaios.AsyncClient() as client:
+        await client.submit_many("double", [{"number": 1}])
+    (warning,) = unowned_warnings(caplog)
+    assert str(tmp_path.resolve() / "wsaios.db") in warning
+
+
+def test_a_client_does_not_warn_while_a_scheduler_runs(served_url, caplog):
+    with wsaios.Client(served_url) as client:
+        client.submit("double", {"number": 1})
+    with wsaios.Client(served_url) as client:
+        client.submit_many("double", [{"number": 1}])
+    assert unowned_warnings(caplog) == []

@@ -133,6 +133,7 @@ async def test_a_logging_handler_that_raises_changes_no_outcome(scheduler, recor
 async def test_a_task_that_is_refused_after_it_was_stored_is_logged(url, caplog):
     async with wsaios.AsyncClient(url) as client:
         task_id = (await client.submit("misspelled", {"numbr": 1})).id
+    caplog.clear()
     own = wsaios.Scheduler(url)
     own.add_handler("misspelled", lambda number: number)
     async with own:

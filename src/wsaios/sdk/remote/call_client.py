@@ -166,6 +166,7 @@ class CallClient(AsyncClient):
         self._own: Any = _CallTransport()
         # The owner applies its own limits.
         self._calls = TaskBuilder(MAX_MODEL_BYTES)
+        self._skip_owner_checks()
 
     @property
     def _transport(self) -> Transport:

@@ -1,8 +1,11 @@
 """`AsyncClient` and `Client`, which offer the scheduler's operations to other processes."""
 
 import asyncio
+import logging
+import math
 import os
 import threading
+import time
 from collections.abc import (
     AsyncGenerator,
     AsyncIterable,
@@ -62,6 +65,12 @@ if TYPE_CHECKING:
 
 _MARGIN_BYTES: Final = 1 << 16
 _PAUSE_S: Final = 10.0
+_OWNER_CHECK_S: Final = 5.0
+"""The least time between two checks that a scheduler runs. On PostgreSQL, each check is a query."""
+_UNOWNED: Final = (
+    "no worker or scheduler runs on the ledger %s, so the submitted work waits until one starts. If the workers use "
+    "another ledger, set WSAIOS_LEDGER to the same absolute path or URL in every process, or pass it to the client"
+)
 
 
 class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
@@ -73,7 +82,7 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
 
     On SQLite, requests go to the running scheduler's socket. If no scheduler is running, the client reads the ledger
     directly, and to write, it becomes the ledger's owner for one commit. On PostgreSQL, requests go through the
-    database.
+    database. The first time that the client finds no scheduler for work that it has submitted, it logs a warning.
 
     Args:
         ledger: the ledger address, as for `Scheduler`, or the ``http://`` or ``https://`` URL of `wsaios serve`. Given
@@ -96,6 +105,7 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
         self._closed = False
         self._loops: dict[int, asyncio.AbstractEventLoop] = {}
         self._tokens = count(1)
+        self._next_owner_check_s = -math.inf
         self._calls = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
         self.triggers = Triggers(self.asked)
         self.goals = RemoteGoals(self.asked)
@@ -140,6 +150,21 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
         transport: Any = self._transport_of(os.getpid())
         transport.expects_owner = True
 
+    def _skip_owner_checks(self) -> None:
+        """Log no further warning that the ledger has no scheduler."""
+        self._next_owner_check_s = math.inf
+
+    async def _warn_if_unowned(self) -> None:
+        """Warn, once in this client's life, if the work that it has just submitted has no scheduler to run it."""
+        now_s = time.monotonic()
+        if now_s < self._next_owner_check_s:
+            return
+        self._next_owner_check_s = now_s + _OWNER_CHECK_S
+        ledger = await self._transport.unowned_ledger()
+        if ledger is not None and self._next_owner_check_s != math.inf:
+            self._skip_owner_checks()
+            logging.getLogger("wsaios").warning(_UNOWNED, ledger)
+
     async def aclose(self) -> None:
         """Close the connection. Submitted work is not affected."""
         process = os.getpid()
@@ -169,7 +194,9 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
         """
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
         request = requests.SubmitOne(check_name("handler", handler), data, plain(options), self._token())
-        return Task(self, await self._transport.ask(request))
+        task = Task(self, await self._transport.ask(request))
+        await self._warn_if_unowned()
+        return task
 
     def _submit_call(
         self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]
@@ -192,7 +219,9 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
         """
         if not isinstance(rows, Iterable | AsyncIterable):
             raise InvalidInput("rows", f"must be an iterable of mappings, not {type(rows).__name__}")
-        return await self._add_rows(await self.outgoing(handler, keep=keep, name=name, options=options), rows)
+        batch = await self._add_rows(await self.outgoing(handler, keep=keep, name=name, options=options), rows)
+        await self._warn_if_unowned()
+        return batch
 
     async def _add_rows(self, outgoing: OpenUpload, rows: Rows) -> Batch:
         """Complete an upload with these rows, or abort it."""
@@ -293,7 +322,9 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
         content = b"" if called else (await plan_from(definition)).content
         values = self._calls.encode(input, None, keyed="idempotency_key" in options)
         request = requests.RunStart(content, values, plain(options), self._token(), name=called)
-        return Run(self, await self._transport.ask(request))
+        run = Run(self, await self._transport.ask(request))
+        await self._warn_if_unowned()
+        return run
 
     async def publish(self, definition: Definition, /, *, note: str = "", who: str = "") -> int:
         """Publish a definition for new runs, and return its version number; see `Scheduler.publish`."""
@@ -417,10 +448,12 @@ class Client(BlockingOperations[AsyncClient], FunctionCalls[BlockingTask]):
         try:
             for chunk in chunked(rows, inner.encoded):
                 self._wait(outgoing.add(chunk))
-            return BlockingBatch(Batch(inner, self._wait(outgoing.seal())), self._loop_thread)
+            batch = Batch(inner, self._wait(outgoing.seal()))
         except BaseException:
             self._wait(outgoing.abort())
             raise
+        self._wait(inner._warn_if_unowned())  # noqa: SLF001  # as in `AsyncClient.submit_many`
+        return BlockingBatch(batch, self._loop_thread)
 
     @overload
     def map(

@@ -105,6 +105,10 @@ class HttpClient:
         """Start the upload of a batch. `request.key` must be unique, because it finds the batch after a lost answer."""
         return HttpUpload(self, request)
 
+    async def unowned_ledger(self) -> str | None:
+        """Return None, because a service is its own scheduler."""
+        return None
+
     async def flush(self) -> None:
         """Wait until everything that the service has received is committed."""
         await self.ask(Flush())

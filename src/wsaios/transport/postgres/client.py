@@ -255,6 +255,15 @@ class PostgresClient:
             key=request.key or None,
         )
 
+    async def unowned_ledger(self) -> str | None:
+        """Return the ledger's address if it is known to have neither an owner nor a standby."""
+        if self.expects_owner:
+            return None
+        with suppress(WsaiosError):
+            if await self._completions.owner(now=True) is None and not await self._completions.has_standby():
+                return self.name
+        return None
+
     async def flush(self) -> None:
         """Wait until everything that the owner has received is committed; return at once if there is no owner."""
         with self._remote_loop:

@@ -155,6 +155,13 @@ class SocketClient:
                     NoOwner(self.name, f"{pending.left} of the tasks have not ended") if offline else error
                 )
 
+    async def unowned_ledger(self) -> str | None:
+        """Return the ledger's absolute path, unless a scheduler is connected or a standby may be taking over."""
+        connected = self._connection is not None and self._connection.alive
+        if connected or time.monotonic() - self._last_owner_s < _TAKEOVER_S:
+            return None
+        return str(self._path)
+
     async def flush(self) -> None:
         """Wait until everything that the owner has received is committed; return at once if there is no owner."""
         if await self.connect() is not None:
