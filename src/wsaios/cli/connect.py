@@ -30,3 +30,6 @@ def warn_if_unowned(ledger: str | None, view: "RunView") -> None:
     if not view.ended and live_owner(ledger) is None:
         hint = f"continue it with: wsaios workflow run {view.id}{ledger_flag(ledger)}"
         print_stderr(f"no scheduler is running on this ledger, so no step will start; {hint}")
+        if view.state == "running":
+            cancel = f"wsaios workflow cancel {view.id}{ledger_flag(ledger)}"
+            print_stderr(f"a scheduler that is started on this ledger continues it too; to cancel it: {cancel}")

@@ -31,8 +31,15 @@ class CommandOptions(msgspec.Struct, frozen=True, omit_defaults=True):
         reuses: The ids of the earlier runs whose answers its model steps may take.
         fresh: Whether every step asks again, even one with ``reuse: true``.
         followed: Whether it gets a `CommandWork`, because its scheduler is that of a command.
+        out: The real path of the file for its output, if the command has one.
     """
 
     reuses: tuple[str, ...] = ()
     fresh: bool = False
     followed: bool = False
+    out: str = ""
+
+
+def work_command(verb: str, name: str) -> str:
+    """Return the command that resumes or cancels the batch or run with this id."""
+    return f"wsaios {'workflow' if name.startswith('run_') else 'batch'} {verb} {name}"

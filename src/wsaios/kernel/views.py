@@ -220,6 +220,8 @@ class RunView(msgspec.Struct, frozen=True):
         stopped_by: With `stopped`, the id of that work: this run, work above it, or the batch of a step.
         interrupted: Whether it is paused because its command was interrupted.
         waits: If a command has left it behind, why the scheduler does not continue it.
+        of_command: Whether it is unfinished, and a command that acted as the scheduler has started or continued it.
+        out: The file that the command which started it named for its output.
     """
 
     id: str
@@ -241,6 +243,8 @@ class RunView(msgspec.Struct, frozen=True):
     stopped_by: str | None = None
     interrupted: bool = False
     waits: str | None = None
+    of_command: bool = False
+    out: str | None = None
 
     @property
     def ended(self) -> bool:

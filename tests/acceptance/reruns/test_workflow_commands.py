@@ -75,6 +75,33 @@ def test_reuse_at_the_top_covers_every_model_step_that_does_not_opt_out(left):
     assert bought_by(left, *words, "--fresh")[0] == everything
 
 
+@pytest.mark.parametrize("step", [EACH, {"id": "each", "model": "chat", "foreach": "input.texts", "prompt": "${item}"}])
+def test_a_run_after_a_success_says_that_it_pays_again_and_its_advice_works(left, step):
+    advice = "add `reuse: true` at the top"
+    assert advice not in bought_by(left, *workflow(left, step, MENDED))[1]
+    edited = MENDED | {"args": {"prompt": "edited"}}
+    assert advice in left.stopped_at_call(1, signal.SIGINT, *workflow(left, step, edited)).err
+    assert bought_by(left, *workflow(left, step, edited, reuse=True))[0] == ["edited"]
+    assert advice not in bought_by(left, *workflow(left, step, edited, reuse=True))[1]
+    assert advice not in bought_by(left, *workflow(left, step), "--fresh")[1]
+    assert advice not in bought_by(left, *workflow(left, step | {"reuse": False}))[1]
+
+
+@pytest.mark.parametrize("presses", [1, 2])
+def test_ctrl_c_says_that_it_waits_for_running_calls(left, presses):
+    command = left.start(*workflow(left, EACH, MENDED, texts=["HOLD"]))
+    until(lambda: left.bought)
+    command.send(signal.SIGINT)
+    command.wait_for("press Ctrl-C again to exit immediately")
+    if presses == 1:
+        left.gate.set()
+    else:
+        command.send(signal.SIGINT)
+    assert "nothing is lost" in command.end(130).err
+    with left.client() as client:
+        assert client.runs()[0].interrupted
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_a_run_that_fresh_has_replaced_is_not_continued(left, number):
     words = workflow(left, EACH, MENDED)

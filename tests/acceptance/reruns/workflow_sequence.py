@@ -204,10 +204,13 @@ class WorkflowSequence:
         self._check(job)
 
     def _kill(self, job):
-        """Kill a command. Only a service with the same server may continue it, or else the same command."""
+        """Kill a command. Unless it is corrected, the same command or a service with the same server continues it."""
         self._note("kill", job)
         if not self._stop(job, signal.SIGKILL):
             self._check(job)
+            return
+        if self._rng.random() < 0.5:
+            self._correct_killed(job)
             return
         terminal = self._rng.choice(self._terminals)
         self._note("serve after a kill" if terminal is job.terminal else "other serve after a kill", job)
@@ -219,6 +222,16 @@ class WorkflowSequence:
         self._check(job)
         self._finish(self._rng.choice([other for other in self._jobs if other is not job]))
         self._finish(job)
+
+    def _correct_killed(self, job):
+        """Correct a killed command. A later service must buy nothing for the work that this has replaced."""
+        self._check(job)
+        self._note("correction after a kill", job)
+        job.edit()
+        self._finish(job)
+        with job.terminal.serving():
+            job.edit()
+            self._finish(job)
 
     def _on_service(self, job):
         self._note("serve", job)

@@ -97,9 +97,10 @@ def test_a_folder_gives_a_row_for_each_document_that_can_be_read(service):
     Path("mail/a.md").write_text("late")
     Path("mail/b.docx").write_text("not a Word file")
     for _ in range(2):
-        printed = run("flow.json", "--input-file", "tickets=mail", "--out", "mail/out.jsonl")
+        printed = run("flow.json", "--input-file", "tickets=mail", "--out", "mail/out.jsonl", status=1)
         assert rows_in("mail/out.jsonl") == [{"path": "a.md", "text": "late", "answer": "ON LATE"}]
         assert "b.docx is left out of the input" in printed
+        assert "1 document could not be read" in printed
 
 
 def test_the_reader_finds_the_header_and_takes_its_options_and_the_declared_types(service):
@@ -179,6 +180,7 @@ NUMBERED = {"type": "array", "items": {"properties": {"text": {"type": "integer"
         (READ, {"declaration": {"type": "array", "items": {"type": "string"}}}, "a file gives a list of rows"),
         (READ, {"declaration": NUMBERED}, "line 2: column 'text': 'late'"),
         (READ, {"later": {"foreach": "input.tickets", "prompt": "{body}"}}, "no column 'body'"),
+        (READ, {"later": {"foreach": "input.tickets", "prompt": "{body}"}}, "step 'later', tickets.csv, row 1"),
         (READ, {"output": "${input.tickets.map(t, t.title)}"}, "the output would fail on this input"),
     ],
 )

@@ -15,11 +15,11 @@ from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import OK, SOME_FAILED, TRY_AGAIN
 from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.cli.workflow.files.output import OutputFile
+from wsaios.cli.workflow.files.run_files import RunFiles
 from wsaios.cli.workflow.views import element_advice, path_lines, run_fields, run_json, step_json, step_lines
 from wsaios.kernel.errors import LedgerUnavailable, NoOwner
 from wsaios.kernel.reuse import mixed_models, mixed_models_warning
-from wsaios.kernel.views import RunView, StepView
+from wsaios.kernel.views import RunView, StepView, amount
 from wsaios.registry.working_dir import ledger_flag, ledger_from
 from wsaios.sdk.embedded.signals import Signals, end_by_sigterm
 from wsaios.sdk.operations import Operations
@@ -45,9 +45,10 @@ def run_and_follow(
     *,
     limit: int,
     as_json: bool,
-    output: OutputFile | None = None,
+    files: RunFiles,
 ) -> NoReturn:
     """Start a run, follow it until it finishes, and exit. If the ledger is free, this process schedules meanwhile."""
+    output = files.output
     out_flags = "" if output is None else f" {output.flags}"
     with reporting_errors(as_json=as_json), only_json() if as_json else nullcontext(), as_parent():
         view, lines, shown = run_loop(_run_and_follow(ledger, command, begin, limit, out_flags, quiet=as_json))
@@ -68,7 +69,9 @@ def run_and_follow(
         retry = f"wsaios workflow retry {view.id}{out_flags}{ledger_flag(ledger)}"
         print_stderr("if the definition or the input is wrong, correct it and run it again; model answers are reused")
         print_stderr(f"an unchanged command would repeat the finished steps; to keep them, run: {retry}")
-    raise typer.Exit(SOME_FAILED if view.ended and view.state != "succeeded" else OK)
+    if files.unreadable:
+        print_stderr(f"{amount(files.unreadable, 'document')} could not be read, so the run's input is incomplete")
+    raise typer.Exit(SOME_FAILED if files.unreadable or (view.ended and view.state != "succeeded") else OK)
 
 
 def watch_run(ledger: str | None, run_id: str, *, limit: int, as_json: bool) -> NoReturn:
@@ -115,15 +118,22 @@ async def _run_and_follow(
 
     sigterm = Signals(cancel)
     sigterm.listen(interrupt=False)
+    second_signal = Signals(cancel)
     try:
         return await work
     except asyncio.CancelledError:
         if not sigterm.received:
             await host.interrupt()
         _say_how_to_go_on(host, command, ledger, out_flags)
+        if host.own is not None and (note := host.own.stopping_note()) is not None:
+            # The first signal has been handled, so the next Ctrl-C ends the process.
+            second_signal.received = True
+            second_signal.listen()
+            print_stderr(f"{note}; press Ctrl-C again to exit immediately")
         raise
     finally:
         await host.stop()
+        second_signal.close()
         sigterm.close()
         if sigterm.received:
             end_by_sigterm()

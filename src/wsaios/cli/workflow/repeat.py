@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.cli.workflow.killed_runs import KilledRuns
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.commands import CommandOptions
@@ -28,6 +29,7 @@ class RunRequest(NamedTuple):
         of: Its plan, or the name of a published workflow.
         options: Those of `Scheduler.run_workflow`; None for one that is not given.
         ledger: The ledger as the user has named it, for messages.
+        out: The real path of the file for its output.
     """
 
     of: WorkflowPlan | str
@@ -35,22 +37,24 @@ class RunRequest(NamedTuple):
     options: dict[str, Any]
     fresh: bool
     ledger: str | None
+    out: str | None = None
 
 
 async def continue_or_start(request: RunRequest, host: WorkflowHost) -> str:
     """Return the id of the run that the command follows."""
-    if request.fresh:
-        return await _start(request, host, ())
     earlier = EarlierRuns(host, request.of, request.values, request.options["tenant"])
+    killed = await KilledRuns.find(earlier, host, request.ledger, request.out, fresh=request.fresh)
+    if request.fresh:
+        return await _start(request, host, (), killed)
     async for view in earlier.unfinished():
         # On a running scheduler, any other run is still going on, and a second command asks for a second run.
         if view.interrupted or view.stopped or await host.is_of_command():
             with suppress(Forbidden):  # a submitter may start a run, but not change one
-                if await _continue_unless_followed(view, request.options["max_cost"], host):
+                if await _continue_unless_followed(view, request.options["max_cost"], host, killed):
                     return view.id
     reusable = await earlier.reusable()
     _announce(reusable, request.ledger)
-    return await _start(request, host, reusable.runs)
+    return await _start(request, host, reusable.runs, killed)
 
 
 async def continue_run(run_id: str, max_cost: float | None, host: WorkflowHost) -> str:
@@ -82,12 +86,15 @@ async def retry_run(
         raise NotPossible("retry", run_id, view.state, advice)
 
 
-async def _continue_unless_followed(view: RunView, max_cost: float | None, host: WorkflowHost) -> bool:
+async def _continue_unless_followed(
+    view: RunView, max_cost: float | None, host: WorkflowHost, killed: KilledRuns
+) -> bool:
     if await host.is_followed(view.id):
         return False
     # The cap comes first, because steps start as soon as the run is followed.
     if max_cost is not None and max_cost != view.max_cost:
         await host.update_run(view.id, max_cost=max_cost)
+    await killed.pause_replaced(view.id)
     await _resume(view, await host.follow(view.id), host)
     but = "" if max_cost is None else " and this --max-cost"
     fresh = "use --fresh to start a separate run, which pays again"
@@ -108,16 +115,20 @@ def _announce(reusable: Reusable, ledger: str | None) -> None:
     if reusable.repeats is not None and reusable.repeats.state == "failed":
         retry = f"wsaios workflow retry {reusable.repeats.id}{ledger_flag(ledger)}"
         print_stderr(f"the same command has failed before; this run asks and pays again, which `{retry}` would avoid")
+    elif reusable.succeeded is not None:
+        advice = "to reuse the answers to unchanged requests, add `reuse: true` at the top of the definition"
+        print_stderr(f"{reusable.succeeded.id} has succeeded, so this run asks and pays again; {advice}")
     elif reusable.runs:
         others = f" and {amount(len(reusable.runs) - 1, 'earlier run')}" if reusable.runs[1:] else ""
         print_stderr(f"reusing the answers of {reusable.runs[0]}{others} for unchanged requests; --fresh pays again")
 
 
-async def _start(request: RunRequest, host: WorkflowHost, reuses: tuple[str, ...]) -> str:
+async def _start(request: RunRequest, host: WorkflowHost, reuses: tuple[str, ...], killed: KilledRuns) -> str:
     content, name = (b"", request.of) if isinstance(request.of, str) else (request.of.content, "")
     values = msgspec.json.encode(checked(dict(request.values), "input"))
-    command = CommandOptions(reuses, request.fresh, followed=await host.is_of_command())
+    command = CommandOptions(reuses, request.fresh, followed=await host.is_of_command(), out=request.out or "")
     start = RunStart(content, values, plain(request.options), token_hex(16), name=name, command=command)
     run_id = encode(await host.ask(start), "run")
+    await killed.pause_replaced(run_id)
     await host.follow(run_id)
     return run_id

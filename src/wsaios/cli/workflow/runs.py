@@ -71,8 +71,8 @@ def _run(request: RunOptions) -> None:
     Ctrl-C then pauses the run. The same command continues it, and can add or raise --max-cost.
     A corrected command reuses the answers of the workflow's runs since its last success.
 
-    Exit status: 0 (success), 1 (the run failed or was cancelled), 2 (bad usage or input), 75 (paused at a cap),
-    130 (stopped by SIGINT).
+    Exit status: 0 (success), 1 (the run failed or was cancelled, or a document could not be read), 2 (bad usage or
+    input), 75 (paused at a cap), 130 (stopped by SIGINT).
     """
     from wsaios.cli.workflow.files.run_files import RunFiles
     from wsaios.cli.workflow.follow import run_and_follow
@@ -103,7 +103,7 @@ def _run(request: RunOptions) -> None:
             begin = partial(continue_run, request.file, request.max_cost)
         else:
             command, begin = _starter(request, files)
-    run_and_follow(request.ledger, command, begin, limit=_SHOWN, as_json=request.as_json, output=files.output)
+    run_and_follow(request.ledger, command, begin, limit=_SHOWN, as_json=request.as_json, files=files)
 
 
 runs.command("run")(command_of(_run, RunOptions, "run"))
@@ -239,7 +239,7 @@ def retry(
             print_stderr(kept_line(await host.run_steps(run_id), before))
         return run_id
 
-    run_and_follow(ledger, command, begin, limit=limit, as_json=as_json, output=files.output)
+    run_and_follow(ledger, command, begin, limit=limit, as_json=as_json, files=files)
 
 
 @runs.command()
@@ -343,7 +343,8 @@ def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, 
     given = dict(parse_input(declared, text) for text in request.given or ())
     values = files.for_new_run(request.file, declared, given)
     options = {name: getattr(request, name) for name in ("priority", "tenant", "callback", "max_cost")}
-    run = RunRequest(plan or request.file, values, options, request.fresh, request.ledger)
+    out = None if files.output is None else str(files.output.path)
+    run = RunRequest(plan or request.file, values, options, request.fresh, request.ledger, out)
     command = command._replace(has_callback=request.callback is not None, is_repeatable=not request.fresh)
     return command, partial(continue_or_start, run)
 

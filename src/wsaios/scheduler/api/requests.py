@@ -288,6 +288,10 @@ class InterruptWork(Write[None], frozen=True, tag="interrupt"):
 
     scope: Scope
 
+    def changes(self) -> Changes:
+        """Return which kind of existing work the scope covers."""
+        return "runs" if self.scope.kind == "run" else "tasks"
+
 
 class BatchRelease(Write[None], frozen=True, tag="batch_release"):
     """Let a batch that was opened with `keep` be pruned like any other."""

@@ -29,9 +29,11 @@ class Interrupts:
         batch = table.batches.get(scope.number)
         stops = self._cycle.stops
         if scope.kind == "run" and self._runs.is_running(scope.number):
-            self._runs.act(Act(None, "pause", scope))
             table.commands.set_interrupted(_name_of(scope), interrupted=True)
-        elif batch is not None and not (over(batch) or stops.stopped(batch) or scope.key in table.paused):
+            # This replies once the run is paused, for which it may first have to be loaded.
+            self._runs.act(Act(event.token, "pause", scope))
+            return
+        if batch is not None and not (over(batch) or stops.stopped(batch) or scope.key in table.paused):
             stops.stop(batch, _STOP)
             table.commands.set_interrupted(_name_of(scope), interrupted=True)
         table.reply(event.token)

@@ -2,16 +2,10 @@
 
 import msgspec
 
-from wsaios.kernel.accounts import kind_of
-from wsaios.kernel.commands import COMMANDS, CommandWork
+from wsaios.kernel.commands import COMMANDS, CommandWork, work_command
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.ports.log import Log
-
-
-def resume_command(name: str) -> str:
-    """Return the command that resumes the batch or run with this id."""
-    return f"wsaios {'workflow' if kind_of(name) == 'run' else 'batch'} resume {name}"
 
 
 def log_interrupted_work(opening: RecoveryState, log: Log) -> None:
@@ -24,5 +18,5 @@ def log_interrupted_work(opening: RecoveryState, log: Log) -> None:
         encode(batch.id, "batch") for batch in opening.batches
     }
     for name in sorted(name for name in records.keys() & unfinished if records[name].interrupted):
-        advice = f"to resume it, repeat its command, or run `{resume_command(name)}` on this ledger"
+        advice = f"to resume it, repeat its command, or run `{work_command('resume', name)}` on this ledger"
         log.warning("work is paused, because its command was interrupted", work=name, reason=advice)

@@ -335,7 +335,9 @@ class WorkflowService:
         view = run_view(run, await self._accounts.statement(name))
         facts = () if view.ended else (await self._read(self._reads.asked, FactOf(COMMANDS, name))).facts
         for work in msgspec.convert(facts, list[CommandWork]):
-            view = msgspec.structs.replace(view, interrupted=work.interrupted, waits=work.waits or None)
+            view = msgspec.structs.replace(
+                view, interrupted=work.interrupted, waits=work.waits or None, of_command=True
+            )
         return view
 
     async def runs(

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mappi
 from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.workflow.definition import handlers_of
@@ -28,10 +29,12 @@ class Reusable(NamedTuple):
     Attributes:
         runs: The ids of those whose answers it reuses.
         repeats: The run of the same command that has ended without success, if any. Nothing is reused then.
+        succeeded: The latest run, if it has succeeded and ``reuse: true`` would keep model steps from asking again.
     """
 
     runs: tuple[str, ...] = ()
     repeats: RunView | None = None
+    succeeded: RunView | None = None
 
 
 class EarlierRuns:
@@ -58,10 +61,12 @@ class EarlierRuns:
 
     async def reusable(self) -> Reusable:
         """Return the runs since the last success, unless the latest with this input has ended and was not corrected."""
-        run_ids = []
+        run_ids: list[str] = []
         has_seen_input = False
         async for view in self._newest((), _MAX_REUSED):
             if view.state == "succeeded":
+                if not run_ids and await self._asks_again(view):
+                    return Reusable(succeeded=view)
                 break
             if not has_seen_input and await self._has_input(view):
                 has_seen_input = True
@@ -69,6 +74,33 @@ class EarlierRuns:
                     return Reusable(repeats=view)
             run_ids.append(view.id)
         return Reusable(tuple(run_ids))
+
+    async def running_of_commands(self) -> list[RunView]:
+        """Return the runs of commands that are not paused. Those that no command follows are left from a kill."""
+        return [view async for view in self._newest(("running",), _MAX_UNFINISHED) if view.of_command]
+
+    async def is_corrected(self, view: RunView, out: str | None, *, fresh: bool) -> bool:
+        """Return whether the command, whose output file is `out`, takes the place of this run.
+
+        The same definition on other data is a separate job, unless both write the same file or, if one of them writes
+        none, their inputs have a row in common.
+        """
+        if await self._has_input(view):
+            return fresh or not await self._has_definition(view)
+        # As in `unfinished`, a newly published version does not by itself replace a run that has crashed.
+        if isinstance(self._of, WorkflowPlan) and not await self._has_definition(view):
+            return True
+        if out and view.out:
+            return out == view.out
+        return not _rows_of(view.input).isdisjoint(_rows_of(self._given))
+
+    async def _asks_again(self, succeeded: RunView) -> bool:
+        """Return whether this run had model steps, and the new one has some that leave reuse at its default."""
+        if not any(step.model for step in (await self._plan(succeeded.version)).definition.steps):
+            return False
+        definitions = [(await self._plan(version)).definition for version in await self._versions()]
+        steps = (step for definition in definitions if not definition.reuse for step in definition.steps)
+        return any(step.model and step.reuse is None for step in steps)
 
     async def _is_replaced(self, unfinished: RunView) -> bool:
         """Return whether a later run with the same definition and input has ended, such as a fresh one."""
@@ -109,23 +141,35 @@ class EarlierRuns:
 
     async def _has_definition(self, view: RunView) -> bool:
         if isinstance(self._of, str):
-            published = await self._operations.published(self._of)
-            return any(known.version == view.version for known in published.versions if known.number in published.route)
+            return view.version in await self._versions()
         # A service stores a definition under the tenant's name, and without imports.
         own = self._of.definition
-        stored = (await self._plan(view)).definition
+        stored = (await self._plan(view.version)).definition
         return view.version == self._of.version or replace(stored, name=own.name, imports=own.imports) == own
 
     async def _has_input(self, view: RunView) -> bool:
         # Another version may declare different inputs.
         with suppress(InvalidInput):
-            return bool(view.input == bind_input((await self._plan(view)).definition, self._given))
+            return bool(view.input == bind_input((await self._plan(view.version)).definition, self._given))
         return False
 
-    async def _plan(self, view: RunView) -> WorkflowPlan:
-        if view.version not in self._plans:
-            self._plans[view.version] = plan_of(await self._operations.run_definition(view.version))
-        return self._plans[view.version]
+    async def _versions(self) -> list[str]:
+        """Return the versions that a new run may get."""
+        if isinstance(self._of, WorkflowPlan):
+            return [self._of.version]
+        published = await self._operations.published(self._of)
+        return [known.version for known in published.versions if known.number in published.route]
+
+    async def _plan(self, version: str) -> WorkflowPlan:
+        if version not in self._plans:
+            self._plans[version] = plan_of(await self._operations.run_definition(version))
+        return self._plans[version]
+
+
+def _rows_of(values: Mapping[str, object]) -> set[tuple[str, bytes]]:
+    """Return the elements of the inputs that are lists, each as JSON with the name of its input."""
+    lists = {name: value for name, value in values.items() if isinstance(value, list)}
+    return {(name, msgspec.json.encode(row, order="sorted")) for name, rows in lists.items() for row in rows}
 
 
 def plans_of_run(

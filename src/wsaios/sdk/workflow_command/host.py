@@ -14,11 +14,21 @@ from wsaios.batches.hosts.run_needs import Needs
 from wsaios.batches.hosts.sharing import LedgerSharing, Reached, is_batch_command, is_other_workflow_command
 from wsaios.config.file import read_config
 from wsaios.definitions.workflow.plan import WorkflowPlan
-from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.errors import Forbidden, NotPossible, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.ledger.ownership import Holder
-from wsaios.scheduler.api.requests import A, FollowRun, InterruptWork, IsRunFollowed, Request, ResultOf, TimedWait
+from wsaios.scheduler.api.requests import (
+    A,
+    ActOn,
+    FollowRun,
+    InterruptWork,
+    IsRunFollowed,
+    Request,
+    ResultOf,
+    RunStatus,
+    TimedWait,
+)
 from wsaios.sdk.identifiers import Handle, number_of
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
@@ -99,7 +109,22 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
 
     async def is_followed(self, run_id: str) -> bool:
         """Return whether another command follows a run, which then goes on without this one."""
-        return await self.is_of_command() and await self.ask(IsRunFollowed(number_of(run_id, "run")))
+        if not await self.is_of_command():
+            # A command that only submits its run is a client, even of another command's scheduler.
+            holder = await self._holder()
+            if holder is None or not (is_batch_command(holder) or is_other_workflow_command(holder)):
+                return False
+        return await self.ask(IsRunFollowed(number_of(run_id, "run")))
+
+    async def pause_abandoned(self, run_id: str) -> bool:
+        """Pause a run that no command follows, as Ctrl-C would have. Return whether it is paused now."""
+        # A service's key may not ask for this, and someone else may have just paused or cancelled the run.
+        with suppress(Forbidden, NotPossible):
+            await self.ask(InterruptWork(Scope("run", number_of(run_id, "run"))))
+            # Its command may have been between two schedulers, or about to follow it. See `_follow_on` too.
+            if await self.is_followed(run_id):
+                await self.resume(run_id)
+        return (await self.run_status(run_id)).interrupted
 
     async def follow(self, run_id: str, *, only_watches: bool = False) -> list[str]:
         """Let a run start, here and on any later scheduler. Return the handlers whose models have changed.
@@ -178,7 +203,14 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
             await self._follow_on(host)
 
     async def _follow_on(self, host: Reached) -> list[str]:
-        return await host.ask(FollowRun(self._followed)) if _is_of_command(host) else []
+        if not _is_of_command(host):
+            return []
+        changed_models = await host.ask(FollowRun(self._followed))
+        # Until now, another command may have taken the run for that of a killed one.
+        if not self._only_watches and (await host.ask(RunStatus(self._followed))).interrupted:
+            with suppress(NotPossible):
+                await host.ask(ActOn("resume", Scope("run", self._followed), ""))
+        return changed_models
 
 
 def _is_of_command(host: Reached) -> bool:

@@ -11,12 +11,12 @@ from wsaios.batches.hosts.driver import TICK_S
 from wsaios.batches.hosts.joined_runs import JoinedRuns, RunDispatcher
 from wsaios.batches.hosts.sharing import WORKFLOW_RUN
 from wsaios.bootstrap.settings import Settings
+from wsaios.kernel.commands import work_command
 from wsaios.kernel.errors import LedgerOwned
 from wsaios.kernel.ports.events import Scope
 from wsaios.registry.working_dir import lanes_from, ledger_flag
 from wsaios.scheduler.api.requests import A, FollowRun, InterruptWork, IsRunFollowed, Request, RunStart
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.service.interrupted_work import resume_command
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.workflow_command.needs import WorkflowHandlers
 
@@ -60,7 +60,7 @@ class CommandScheduler(Scheduler):
 
     async def ask(self, request: Request[A], /) -> A:
         """Answer a request of the command itself."""
-        if isinstance(request, InterruptWork):
+        if isinstance(request, InterruptWork) and await self._commands.is_followed(IsRunFollowed(request.scope.number)):
             for scope in self._commands.work_of_steps():
                 await self._send(InterruptWork(scope))
         answer = await self._send(request)
@@ -72,11 +72,14 @@ class CommandScheduler(Scheduler):
         """Say which work is paused by an interrupt, and how to resume it. `ledger` is as the user has named it."""
         core = self._wiring.loop.core
         names = [] if core is None else sorted(filter(core.table.commands.is_interrupted, core.table.commands.work))
-        return [
-            f"{name} was interrupted and stays paused until you repeat its command, cancel it, or hand it to a running "
-            f"scheduler with `{resume_command(name)}{ledger_flag(ledger)}`"
-            for name in names
-        ]
+        return [interrupted_note(name, ledger) for name in names]
+
+    def stopping_note(self) -> str | None:
+        """Say how long `stop` may wait for the running calls. Return None if there are none."""
+        core = self._wiring.loop.core
+        if core is None or not core.executor.slots.taken():
+            return None
+        return f"starting no more steps; running calls have {self._wiring.lifecycle.grace_s:g} s to finish"
 
     async def finish(self, note: Callable[[str], None], *, at_cap: bool) -> None:
         """Start no more tasks, and wait for the running ones.
@@ -106,6 +109,14 @@ class CommandScheduler(Scheduler):
             with suppress(TimeoutError):
                 await asyncio.wait_for(lifecycle.drain(), _DRAIN_NOTICE_S)
                 return
+
+
+def interrupted_note(name: str, ledger: str | None) -> str:
+    """Say that a batch or run is paused by an interrupt, and how to resume it."""
+    return (
+        f"{name} was interrupted and stays paused until you repeat its command, cancel it, or hand it to a running "
+        f"scheduler with `{work_command('resume', name)}{ledger_flag(ledger)}`"
+    )
 
 
 def _is_running(core: Core, scope: Scope) -> bool:

@@ -42,7 +42,7 @@ class ExpectedColumns:
         self._types = _declared_types(definition, name)
         steps = [step for step in definition.steps if step.foreach.strip() == f"input.{name}"]
         prompts = [(step, _placeholders(step)) for step in steps]
-        self._prompts = [prompt for step, prompt in prompts if prompt.columns and not step.when]
+        self._prompts = {step.id: prompt for step, prompt in prompts if prompt.columns and not step.when}
         placeholders = (column for _, prompt in prompts for column in prompt.wanted)
         fields = (column for step in steps for column in _item_fields(step, language))
         ids = (column for step in steps if isinstance(column := step.batch_options.get("id_column"), str))
@@ -67,12 +67,12 @@ class ExpectedColumns:
             yield self._typed(row, cells, table) if self._types else row.values
 
     def _check_prompts(self, row: Row, table: InputTable) -> None:
-        for prompt in self._prompts:
+        for step_id, prompt in self._prompts.items():
             try:
                 for placeholder in prompt.columns:
                     value_of(placeholder, row.values)
             except InvalidInput as error:
-                raise template_error(error, row, table.name) from None
+                raise template_error(error, row, f"step {step_id!r}, {table.name}") from None
             if (warning := prompt.warning(row.values)) and warning not in table.findings.notes:
                 problem = "no text for a prompt" if warning == BLANK_PROMPT else "null for a placeholder"
                 table.findings.add(warning, f"a row has {problem}, first in {row.place}")

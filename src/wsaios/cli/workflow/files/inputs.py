@@ -37,12 +37,14 @@ class InputFiles:
     Attributes:
         names: The files of each input, as they were typed.
         first_path: Where the first input was read from; None until `read` has found any.
+        unreadable: How many documents `read` has left out.
     """
 
     def __init__(self, options: FileOptions, outputs: Collection[Path]) -> None:
         """Raise `InvalidInput` if an option is malformed, or can have no effect."""
         self.names = _names_by_input(options.input_files or ())
         self.first_path: Path | None = None
+        self.unreadable = 0
         self._outputs = outputs
         self._size_bytes = 0
         reading = {
@@ -90,6 +92,7 @@ class InputFiles:
             rows = list(columns.values(table, readable))
         finally:
             _print_notes(table, unreadable)
+        self.unreadable += len(unreadable)
         if not rows:
             raise InputError(source.name, "", "no document can be read" if unreadable else "the file has no data rows")
         return rows

@@ -34,6 +34,11 @@ class RunFiles:
         )
         self._inputs = InputFiles(options, () if self.output is None else (self.output.path,))
 
+    @property
+    def unreadable(self) -> int:
+        """How many documents were left out of the input, because they cannot be read."""
+        return self._inputs.unreadable
+
     def for_new_run(self, workflow: str, plan: WorkflowPlan | None, given: Mapping[str, Any]) -> dict[str, Any]:
         """Check the output file, and return the `given` input values with the rows of the input files.
 

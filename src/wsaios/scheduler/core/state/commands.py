@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.accounts import kind_of, lineage_in
-from wsaios.kernel.commands import COMMANDS, CommandWork
+from wsaios.kernel.commands import COMMANDS, CommandWork, work_command
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import RestrictToWork
 from wsaios.kernel.reuse import model_and_server
@@ -127,7 +127,9 @@ class Commands:
         if not recorded and shard.batch not in self._file_batches:
             return None
         name = recorded[0] if recorded else encode(shard.batch, "batch")
-        return Held(f"another command has left {name} behind; repeat that command to continue it", name)
+        cause = f"another command has left {name} behind; repeat that command to continue it"
+        otherwise = "a scheduler that is started on this ledger continues it too, unless you run"
+        return Held(f"{cause}; {otherwise} `{work_command('cancel', name)}`", name)
 
     def _other_model(self, name: str, handler: str) -> Held | None:
         spec = self._table.executor.handlers.get(handler)
