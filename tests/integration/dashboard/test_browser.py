@@ -345,10 +345,13 @@ def test_the_form_and_its_trials_are_still_there_after_going_back(page, key, tmp
     press(page, "Try 10 rows")
     expect(page.locator("#trials")).to_contain_text("The projection is what all rows cost as direct calls")
     expect(page.locator("#trial .rows td.number")).to_have_text([str(each) for each in sorted(random_order(30, 10))])
+    page.set_viewport_size({"width": 390, "height": 760})
     page.get_by_label("Prompt template").fill("Judge: {review}")
     press(page, "Try 10 rows")
     prompts = ["Judge: {review}", "Classify: {review}"]
     expect(page.locator("#trials .clamp")).to_have_text(prompts)
+    expect(page.locator("#trial .rows td.answer").first).to_be_in_viewport()
+    page.set_viewport_size({"width": 1366, "height": 768})
 
     page.locator("#trial dl a").first.click()
     shows_state(page, "succeeded")

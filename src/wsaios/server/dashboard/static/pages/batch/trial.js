@@ -158,7 +158,11 @@ export function trialBoard(signal, { runAll, onRunning }) {
       const running = show(id);
       panel.scrollIntoView({ block: "start" });
       await running;
-      if (shown === id) list.scrollIntoView({ block: "start" });
+      if (shown !== id) return;
+      list.scrollIntoView({ block: "start" });
+      // Without an accuracy, the answers are the outcome. On a phone or after many trials, they are further down.
+      const isGraded = trials.some((trial) => trial.id === id && trial.summary.accuracy);
+      if (!isGraded) panel.querySelector(".rows tbody tr")?.scrollIntoView({ block: "nearest" });
     },
     /** List the trials of the file with this digest, and show the newest. */
     async choose(chosen = null) {
