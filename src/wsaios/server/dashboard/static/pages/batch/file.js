@@ -82,7 +82,8 @@ export const fileOptions = () =>
 /** Return a message of the server with the form's labels in place of options such as `skip=headers`. */
 export function inFormWords(message) {
   const options = fileOptions();
-  return message.replace(NAMED_OPTION, (_, name, value) => {
+  const titled = message.replace(/^expect(?=: )/, t("Column of expected answers"));
+  return titled.replace(NAMED_OPTION, (_, name, value) => {
     const label = options.querySelector(`label[for=field-${name}]`).textContent;
     const choice = options.querySelector(`[name=${name}] option[value="${value}"]`)?.textContent ?? value;
     return `“${t("File options")} › ${label}${value === "…" ? "" : `: ${choice}`}”`;
