@@ -1,5 +1,6 @@
 """Work that a killed command has left behind, when a later command does or does not replace it."""
 
+import re
 import signal
 from contextlib import contextmanager
 
@@ -7,6 +8,7 @@ import pytest
 
 from tests.acceptance.reruns.terminals import declare, two_terminals, until
 from tests.acceptance.reruns.test_workflow_commands import BROKEN, EACH, TEXTS, batch, workflow
+from tests.servers.wsaios_serve import ADMIN_KEY
 
 pytestmark = pytest.mark.slow
 CORRECTED = EACH | {"args": {"prompt": "corrected ${item}"}}
@@ -48,7 +50,7 @@ def buying_no_old_text(terminal):
     "terminal, number, options",
     [
         ("sqlite", signal.SIGKILL, ()),
-        ("sqlite", signal.SIGTERM, ()),
+        pytest.param("sqlite", signal.SIGTERM, (), marks=pytest.mark.exhaustive),
         ("sqlite", signal.SIGKILL, ("--detach",)),
         ("postgres", signal.SIGKILL, ()),
         pytest.param("postgres", signal.SIGTERM, ("--detach",), marks=pytest.mark.exhaustive),
@@ -110,11 +112,22 @@ def test_a_correction_on_a_service_pauses_the_killed_run_but_not_a_queued_one(te
     assert (status(terminal, killed).interrupted, status(terminal, queued).state) == (True, "running")
 
 
-def test_a_correction_leaves_the_run_of_a_living_command_alone(terminal):
+def test_a_command_that_names_a_service_by_its_url_says_how_to_cancel_the_killed_run(terminal):
+    killed = kill(terminal, *workflow(terminal, EACH))
+    declare(terminal.folder, "large")
+    terminal.environment["WSAIOS_API_KEY"] = ADMIN_KEY
+    with terminal.serving() as service:
+        url = re.search(r"http://[\d.:]+", service.out + service.err)[0]
+        assert f"wsaios workflow cancel {killed}" in terminal.run(*workflow(terminal, CORRECTED), "--ledger", url).err
+
+
+@pytest.mark.parametrize("options", [(), ("--detach",)])
+def test_a_correction_leaves_the_run_of_a_living_command_alone(terminal, options):
     owner = terminal.start(*workflow(terminal, EACH, texts=["HOLD"]))
     until(lambda: terminal.bought)
     run = newest_run(terminal).id
-    assert PAUSED not in terminal.run(*workflow(terminal, CORRECTED)).err
+    said = terminal.run(*workflow(terminal, CORRECTED), *options).err
+    assert (PAUSED in said, "behind" in said) == (False, False)
     assert status(terminal, run).state == "running"
     terminal.gate.set()
     owner.end()
