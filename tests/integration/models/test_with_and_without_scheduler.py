@@ -126,7 +126,7 @@ async def test_another_schema_is_not_reported_as_another_order_of_fields():
         schema = {"type": "object", "properties": {field: {"type": "string"}}, "required": [field]}
         Path("schema.json").write_text(json.dumps(schema))
         await run(schema="schema.json", listener=(listener := Listener()))
-    assert listener.notes[0].partition(": ")[2] == "schema"
+    assert listener.notes[0].partition(": ")[2] == "schema or fields"
 
 
 async def test_the_advice_gives_the_declared_name_of_a_model():
