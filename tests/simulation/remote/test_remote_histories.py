@@ -55,7 +55,9 @@ def test_a_broken_protocol_is_noticed(monkeypatch, owner, method, broken, check)
 
 
 @pytest.mark.exhaustive
+@pytest.mark.timeout(600)
 def test_a_scheduler_that_isolates_no_task_is_noticed(monkeypatch):
     monkeypatch.setattr(RemoteLanes, "_describe", lambda *_: None)
-    seeds = range(list(SCENARIOS).index("poison"), 100, len(SCENARIOS))
+    # About one history in twenty shows the fault, and which ones do changes with the placement of calls.
+    seeds = range(list(SCENARIOS).index("poison"), 1000, len(SCENARIOS))
     assert any(isinstance(attempt(TURNS, seed), str) for seed in seeds)
