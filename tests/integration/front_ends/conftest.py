@@ -53,7 +53,7 @@ def redis_server(tmp_path_factory):
 
 
 @pytest.fixture(scope="session")
-def servers(request, tmp_path_factory, shared_provider):
+def shared_servers(request, tmp_path_factory, shared_provider):
     """Return the service whose models run in a kind of lane. It starts when it is first asked for."""
     with ExitStack() as stack:
 
@@ -64,7 +64,31 @@ def servers(request, tmp_path_factory, shared_provider):
         yield server_with
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
+def servers(shared_servers):
+    """Give the shared services to one test, and then cancel the batches that it left unfinished.
+
+    A batch that waits for a delay or a quota would otherwise call the shared provider during a later test.
+    """
+    used = set()
+
+    def server_with(lane):
+        used.add(server := shared_servers(lane))
+        return server
+
+    yield server_with
+    for server in used:
+        cancel_unfinished_batches(server.http)
+
+
+def cancel_unfinished_batches(http):
+    for batch in http.get("/batches").raise_for_status().json()["items"]:
+        if batch["state"] == "sealed" and not batch["finished"]:
+            http.post(f"/batches/{batch['id']}/cancel").raise_for_status()
+            assert http.get(f"/batches/{batch['id']}", params={"wait": 50}).json()["finished"]
+
+
+@pytest.fixture
 def server(servers):
     return servers("local")
 

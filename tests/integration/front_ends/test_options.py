@@ -153,9 +153,6 @@ class FrontEnds:
 
     def _served(self, batch):
         definition = self.http.get(f"/batches/{batch}").json()["definition"]
-        with Client(self.url) as client:
-            client.cancel(batch)
-            client.wait(batch)
         return msgspec.convert(definition, BatchDefinition)
 
 
