@@ -18,13 +18,24 @@ LIMIT_S = 30.0
 NAP_S = 5.0
 
 
+def report_and_sleep(descriptor: int) -> None:
+    os.write(descriptor, b"1")
+    time.sleep(NAP_S)
+
+
 def end(number: int) -> int | None:
     """The exit status of a process that got this signal."""
-    process = multiprocessing.get_context("fork").Process(target=time.sleep, args=(NAP_S,))
+    reading, writing = os.pipe()
+    process = multiprocessing.get_context("fork").Process(target=report_and_sleep, args=(writing,))
     process.start()
+    os.close(writing)
     assert process.pid is not None
+    if number == signal.SIGINT:
+        # Python discards a KeyboardInterrupt that is raised in a fork hook or a finalizer, so let the process start.
+        os.read(reading, 1)
     os.kill(process.pid, number)
     process.join()
+    os.close(reading)
     return process.exitcode
 
 

@@ -18,7 +18,5 @@ def test_a_signal_for_a_forked_process_ends_it_and_not_the_scheduler(tmp_path: P
 
 def test_an_interrupt_for_a_forked_process_ends_it_and_not_the_scheduler(tmp_path: Path) -> None:
     with started([*PROGRAM, str(tmp_path), "run", "SIGINT", "SIGTERM"], tmp_path) as serving:
-        interrupted, after, last = serving.end().split()
-    # By a KeyboardInterrupt, or before Python could raise one.
-    assert interrupted in {"1", "-2"}
-    assert (after, last) == ("-15", "stopped")
+        # A KeyboardInterrupt ends the first process with status 1.
+        assert serving.end().split() == ["1", "-15", "stopped"]
