@@ -25,7 +25,7 @@ ALL = LiveAfter(0, 1 << 62, 99)
 async def _end_sessions(server: PostgresServer, purpose: str) -> int:
     connection = await asyncpg.connect(server.url())
     rows = await connection.fetch(
-        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = $1", f"wsaios {purpose}"
+        "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE application_name = $1", f"wsaios {purpose}"
     )
     await connection.close()
     return len(rows)
@@ -180,6 +180,51 @@ async def test_a_session_that_was_ended_is_replaced_by_reopen(postgres: Postgres
     owner.add(task(2))
     assert [row.id for row in owner.ask(ALL).tasks] == [1, 2]
     owner.ledger.close()
+
+
+@pytest.mark.parametrize("prunes", [False, True], ids=["unnoticed", "noticed by pruning"])
+async def test_an_owner_whose_session_was_ended_still_releases_the_ledger(
+    postgres: PostgresServer, prunes: bool
+) -> None:
+    url = postgres.fresh()
+    ledger = PostgresLedger(url, lease_s=600)
+    ledger.open(NOW_US, "me")
+    await _end_sessions(postgres, "owner")
+    if prunes:
+        with pytest.raises(LedgerUnavailable):
+            ledger.prune(NOW_US, 1)
+    ledger.close()
+    assert PostgresLedger(url).holder() is None
+
+
+async def test_an_owner_whose_commit_has_failed_records_no_clean_shutdown(postgres: PostgresServer) -> None:
+    url = postgres.fresh()
+    owner = LedgerOwner(PostgresLedger(url, lease_s=600))
+    await _end_sessions(postgres, "owner")
+    with pytest.raises(LedgerUnavailable):
+        owner.write(shards=[shard(1)])
+    owner.ledger.close()
+    assert PostgresLedger(url).holder() is not None
+
+
+async def test_an_owner_whose_session_was_ended_does_not_release_another_with_its_epoch(
+    postgres: PostgresServer,
+) -> None:
+    url = postgres.fresh()
+    first = PostgresLedger(url)
+    epoch = first.open(NOW_US, "first").epoch
+    await _end_sessions(postgres, "owner")
+    # Epochs also repeat after a restore, or after a failover to a replica that lags.
+    connection = await asyncpg.connect(postgres.url())
+    await connection.execute(f"DROP SCHEMA {address_of(url).schema} CASCADE")
+    await connection.close()
+    second = PostgresLedger(url, lease_s=600)
+    assert second.open(NOW_US, "second").epoch == epoch
+    first.close()
+    holder = PostgresLedger(url).holder()
+    second.close()
+    assert holder is not None
+    assert holder.who == "second"
 
 
 async def test_reads_continue_after_their_session_was_ended(postgres: PostgresServer) -> None:

@@ -1,5 +1,6 @@
 """The PostgreSQL ledger: a single owner, one transaction per commit, and concurrent readers."""
 
+import asyncio
 import threading
 import time
 from collections.abc import Callable, Collection, Coroutine
@@ -11,7 +12,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import asdict
 
-from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
+from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable, OperatorError
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Commit, Committed, Reads, RecoveryState
 from wsaios.ledger.ownership import LEASE_S, Holder, current_holder
@@ -23,7 +24,7 @@ from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, translated
 from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.lease_keeper import LeaseKeeper
 from wsaios.ledger.postgres.lookups import PostgresLookups
-from wsaios.ledger.postgres.ownership import LockAcquirer
+from wsaios.ledger.postgres.ownership import LockAcquirer, claim_of
 from wsaios.ledger.postgres.partitions import make_ahead
 from wsaios.ledger.postgres.pruning import Pruner, find_inconsistencies
 from wsaios.ledger.postgres.reads import PostgresReads
@@ -39,6 +40,7 @@ _TRUSTED_FRACTION: Final = 0.8
 """The fraction of the lease period for which the owner trusts its lease."""
 _RENEW_FRACTION: Final = 0.3
 """The fraction of the lease period after which the owner renews its lease."""
+_RELEASE_TIMEOUT_S: Final = 5.0
 
 
 class _OwnerSession:
@@ -50,6 +52,7 @@ class _OwnerSession:
         self.lookups = PostgresLookups(session)
         self.pruner = Pruner(ledger, session, failpoint, lease_us)
         self.healthy = True
+        self.commit_failed = False
 
 
 class PostgresLedger:
@@ -206,7 +209,11 @@ class PostgresLedger:
     def _commit(self, batch: PreparedCommit) -> Committed:
         with self._mutex:
             owned = self._require_session()
-            return self._run(owned, self._lease_keeper.guard(owned.session, self._write(owned, batch), self._renew))
+            try:
+                return self._run(owned, self._lease_keeper.guard(owned.session, self._write(owned, batch), self._renew))
+            except LedgerUnavailable:
+                owned.commit_failed = True
+                raise
 
     def _run(self, owned: _OwnerSession, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` on the owner's session. If it is unknown whether it succeeded, stop using the session."""
@@ -365,13 +372,27 @@ class PostgresLedger:
 
     async def _leave(self, owned: _OwnerSession) -> None:
         # Best effort: the next owner completes whatever fails here.
+        is_released = False
         with suppress(*DRIVER_ERRORS):
             if owned.healthy:
                 self._failpoint("close.begin")
                 await owned.session.change("owner_leave", {"epoch": self._epoch})
+                is_released = True
                 self._failpoint("close.left")
         await owned.session.close()
+        if not is_released and not owned.commit_failed:
+            with suppress(*DRIVER_ERRORS, OperatorError):
+                await asyncio.wait_for(self._release_on_new_session(), _RELEASE_TIMEOUT_S)
         self._failpoint("close.closed")
+
+    async def _release_on_new_session(self) -> None:
+        """Record a clean shutdown after the owner's session was lost, for example in a restart of the server."""
+        session = await Session.open(self._address, self._sql, "owner")
+        try:
+            if (await claim_of(session)).session in self._tokens:
+                await session.change("owner_leave", {"epoch": self._epoch})
+        finally:
+            await session.close()
 
     def _require_session(self) -> _OwnerSession:
         if self._owned is None:
