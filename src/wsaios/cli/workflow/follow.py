@@ -5,6 +5,7 @@ import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import nullcontext, suppress
+from functools import partial
 from typing import Any, Final, NoReturn, TypeVar
 
 import typer
@@ -111,7 +112,7 @@ async def _run_and_follow(
 ) -> Report:
     """Follow the run. Ctrl-C and SIGTERM both cancel this, and the scheduler stops before the process ends."""
     host = WorkflowHost(ledger_from(command.origin, ledger), command, lambda text: print_stderr(printable(text)))
-    work = asyncio.ensure_future(_on_host(host, ledger, command, begin, limit, quiet=quiet))
+    work = asyncio.ensure_future(_on_host(host, ledger, command, begin, limit, out_flags, quiet=quiet))
 
     def cancel() -> None:
         work.cancel()
@@ -140,7 +141,14 @@ async def _run_and_follow(
 
 
 async def _on_host(
-    host: WorkflowHost, ledger: str | None, command: WorkflowCommand, begin: Begin, limit: int, *, quiet: bool
+    host: WorkflowHost,
+    ledger: str | None,
+    command: WorkflowCommand,
+    begin: Begin,
+    limit: int,
+    out_flags: str,
+    *,
+    quiet: bool,
 ) -> Report:
     host.start()
     run_id = await begin(host)
@@ -150,15 +158,20 @@ async def _on_host(
         return view, [f"{run_id} {view.state}"], {"run": run_json(view)}
     for note in host.own.interrupted_notes(ledger) if host.own is not None else ():
         print_stderr(note)
+    again = f"wsaios workflow run {run_id}{out_flags}{ledger_flag(ledger)}"
     try:
-        report = await _follow(host, ledger, run_id, limit, quiet=quiet, gives_up=lambda: host.outlasts_command)
+        view = await _follow(host, ledger, run_id, quiet=quiet, gives_up=lambda: host.outlasts_command)
+        report = await host.read_despite_outage(partial(_report, host, view, limit))
     except NoOwner:
-        print_stderr(f"the scheduler has stopped; continue with: wsaios workflow run {run_id}{ledger_flag(ledger)}")
+        print_stderr(f"the scheduler has stopped; continue with: {again}")
+        raise
+    except LedgerUnavailable:
+        print_stderr(f"the ledger cannot be read; when it is back, continue with: {again}")
         raise
     if host.own is not None:
         # Ctrl-C ends only this wait; the run's result is still printed.
         with suppress(asyncio.CancelledError):
-            await host.own.finish(print_stderr, at_cap=bool(report[0].stopped))
+            await host.own.finish(print_stderr, at_cap=bool(view.stopped))
     return report
 
 
@@ -180,15 +193,16 @@ async def _watch(ledger: str | None, run_id: str, limit: int, *, quiet: bool) ->
     async with AsyncClient(ledger) as client:
         await client.run_status(run_id)
         try:
-            return await _follow(client, ledger, run_id, limit, quiet=quiet, gives_up=lambda: False)
+            view = await _follow(client, ledger, run_id, quiet=quiet, gives_up=lambda: False)
+            return await _report(client, view, limit)
         except asyncio.CancelledError:
             print_stderr(f"stopped watching; the run continues: wsaios workflow show {run_id}{ledger_flag(ledger)}")
             raise
 
 
 async def _follow(
-    operations: Operations, ledger: str | None, run_id: str, limit: int, *, quiet: bool, gives_up: Callable[[], bool]
-) -> Report:
+    operations: Operations, ledger: str | None, run_id: str, *, quiet: bool, gives_up: Callable[[], bool]
+) -> RunView:
     end = asyncio.ensure_future(_end_or_stop(operations, run_id, gives_up))
     try:
         if not quiet and sys.stderr.isatty():
@@ -200,14 +214,17 @@ async def _follow(
                 if view.state == "paused" and not view.stopped and view.max_cost is None:
                     resume = f"wsaios workflow resume {run_id}{ledger_flag(ledger)}"
                     print_stderr(f"{run_id} is paused; resume it with: {resume}")
-        view = await end
+        return await end
     finally:
         end.cancel()
-    steps = await operations.run_steps(run_id)
+
+
+async def _report(operations: Operations, view: RunView, limit: int) -> Report:
+    steps = await operations.run_steps(view.id)
     lines = [*run_fields(view, steps), "", *step_lines(view, steps, limit), *path_lines(steps)]
     shown: dict[str, Any] = {"run": run_json(view), "steps": [step_json(step) for step in steps]}
     if view.state == "succeeded":
-        shown["result"] = await operations.run_result(run_id)
+        shown["result"] = await operations.run_result(view.id)
     for note in (*element_advice(view, steps), *await _mixed_warnings(operations, view)):
         print_stderr(printable(note))
     return view, lines, shown

@@ -103,7 +103,8 @@ async def _continue_unless_followed(
 
 
 async def _resume(view: RunView, changed_models: list[str], host: WorkflowHost) -> None:
-    if view.interrupted:
+    # The command's own scheduler has resumed the run on following it.
+    if view.interrupted and host.own is None:
         with suppress(NotPossible):  # someone else has just resumed or cancelled it
             await host.resume(view.id)
     if changed_models and view.usage is not None:

@@ -236,7 +236,8 @@ def retry(
         before = await host.run_status(run_id)
         await retry_run(run_id, start, host, latest=latest, ledger=ledger)
         if latest:
-            print_stderr(kept_line(await host.run_steps(run_id), before))
+            steps = await host.read_despite_outage(partial(host.run_steps, run_id))
+            print_stderr(kept_line(steps, before))
         return run_id
 
     run_and_follow(ledger, command, begin, limit=limit, as_json=as_json, files=files)

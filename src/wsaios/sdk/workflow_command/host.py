@@ -1,8 +1,9 @@
 """The scheduler on which ``workflow run`` and ``workflow retry`` follow a run."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from itertools import chain, repeat
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -14,7 +15,7 @@ from wsaios.batches.hosts.run_needs import Needs
 from wsaios.batches.hosts.sharing import LedgerSharing, Reached, is_batch_command, is_other_workflow_command
 from wsaios.config.file import read_config
 from wsaios.definitions.workflow.plan import WorkflowPlan
-from wsaios.kernel.errors import Forbidden, NotPossible, WsaiosError
+from wsaios.kernel.errors import Forbidden, LedgerUnavailable, NotPossible, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.ledger.ownership import Holder
@@ -135,6 +136,19 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         self._followed = number_of(run_id, "run")
         return await self._repeated(self._follow_on)
 
+    async def read_despite_outage(self, read: Callable[[], Awaitable[A]]) -> A:
+        """Return the result of `read`, waiting for the ledger if the scheduler is this command's own.
+
+        Use it once the run is followed. A command that ended in an outage would lose the results of its running calls.
+        """
+        try:
+            return await read()
+        except LedgerUnavailable as error:
+            if (own := self.own) is None:
+                raise
+            self._note(f"waiting for the ledger: {error.reason}")
+        return await own.read_after_outage(read)
+
     async def interrupt(self) -> None:
         """Pause the run that is followed, unless it `outlasts_command`."""
         if self._followed and not self.outlasts_command:
@@ -206,8 +220,11 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         if not _is_of_command(host):
             return []
         changed_models = await host.ask(FollowRun(self._followed))
+        if self._only_watches:
+            return changed_models
         # Until now, another command may have taken the run for that of a killed one.
-        if not self._only_watches and (await host.ask(RunStatus(self._followed))).interrupted:
+        view = await self.read_despite_outage(partial(host.ask, RunStatus(self._followed)))
+        if view.interrupted:
             with suppress(NotPossible):
                 await host.ask(ActOn("resume", Scope("run", self._followed), ""))
         return changed_models

@@ -1,7 +1,7 @@
 """The scheduler that ``workflow run`` starts when its ledger is free."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -17,6 +17,7 @@ from wsaios.kernel.ports.events import Scope
 from wsaios.registry.working_dir import lanes_from, ledger_flag
 from wsaios.scheduler.api.requests import A, FollowRun, InterruptWork, IsRunFollowed, Request, RunStart
 from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.workflow_command.needs import WorkflowHandlers
 
@@ -67,6 +68,10 @@ class CommandScheduler(Scheduler):
         if isinstance(request, RunStart):
             self._offered.note_imported()
         return answer
+
+    async def read_after_outage(self, read: Callable[[], Awaitable[A]]) -> A:
+        """Repeat `read` until the ledger is back, and return its result."""
+        return await read_with_retry(self._wiring.loop, read)
 
     def interrupted_notes(self, ledger: str | None) -> list[str]:
         """Say which work is paused by an interrupt, and how to resume it. `ledger` is as the user has named it."""

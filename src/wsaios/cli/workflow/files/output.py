@@ -21,7 +21,7 @@ from wsaios.cli.workflow.files.layout import in_order, keys_by_step, table_of
 from wsaios.definitions.workflow.definition import Definition
 from wsaios.definitions.workflow.plan import plan_of
 from wsaios.kernel.accounts import kind_of
-from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
+from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, WsaiosError
 from wsaios.kernel.message import option
 from wsaios.kernel.record import Record
 from wsaios.kernel.views import RunView, amount
@@ -130,6 +130,11 @@ class OutputFile:
             reason = error.reason if isinstance(error, InvalidInput) else error.strerror or error
             again = f"wsaios workflow run {run.id} --out FILE{ledger_flag(self._ledger)}"
             raise InvalidInput(_OUT, f"{path} cannot be written: {reason}; nothing is lost, run: {again}") from error
+        except WsaiosError:
+            # Repeating the command would start a new run, and pay again.
+            again = f"wsaios workflow run {run.id} {self.flags}{ledger_flag(self._ledger)}"
+            print_stderr(f"{path} was not written; nothing is lost, continue with: {again}")
+            raise
         finally:
             with suppress(OSError):
                 temporary.unlink(missing_ok=True)
