@@ -43,6 +43,15 @@ def _sigterm_handler_restored() -> Iterator[None]:
         signal.signal(signal.SIGTERM, before)
 
 
+@pytest.fixture(autouse=True)
+def _collected_tests_stay_frozen(monkeypatch: pytest.MonkeyPatch) -> None:
+    """``wsaios simulate`` would undo the freeze of `pytest_collection`.
+
+    Every full garbage collection in that process would then take seconds, which is longer than some timeouts.
+    """
+    monkeypatch.setattr(gc, "unfreeze", lambda: None)
+
+
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers():
     return selection.worker_count()
