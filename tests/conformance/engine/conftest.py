@@ -11,12 +11,13 @@ import pytest
 from tests.conformance.engine.local import LocalRig
 from tests.conformance.engine.on_ray import RayRig, served_actors
 from tests.conformance.engine.remote import RemoteRig
-from tests.conformance.engine.rig import LANES, Rig
+from tests.conformance.engine.rig import LANES, TIMEOUT_S, Rig
 from tests.conformance.engine.simulated import PIPE_FAULTS, SimulatedRig
 from tests.posix_only import skip_on_windows
 from tests.selection import sampled
 from tests.servers.ray import INSIDE
 from tests.servers.redis import served_redis
+from wsaios.system.features import PROCESS_LANE, UNAVAILABLE
 
 EXACT: dict[str, Callable[[], Rig]] = {"local": LocalRig, "simulated": SimulatedRig}
 FAULTY: dict[str, Callable[[], Rig]] = {f"faulty-{seed}": partial(SimulatedRig, PIPE_FAULTS, seed) for seed in range(3)}
@@ -38,6 +39,17 @@ def pytest_itemcollected(item):
     if given.get("lane") == "process" and "ray_actors" in (given.get("rig"), given.get("exact")):
         reason = "starting processes in an actor for each test takes minutes; tests/integration/ray has one"
         item.add_marker(pytest.mark.skip(reason))
+
+
+@pytest.fixture(autouse=True)
+def _calls_stay_queued_during_a_pause(monkeypatch):
+    """These tests submit more calls than a lane has slots, and no scheduler dispatches a returned call again.
+
+    A lane returns such calls if none ends for 0.1 s, as happens on a busy machine. The lanes' own tests cover that.
+    """
+    monkeypatch.setattr("wsaios.engines.local.thread_lane._NO_PROGRESS_S", TIMEOUT_S)
+    if PROCESS_LANE not in UNAVAILABLE:
+        monkeypatch.setattr("wsaios.engines.local.process.lane._NO_PROGRESS_S", TIMEOUT_S)
 
 
 @pytest.fixture(scope="session")

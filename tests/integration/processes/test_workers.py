@@ -371,7 +371,7 @@ async def test_a_retired_worker_exits_by_itself_and_blocks_no_other(tmp_path: Pa
 
 @pytest.mark.slow
 async def test_a_worker_that_ran_out_of_memory_gets_no_other_call() -> None:
-    async with workers(slots=1) as served:
+    async with workers(slots=2, count=1) as served:
         first = await served.value("pid")
         await served.submit(served.work("starve"))
         assert await served.value("pid") != first
@@ -474,10 +474,8 @@ async def test_a_module_that_cannot_be_imported_fails_the_attempt(monkeypatch: p
 
 
 async def test_large_arguments_and_results_pass() -> None:
-    async with workers(slots=4, count=2) as served:
-        served.handlers.add("echo", handlers.double, lane="pool")
-        text = "x" * 900_000
-        ends = await served.ends(*[served.work("echo", {"i": text[:500_000]}) for _ in range(8)])
+    async with workers(slots=8, count=2) as served:
+        ends = await served.ends(*[served.work("double", {"i": "x" * 500_000}) for _ in range(8)])
         assert {len(end.result) for end in ends} == {1_000_002}
 
 

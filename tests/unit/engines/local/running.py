@@ -19,6 +19,7 @@ from wsaios.kernel.ports.engine import (
     ProgressReport,
     Receipt,
     Report,
+    Returned,
     Work,
     WorkerLost,
 )
@@ -67,6 +68,7 @@ class Running:
                 await self._arrived.wait()
 
     async def ends(self, *works: Work) -> list[Ended]:
+        """Run the works and return their ends. A lane may return those beyond its slots, which fails the test."""
         wanted, seen = await self.submit(*works), 0
         found: dict[AttemptRef, Ended] = {}
 
@@ -76,6 +78,8 @@ class Running:
             for report in chain.from_iterable(self.rounds[seen:]):
                 if isinstance(report, Ended):
                     found.setdefault(AttemptRef(report.task, report.fence), report)
+                elif isinstance(report, Returned):
+                    assert (report.task, report.fence) not in wanted, "a call was returned; give its lane more slots"
             seen = len(self.rounds)
             return found.keys() >= set(wanted)
 
