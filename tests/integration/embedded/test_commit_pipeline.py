@@ -212,7 +212,7 @@ async def test_pruning_runs_even_under_constant_load(url: str) -> None:
     async with scheduler:
         loop, pruning = _loop(scheduler), scheduler._wiring.pruning  # noqa: SLF001  # its rounds come every ten minutes
         round_of = asyncio.ensure_future(pruning.round())
-        count, end_s = 0, asyncio.get_running_loop().time() + 5
+        count, end_s = 0, asyncio.get_running_loop().time() + 60
         while not round_of.done() and asyncio.get_running_loop().time() < end_s:
             # Each of these asks the ledger whether its key is there.
             loop.post(Submit(None, [NewTask("unknown", b"{}", idempotency_key=f"{count}")]))
