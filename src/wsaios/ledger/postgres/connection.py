@@ -10,7 +10,8 @@ from typing import Any, Final, TypeVar
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.ledger.postgres.driver.address import Channel, address_of, channel_of
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, LOST, translated
-from wsaios.ledger.postgres.driver.session import Session, Statement, named
+from wsaios.ledger.postgres.driver.session import CLOSE_TIMEOUT_S, Session, Statement, named
+from wsaios.ledger.postgres.driver.watchdog import cancel_and_wait
 from wsaios.ledger.postgres.schema import reject_unfinished_copy, require
 
 T = TypeVar("T")
@@ -43,6 +44,7 @@ class SharedConnection:
         self._session: Session | None = None
         self._since: datetime | None = None
         self._idle = True
+        self._cleanup: asyncio.Task[None] | None = None
         self.doubtful = False
         """Whether a session was lost since the last `settle`, which means that the server was up and may come back."""
         self._lost: list[tuple[int, datetime | None]] = []
@@ -102,6 +104,10 @@ class SharedConnection:
         """Close the connection. Safe to call twice."""
         self._closed = True
         async with self._lock:
+            if self._cleanup is not None:
+                await asyncio.wait((self._cleanup,), timeout=CLOSE_TIMEOUT_S)
+                await cancel_and_wait(self._cleanup)
+                self._cleanup = None
             session = self._session
             self._session = None
             if session is not None:
@@ -109,6 +115,9 @@ class SharedConnection:
 
     async def _run(self, work: Callable[[Session], Awaitable[T]]) -> T:
         async with self._lock:
+            if self._cleanup is not None:
+                await asyncio.wait((self._cleanup,))
+                self._cleanup = None
             with translated(self.name):
                 session = await self._connected()
                 self._idle = False
@@ -118,6 +127,10 @@ class SharedConnection:
                     # The server may still be running the statement. A caller that needs certainty calls `settle`.
                     session.abandon()
                     self._lose(session)
+                    raise
+                except asyncio.CancelledError:
+                    # Clean up in the background, so that a caller's timeout does not wait for the server.
+                    self._cleanup = asyncio.create_task(session.end_implicit_transaction(), name="wsaios-cleanup")
                     raise
                 self._idle = True
                 return returned

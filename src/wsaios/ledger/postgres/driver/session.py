@@ -1,5 +1,6 @@
 """A PostgreSQL connection that runs named statements."""
 
+import asyncio
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -15,6 +16,7 @@ from wsaios.ledger.statements import statements
 
 Purpose = Literal["owner", "reader", "maintenance", "intake"]
 _RESPONSE_TIMEOUT_S: Final = 60.0
+CLOSE_TIMEOUT_S: Final = 2.0
 _PREFETCH: Final = 64
 _ENCODING: Final = "UTF8"
 _REMEDY: Final = "create one with: createdb --encoding=UTF8 --locale=C --template=template0 NAME"
@@ -138,6 +140,20 @@ class Session:
         await self._watch(self._connection.add_listener(channel, lambda *_: on_notify()))
         self._connection.add_termination_listener(lambda _: on_notify())
 
+    async def end_implicit_transaction(self) -> None:
+        """End the transaction that a cancelled statement may have left open, or else drop the connection.
+
+        Preparing a statement begins a transaction on the server, and only running a statement ends it. Until then, the
+        tables stay locked against schema changes, and no transaction with another isolation level can begin.
+        """
+        try:
+            await self.script("SELECT 1")
+        except DRIVER_ERRORS:
+            self.abandon()
+        except asyncio.CancelledError:
+            self.abandon()
+            raise
+
     def closed(self) -> bool:
         """Return whether the connection is known to be closed."""
         return bool(self._connection.is_closed())
@@ -149,7 +165,7 @@ class Session:
     async def close(self) -> None:
         """Close the connection gracefully, or drop it if the server does not respond."""
         try:
-            await self._connection.close(timeout=2.0)
+            await self._connection.close(timeout=CLOSE_TIMEOUT_S)
         except DRIVER_ERRORS:
             self._connection.terminate()
 
