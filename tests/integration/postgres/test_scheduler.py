@@ -2,27 +2,25 @@
 
 import asyncio
 import contextlib
+import subprocess
 import sys
 import time
-from collections.abc import Callable
 
 import asyncpg
 import psycopg
 import pytest
 
 from tests.conformance.ledger.ledger_owner import LedgerOwner
-from tests.integration.copying.victim import NullListener
 from tests.integration.embedded.conftest import Gate
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, Scheduler
 from wsaios.bootstrap.ledgers import live_owner
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.errors import InvalidInput, LedgerOwned, MissingExtra, Unacknowledged, UnknownTask
+from wsaios.kernel.errors import InvalidInput, LedgerOwned, Unacknowledged, UnknownTask
 from wsaios.kernel.extras import install_command
 from wsaios.kernel.ids import decode
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.scheduler.api.requests import RunStepItems
-from wsaios.sdk.admin.copy import copy
 from wsaios.sdk.admin.health import contradictions, examine
 from wsaios.sdk.embedded.scheduler import view_of
 
@@ -209,23 +207,29 @@ def test_doctor_explains_an_unreachable_server() -> None:
     assert "secret" not in f"{trouble}"
 
 
-@pytest.mark.parametrize("uses", [Scheduler, AsyncClient, lambda url: copy(url, "work.db", NullListener())])
-def test_without_its_extra_it_says_what_to_install(
-    uses: Callable[[str], object], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for name in [name for name in sys.modules if name.partition(".")[0] == "asyncpg"]:
-        monkeypatch.delitem(sys.modules, name)
-    for name in [
-        name for name in sys.modules if name.startswith(("wsaios.ledger.postgres.", "wsaios.transport.postgres.client"))
-    ]:
-        monkeypatch.delitem(sys.modules, name)
-    monkeypatch.setitem(sys.modules, "asyncpg", None)
-    with pytest.raises(MissingExtra) as caught:
+WITHOUT_DRIVER = """
+import sys
+sys.modules["asyncpg"] = None
+from unittest.mock import Mock
+from wsaios import AsyncClient, Scheduler
+from wsaios.kernel.errors import MissingExtra
+from wsaios.sdk.admin.copy import copy
+
+for uses in (Scheduler, AsyncClient, lambda url: copy(url, "work.db", Mock())):
+    try:
         uses("postgresql://db/work")
-    assert str(caught.value) == (
-        "asyncpg, the driver of PostgreSQL, is not installed; to add the extra [postgres], run: "
-        + install_command("postgres")
+    except MissingExtra as error:
+        print(error)
+"""
+
+
+def test_without_its_extra_it_says_what_to_install(tmp_path) -> None:
+    # In this process, importing the ledger's modules again would leave later tests with two copies of them.
+    done = subprocess.run(
+        [sys.executable, "-c", WITHOUT_DRIVER], cwd=tmp_path, capture_output=True, text=True, check=True
     )
+    message = "asyncpg, the driver of PostgreSQL, is not installed; to add the extra [postgres], run: "
+    assert done.stdout.splitlines() == [message + install_command("postgres")] * 3
 
 
 @pytest.mark.parametrize("lease_s", [0.1, float("nan"), "long"])
