@@ -47,9 +47,10 @@ async def test_the_next_read_succeeds_on_the_same_session(link):
 async def test_an_idle_client_keeps_no_table_locked(link, connection):
     pid = await link.ask(server_pid)
     await cancel_a_prepared_read(link)
-    async with asyncio.timeout(TIMEOUT_S):
-        while await connection.fetchval(TABLE_LOCKS, pid):  # noqa: ASYNC110  # the server reports no event
-            await asyncio.sleep(0.01)
+    until_s = time.monotonic() + TIMEOUT_S
+    while locks := await connection.fetchval(TABLE_LOCKS, pid):
+        assert time.monotonic() < until_s, f"the idle session still holds {locks} table locks"
+        await asyncio.sleep(0.01)
 
 
 @pytest.mark.slow

@@ -45,6 +45,7 @@ class SharedConnection:
         self._since: datetime | None = None
         self._idle = True
         self._cleanup: asyncio.Task[None] | None = None
+        """The task that ends the transaction of a cancelled statement. The next statement waits for it."""
         self.doubtful = False
         """Whether a session was lost since the last `settle`, which means that the server was up and may come back."""
         self._lost: list[tuple[int, datetime | None]] = []
