@@ -206,12 +206,14 @@ def _fault(value: Any, validator: Any, expected: ValueType, names: tuple[str, ..
 def _candidates(text: str, schema: dict[str, Any], *, cut_off: bool) -> Iterator[Found]:
     """Yield the values that a text may mean, the likeliest first."""
     # Prose that was cut off may be thinking whose closing tag never came, and JSON in it only a draft.
-    for embedded in () if cut_off and _PROSE.match(text) else json_values(text):
-        value = embedded.value
-        if isinstance(value, dict) and value.keys() == {WRAPPER_KEY} and schema.get("type") != "object":
-            yield Found(value[WRAPPER_KEY])
-        elif not (cut_off and isinstance(value, int | float)):  # the start of a number is also a number
-            yield embedded
+    may_be_draft = cut_off and _PROSE.match(text)
+    if not may_be_draft:
+        for embedded in json_values(text):
+            value = embedded.value
+            if isinstance(value, dict) and value.keys() == {WRAPPER_KEY} and schema.get("type") != "object":
+                yield Found(value[WRAPPER_KEY])
+            elif not (cut_off and isinstance(value, int | float)):  # the start of a number is also a number
+                yield embedded
     choices = [choice for choice in schema.get("enum", ()) if isinstance(choice, str)]
     choice = find_label(text, choices) if choices else None
     if choice is not None and not (cut_off and _may_go_on(text, choice, choices)):

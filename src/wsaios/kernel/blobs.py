@@ -69,12 +69,12 @@ def names_in(payload: bytes, *, attachments: bool = True) -> list[str]:
 def resolved_size(payload: bytes) -> int:
     """Return the size in bytes that encoded arguments have once their references are resolved."""
     size_bytes = len(payload)
-    for match in _REFERENCE.finditer(payload) if MARK in payload else ():
-        content = size_of(match[1].decode())
-        kind = match[2].decode()
-        size_bytes += (content if kind == JSON else len(f'"data:{kind};base64,"') + -(-content // 3) * 4) - len(
-            match[0]
-        )
+    if MARK in payload:
+        for match in _REFERENCE.finditer(payload):
+            content = size_of(match[1].decode())
+            kind = match[2].decode()
+            resolved_bytes = content if kind == JSON else len(f'"data:{kind};base64,"') + -(-content // 3) * 4
+            size_bytes += resolved_bytes - len(match[0])
     return size_bytes
 
 

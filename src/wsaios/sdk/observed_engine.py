@@ -60,18 +60,21 @@ class ObservedEngine(LocalEngine):
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
         """Accept work, and run each sampled attempt in a span of this worker."""
-        for work in batch if self._emit is not None else ():
-            for attempt in work.attempts:
-                if (parent := parse_traceparent(attempt.traceparent)) is not None and parent.sampled:
-                    own = parent.child(f"worker {attempt.task} {attempt.fence}")
-                    attempt.traceparent = own.traceparent
-                    name = f"process {work.handler}"
-                    span = Span(name, own, parent, _now_us(), 0, self._attributes, kind="CONSUMER")
-                    self._open.setdefault((attempt.task, attempt.fence), span)
+        if self._emit is not None:
+            for work in batch:
+                for attempt in work.attempts:
+                    if (parent := parse_traceparent(attempt.traceparent)) is not None and parent.sampled:
+                        own = parent.child(f"worker {attempt.task} {attempt.fence}")
+                        attempt.traceparent = own.traceparent
+                        name = f"process {work.handler}"
+                        span = Span(name, own, parent, _now_us(), 0, self._attributes, kind="CONSUMER")
+                        self._open.setdefault((attempt.task, attempt.fence), span)
         receipts = await super().submit(batch)
-        for work, receipt in zip(batch, receipts, strict=True) if self._open else ():
-            for attempt in work.attempts if receipt == Receipt.REJECTED else ():
-                self._open.pop((attempt.task, attempt.fence), None)
+        if self._open:
+            for work, receipt in zip(batch, receipts, strict=True):
+                if receipt == Receipt.REJECTED:
+                    for attempt in work.attempts:
+                        self._open.pop((attempt.task, attempt.fence), None)
         return receipts
 
     def _finished(self, reports: Sequence[Report]) -> None:
@@ -85,11 +88,12 @@ class ObservedEngine(LocalEngine):
             elif isinstance(report, WorkerLost):
                 self._lost += len(ended_by(report))
                 error = "WorkerLost"
-            for key in ended_by(report) if self._open else ():
-                if (span := self._open.pop(key, None)) is not None and self._emit is not None:
-                    span.end_us = _now_us()
-                    span.error = error
-                    self._emit(span)
+            if self._open:
+                for key in ended_by(report):
+                    if (span := self._open.pop(key, None)) is not None and self._emit is not None:
+                        span.end_us = _now_us()
+                        span.error = error
+                        self._emit(span)
 
 
 def _now_us() -> int:

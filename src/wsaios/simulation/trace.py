@@ -123,16 +123,17 @@ def adjusted(trace: Trace, reading: TraceOptions) -> Trace:
         raise InputError(trace.name, f"class {grade!r:.80}", f"no such class; the trace has {', '.join(sorted(known))}")
     first = min(job.arrival_us for job in trace.jobs)
     jobs = []
-    for job in trace.jobs if reading.changes else ():
-        came = first + round((job.arrival_us - first) / reading.speed)
-        due = None if job.deadline_us is None else came + job.deadline_us - job.arrival_us
-        if job.grade in reading.deadlines_s:
-            due = came + round(reading.deadlines_s[job.grade] * S)
-        priority = reading.priorities.get(job.grade, job.priority)
-        elapsed_us = round(job.elapsed_us / reading.speed)
-        before_us = round(job.before_us / reading.speed)
-        changed = job._replace(arrival_us=came, deadline_us=due, priority=priority)
-        jobs.append(changed._replace(elapsed_us=elapsed_us, before_us=before_us))
+    if reading.changes:
+        for job in trace.jobs:
+            came = first + round((job.arrival_us - first) / reading.speed)
+            due = None if job.deadline_us is None else came + job.deadline_us - job.arrival_us
+            if job.grade in reading.deadlines_s:
+                due = came + round(reading.deadlines_s[job.grade] * S)
+            priority = reading.priorities.get(job.grade, job.priority)
+            elapsed_us = round(job.elapsed_us / reading.speed)
+            before_us = round(job.before_us / reading.speed)
+            changed = job._replace(arrival_us=came, deadline_us=due, priority=priority)
+            jobs.append(changed._replace(elapsed_us=elapsed_us, before_us=before_us))
     jobs = jobs or trace.jobs
     if not trace.linked:
         jobs.sort(key=lambda job: job.accepted_us)

@@ -138,12 +138,13 @@ def _non_ascii_lines(chunks: Iterable[bytes]) -> list[bytes]:
         if not cut and len(data) > _SAMPLE_BYTES:
             cut = len(data)
         data, pending = data[:cut], data[cut:]
-        for line in () if data.isascii() else data.splitlines():
-            if not line.isascii():
-                lines.append(line)
-                size += len(line)
-                if size > _SAMPLE_BYTES:
-                    return lines
+        if not data.isascii():
+            for line in data.splitlines():
+                if not line.isascii():
+                    lines.append(line)
+                    size += len(line)
+                    if size > _SAMPLE_BYTES:
+                        return lines
     return lines
 
 

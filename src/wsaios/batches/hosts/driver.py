@@ -309,8 +309,10 @@ class BatchDriver:
         caps = operator_caps(batch.meta)
         request = self._plan.request
         self._kept_caps = {name: value for name, value in caps.items() if value != getattr(request, name)}
-        for name, value in () if is_finished(batch) else self._kept_caps.items():
-            self._listener.note("an operator has set " + option(name, value) + ", which only an operator can change")
+        if not is_finished(batch):
+            for name, value in self._kept_caps.items():
+                note = "an operator has set " + option(name, value) + ", which only an operator can change"
+                self._listener.note(note)
 
     async def follow(self, batch: Batch) -> None:
         """Report the progress of the batch that `start` returned, until it has finished or stopped."""

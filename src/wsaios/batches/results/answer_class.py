@@ -98,9 +98,10 @@ class AnswerClass:
 
     def _with_stand_in(self, record: dict[str, Any]) -> dict[str, Any]:
         original = record["cls"]
-        for hook in ("model_post_init", "__post_init__") if record.get("post_init") else ():
-            if name := _own_name(getattr(original, hook, None)):
-                self.validators[name] = None
+        if record.get("post_init"):
+            for hook in ("model_post_init", "__post_init__"):
+                if name := _own_name(getattr(original, hook, None)):
+                    self.validators[name] = None
         if record.get("custom_init"):
             self.validators["__init__"] = None
         without_code = {key: inner for key, inner in record.items() if key not in {"post_init", "custom_init", "slots"}}

@@ -35,12 +35,13 @@ class KeptColumns:
         self._table = table
         self._count = checked.rows
         columns = dict.fromkeys(table.always_kept)
-        for row in table.verified_rows(self._count) if keep_all else ():
-            if "result" in row.values:
-                flag = option("keep_columns")
-                reason = flag + " cannot keep the column 'result', because the results have one of that name"
-                raise InputError(table.name, row.place, reason + "; rename the column, or omit " + flag)
-            columns.update(dict.fromkeys(row.values))
+        if keep_all:
+            for row in table.verified_rows(self._count):
+                if "result" in row.values:
+                    flag = option("keep_columns")
+                    reason = flag + " cannot keep the column 'result', because the results have one of that name"
+                    raise InputError(table.name, row.place, reason + "; rename the column, or omit " + flag)
+                columns.update(dict.fromkeys(row.values))
         if selection.id_column == "id":
             columns.pop("id", None)
         # Refusing a column `id` would send the user to `id_column`, which makes another batch and runs every row again.

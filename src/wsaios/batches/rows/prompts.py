@@ -138,10 +138,11 @@ class Prompts(msgspec.Struct, frozen=True):
 
     def note_unmapped(self, row: Row, mapped: Row, used: set[str], findings: Findings) -> None:
         """Note the columns that would be sent or noted without a mapping, which uses only the columns `used`."""
-        for name, column in () if self.embeds else _request_columns(tuple(row.values)):
-            if column not in used and name not in mapped.values and not _is_empty(row.values[column]):
-                reason = _NOT_SENT.get(name) or "only mapped columns are; to send it, add " + _mapping(name, column)
-                findings.add(f"unsent {name}", f"the column {column!r} is not sent: " + reason)
+        if not self.embeds:
+            for name, column in _request_columns(tuple(row.values)):
+                if column not in used and name not in mapped.values and not _is_empty(row.values[column]):
+                    reason = _NOT_SENT.get(name) or "only mapped columns are; to send it, add " + _mapping(name, column)
+                    findings.add(f"unsent {name}", f"the column {column!r} is not sent: " + reason)
 
     def _check_decision(self, arguments: dict[str, Any], row: Row, source: str) -> None:
         try:

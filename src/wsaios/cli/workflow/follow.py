@@ -167,8 +167,9 @@ async def _on_host(
         view = await host.run_status(run_id)
         warn_if_unowned(ledger_from(command.origin, ledger), view)
         return view, [f"{run_id} {view.state}"], {"run": run_json(view)}
-    for note in host.own.interrupted_notes(ledger) if host.own is not None else ():
-        print_stderr(note)
+    if host.own is not None:
+        for note in host.own.interrupted_notes(ledger):
+            print_stderr(note)
     again = f"wsaios workflow run {run_id}{out_flags}{ledger_flag(ledger)}"
     try:
         view = await _follow(host, ledger, run_id, quiet=quiet, gives_up=lambda: host.outlasts_command)

@@ -55,8 +55,9 @@ class GpuQueue:
 
     def recall(self, *, whole: bool) -> None:
         """With `whole`, return the calls that have not started to the scheduler."""
-        for run in self._waiting if whole else ():
-            self._tracker.report_unfinished(run, None)
+        if whole:
+            for run in self._waiting:
+                self._tracker.report_unfinished(run, None)
 
     def overdue(self, run: Execution) -> None:
         """Do nothing: a call's timeout begins when it has its GPUs."""

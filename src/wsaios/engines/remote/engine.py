@@ -320,8 +320,9 @@ class RemoteEngine:
         """Sum up the active workers' allowances, and return a report for each handler whose sum has changed."""
         before = self._prefetch
         self._prefetch = totals = Counter[str]()
-        for member in self._active.values() if self.prefetches else ():
-            totals.update(member.capacity.prefetch)
+        if self.prefetches:
+            for member in self._active.values():
+                totals.update(member.capacity.prefetch)
         return [Prefetch(self.lane, name, totals[name]) for name in totals | before if totals[name] != before[name]]
 
     def _cancel_publishing(self) -> None:

@@ -297,11 +297,12 @@ class Worker:
             self._acknowledged.set()
             bodies = (command.body, *command.more) if isinstance(command.body, list) else ()
             for number, body in enumerate(bodies, command.number):
-                for order in body if self._link.accept(number) else ():
-                    if isinstance(order, Run):
-                        await self._run(order.works)
-                    else:
-                        self._control(order)
+                if self._link.accept(number):
+                    for order in body:
+                        if isinstance(order, Run):
+                            await self._run(order.works)
+                        else:
+                            self._control(order)
 
     def _is_abandoned(self) -> bool:
         """Return whether the scheduler has been silent for much longer than a restart takes."""

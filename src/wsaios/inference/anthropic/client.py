@@ -106,6 +106,7 @@ class MessagesClient(HttpClient):
 
 def _remove_code_fences(message: dict[str, Any]) -> None:
     """Leave only the JSON of an answer that was asked for in words."""
-    for block in message["content"] if isinstance(message.get("content"), list) else ():
-        if isinstance(block, dict) and (match := _FENCED.fullmatch(str(block.get("text")).strip())):
-            block["text"] = match[1].strip()
+    if isinstance(message.get("content"), list):
+        for block in message["content"]:
+            if isinstance(block, dict) and (match := _FENCED.fullmatch(str(block.get("text")).strip())):
+                block["text"] = match[1].strip()

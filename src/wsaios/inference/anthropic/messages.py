@@ -110,12 +110,13 @@ def _turn(message: dict[str, Any], *, first: bool) -> tuple[str, list[Block]]:
 def _blocks(content: Any) -> list[Block]:
     parts = [{"type": "text", "text": content}] if isinstance(content, str) else content
     blocks: list[Block] = []
-    for part in () if parts is None else parts:
-        block = _block(part)
-        # The API refuses a text that is empty or only white space.
-        if block["type"] != "text" or block["text"].strip():
-            blocks.append(block)
-        add_marker(blocks, part)
+    if parts is not None:
+        for part in parts:
+            block = _block(part)
+            # The API refuses a text that is empty or only white space.
+            if block["type"] != "text" or block["text"].strip():
+                blocks.append(block)
+            add_marker(blocks, part)
     return blocks
 
 

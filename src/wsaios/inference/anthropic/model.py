@@ -64,8 +64,9 @@ class AnthropicModel(OpenAiModel):
         if "tools" not in body:
             body.pop("tool_choice", None)  # each row may bring its own tools
         try:
-            for model in self.names if self._is_certain else ():
-                translate(body, model)
+            if self._is_certain:
+                for model in self.names:
+                    translate(body, model)
         except InvalidRequest as error:
             raise InvalidInput(field, str(error)) from None
 

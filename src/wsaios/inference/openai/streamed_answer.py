@@ -50,9 +50,10 @@ class StreamedAnswer:
         self._refusal.append(piece.refusal)
         for fragment in piece.tool_calls:
             self._add_to_tool_call(fragment)
-        for name, values in piece.logprobs.items() if isinstance(piece.logprobs, dict) else ():
-            if isinstance(values, list):
-                self._logprobs.setdefault(name, []).extend(values)
+        if isinstance(piece.logprobs, dict):
+            for name, values in piece.logprobs.items():
+                if isinstance(values, list):
+                    self._logprobs.setdefault(name, []).extend(values)
 
     def output(self) -> ModelOutput:
         """Return what has arrived so far."""

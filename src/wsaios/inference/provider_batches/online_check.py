@@ -46,14 +46,15 @@ async def online_refusal(host: Host, handler: str, *, always_ask: bool) -> str:
         return f"Azure's batch deployments refuse direct calls; {hint}"
     url = _URLS[model.backend.api]
     refusal = ""
-    for endpoint in endpoints if is_named or always_ask else ():
-        server = server_of(model.name, for_online_calls(endpoint), PROVIDERS[OPENAI], model.backend.key_function)
-        body = msgspec.json.encode({"model": server.model, INPUT_FIELDS[url]: []})
-        try:
-            await host.http.send(server, url.removeprefix("/v1"), body)
-        except (ApiError, OSError) as error:
-            if cause_of(error) == Cause.ACCOUNT:
-                refusal = f"direct calls are refused ({error}); check the key, or {hint}"
-                continue
-        return ""
+    if is_named or always_ask:
+        for endpoint in endpoints:
+            server = server_of(model.name, for_online_calls(endpoint), PROVIDERS[OPENAI], model.backend.key_function)
+            body = msgspec.json.encode({"model": server.model, INPUT_FIELDS[url]: []})
+            try:
+                await host.http.send(server, url.removeprefix("/v1"), body)
+            except (ApiError, OSError) as error:
+                if cause_of(error) == Cause.ACCOUNT:
+                    refusal = f"direct calls are refused ({error}); check the key, or {hint}"
+                    continue
+            return ""
     return refusal

@@ -128,10 +128,11 @@ class ServedModel:
 
     def warn_of_misplaced(self, params: Mapping[str, Any]) -> None:
         """Warn, once each, of parameters that are credentials or settings of the connection."""
-        for warning in misplaced(params) if params and len(self._warned) < _MAX_WARNINGS else ():
-            if warning not in self._warned:
-                self._warned.add(warning)
-                self.pool.warn(warning, model=self.name)
+        if params and len(self._warned) < _MAX_WARNINGS:
+            for warning in misplaced(params):
+                if warning not in self._warned:
+                    self._warned.add(warning)
+                    self.pool.warn(warning, model=self.name)
 
     async def __call__(self, rows: list[object], context: Context) -> list[Any]:
         """Return the text, the vector or the error of each row."""

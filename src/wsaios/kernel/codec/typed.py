@@ -88,12 +88,13 @@ def _nodes(annotation: Any) -> list[info.Type] | None:
 
 
 def _inner(node: object) -> Iterator[info.Type]:
-    for part in msgspec.structs.astuple(node) if isinstance(node, msgspec.Struct) else ():
-        for child in part if isinstance(part, tuple) else (part,):
-            if isinstance(child, info.Type):
-                yield child
-            elif isinstance(child, info.Field):
-                yield child.type
+    if isinstance(node, msgspec.Struct):
+        for part in msgspec.structs.astuple(node):
+            for child in part if isinstance(part, tuple) else (part,):
+                if isinstance(child, info.Type):
+                    yield child
+                elif isinstance(child, info.Field):
+                    yield child.type
 
 
 def _union(options: Sequence[Any]) -> Convert | None:

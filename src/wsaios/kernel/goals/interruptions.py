@@ -29,9 +29,10 @@ def excused(cycles: Sequence[Cycle]) -> set[int]:
     for cycle in cycles:
         if not cycle.error:
             successes += 1
-            for group in _groups_of(cycle) if ongoing else ():
-                if _is_long(streak := ongoing.pop(group, {})):
-                    ended.setdefault(group, []).append(streak)
+            if ongoing:
+                for group in _groups_of(cycle):
+                    if _is_long(streak := ongoing.pop(group, {})):
+                        ended.setdefault(group, []).append(streak)
         elif cycle.interruption == "outage":
             for group in _groups_of(cycle):
                 ongoing.setdefault(group, {})[cycle.number] = successes

@@ -61,8 +61,9 @@ class AnomalyWatch(Source):
     def _usage(self) -> list[Usage]:
         measured = self._process.measure()
         source = self._wiring.service.workers.source
-        for worker in () if source is None else source.workers().items:
-            if worker.state != "stopped":
-                subject = f"worker:{worker.id}"
-                measured += [Usage("cpu", subject, worker.cpu), Usage("memory", subject, worker.memory)]
+        if source is not None:
+            for worker in source.workers().items:
+                if worker.state != "stopped":
+                    subject = f"worker:{worker.id}"
+                    measured += [Usage("cpu", subject, worker.cpu), Usage("memory", subject, worker.memory)]
         return measured

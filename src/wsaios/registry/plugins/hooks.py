@@ -117,8 +117,9 @@ class Hooks:
             for closed in effects.closed:
                 runner.offer(State(closed.outcome.state).word, partial(self._task_message, closed))
         for event, ended in (("batch.ended", effects.batches), ("run.ended", effects.runs)):
-            for ended_work in ended if event in self._runners else ():
-                self._offer(ended_message(ended_work, ended_work.tenant, self._clock.now_us()))
+            if event in self._runners:
+                for ended_work in ended:
+                    self._offer(ended_message(ended_work, ended_work.tenant, self._clock.now_us()))
 
     def emit(self, event: str, data: Mapping[str, Any] | msgspec.Struct) -> None:
         """Queue any other event."""

@@ -115,9 +115,10 @@ async def _acted(caller: Caller, request: requests.ActOn) -> requests.ActOn:
 
 async def _followed(caller: Caller, request: requests.FollowOpen) -> requests.FollowOpen:
     # A range is one task or a part of one batch.
-    for first, length in request.ranges if caller.confined else ():
-        for number in {first, first + length - 1}:
-            await caller.check("task", number)
+    if caller.confined:
+        for first, length in request.ranges:
+            for number in {first, first + length - 1}:
+                await caller.check("task", number)
     return request
 
 

@@ -94,7 +94,8 @@ class ChunkQueues:
     def divert(self, reports: Sequence[Report]) -> list[Report]:
         """Deliver the chunks among the reports of workers, and return the other reports."""
         others: list[Report] = [report for report in reports if type(report) is not Chunk]
-        for report in reports if len(others) < len(reports) else ():
-            if type(report) is Chunk:
-                self.deliver(report)
+        if len(others) < len(reports):
+            for report in reports:
+                if type(report) is Chunk:
+                    self.deliver(report)
         return others

@@ -594,8 +594,9 @@ class Loop:
 
     def _refuse_all(self, error: WsaiosError) -> None:
         self._refuse(self._inbox.take(), error)
-        for token in self.core.unanswered() if self.core is not None else ():
-            _answer(token, None, error)
+        if self.core is not None:
+            for token in self.core.unanswered():
+                _answer(token, None, error)
         self._ledger_jobs.refuse(error)
         self.waiters.fail(error)
         self.pending_rows = self.pending_bytes = 0
@@ -612,8 +613,9 @@ class Loop:
         self._stopping = True
         reason = Unacknowledged(str(error))
         self._refuse([*self._completed.events, *self._next.events], reason)
-        for token in self.core.unanswered() if self.core is not None else ():
-            _answer(token, None, reason)
+        if self.core is not None:
+            for token in self.core.unanswered():
+                _answer(token, None, reason)
         self._refuse_all(error if isinstance(error, WsaiosError) else self.not_running())
 
     def _wake_room_waiters(self) -> None:

@@ -22,9 +22,10 @@ class CompletionBuffer:
     def add(self, closed: list[Closed], ids: IdSet) -> None:
         """Buffer the finished tasks that are in `ids`, and mark them there. An empty list means some were missed."""
         self._missed = self._missed or not closed or len(self._ended) >= _BACKLOG
-        for completion in closed if len(self._ended) < _BACKLOG else ():
-            if ids.mark(completion.outcome.id):
-                self._ended.append((completion.outcome.id, completion.outcome.state))
+        if len(self._ended) < _BACKLOG:
+            for completion in closed:
+                if ids.mark(completion.outcome.id):
+                    self._ended.append((completion.outcome.id, completion.outcome.state))
         self.signal.set()
 
     def must_read_ledger(self) -> bool:

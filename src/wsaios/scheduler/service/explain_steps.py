@@ -47,8 +47,9 @@ def stop_near(core: Core, task: Task) -> str:
             return terms.stop
         if name in terms.lineage.above:
             return f"it has started {encode(run, 'run')}, which is paused: {terms.stop}"
-    for batch in core.table.batches.values() if task.body.flags & Flag.STARTED_WORK else ():
-        is_paused = f"batch:{batch.id}" in core.table.paused and LINEAGE in batch.meta
-        if is_paused and name in lineage_in(batch.meta).above and (stop := stop_of(batch.meta)) is not None:
-            return f"it has started {encode(batch.id, 'batch')}, which is paused: {stop}"
+    if task.body.flags & Flag.STARTED_WORK:
+        for batch in core.table.batches.values():
+            is_paused = f"batch:{batch.id}" in core.table.paused and LINEAGE in batch.meta
+            if is_paused and name in lineage_in(batch.meta).above and (stop := stop_of(batch.meta)) is not None:
+                return f"it has started {encode(batch.id, 'batch')}, which is paused: {stop}"
     return ""

@@ -374,9 +374,10 @@ class Inspector:
         totals = await self._read(self._reads.totals)
         core = self._core()
         views = await self._read(self._reads.task_list, (State.RUNNING,), 0, AHEAD_COUNTED)
-        for number in list(core.executor.suspects) if core is not None else ():
-            view = await self._read(self._reads.task_view, number)
-            views.extend([view] if view is not None else [])
+        if core is not None:
+            for number in list(core.executor.suspects):
+                view = await self._read(self._reads.task_view, number)
+                views.extend([view] if view is not None else [])
         return msgspec.structs.replace(
             self._counts(totals),
             suspects=[await self.status_of(view) for view in views if view.live and self._suspect(view.live)],

@@ -328,10 +328,11 @@ class SubmitService:
     async def _rejoin(self, batch: Batch, options: dict[str, Any], *, restricted: bool) -> None:
         definition = definition_of(batch.meta)
         stop = stop_of(batch.meta)
-        for name, value in operator_caps(batch.meta).items() if restricted else ():
-            if options.get(name, value) != value:
-                state = "capped by an operator at " + option(name, value)
-                raise NotPossible("repeat", encode(batch.id, "batch"), state, "give that value, or none")
+        if restricted:
+            for name, value in operator_caps(batch.meta).items():
+                if options.get(name, value) != value:
+                    state = "capped by an operator at " + option(name, value)
+                    raise NotPossible("repeat", encode(batch.id, "batch"), state, "give that value, or none")
         if msgspec.structs.replace(definition, **options) != definition:
             await self._post(lambda token: DefineBatch(token, batch.id, options, restricted=restricted))
         if stop is not None and pauses(definition, stop):

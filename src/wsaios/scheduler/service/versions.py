@@ -104,10 +104,11 @@ class VersionService:
             return
         known = await self.published(start.workflow)
         given = known_of(spec)
-        for number in known.route if given is not None else ():
-            numbered = known.numbered(number)
-            if numbered is not None and given is not None:
-                check_given((await self._plan(numbered.version)).definition, given)
+        if given is not None:
+            for number in known.route:
+                numbered = known.numbered(number)
+                if numbered is not None:
+                    check_given((await self._plan(numbered.version)).definition, given)
 
     async def chosen(self, workflow_name: str, options: Mapping[str, Any], sent: str = "") -> WorkflowPlan:
         """Choose the plan for a run of a named workflow: by the route or, for a repeated request, the original run's.

@@ -97,14 +97,16 @@ class LabelChecks:
         """
         for at in candidates:
             for other, theirs in enumerate(self.found):
-                for label, own in self.found[at].items() if other != at else ():
-                    pairs = Counter((own[row], theirs[label][row]) for row in own.keys() & theirs[label].keys())
-                    losses = pairs[False, True]
-                    both = pairs[True, True]
-                    wins = pairs[True, False]
-                    lead = (losses - wins) / max(1, pairs.total())
-                    if lead > self._tolerance and (other in accurate or lead >= self._false_lead(other, at, label)):
-                        yield Miss(at, label, other, pairs.total(), both + wins, both + losses, sign_test(losses, wins))
+                if other != at:
+                    for label, own in self.found[at].items():
+                        pairs = Counter((own[row], theirs[label][row]) for row in own.keys() & theirs[label].keys())
+                        losses = pairs[False, True]
+                        both = pairs[True, True]
+                        wins = pairs[True, False]
+                        lead = (losses - wins) / max(1, pairs.total())
+                        if lead > self._tolerance and (other in accurate or lead >= self._false_lead(other, at, label)):
+                            p_value = sign_test(losses, wins)
+                            yield Miss(at, label, other, pairs.total(), both + wins, both + losses, p_value)
 
     def _false_lead(self, first: int, second: int, label: str) -> float:
         """Return by how much the first candidate's false positive rate exceeds the second's, on their common rows."""

@@ -65,8 +65,9 @@ def parse_comparison(source: Named, options: Mapping[str, Any]) -> tuple[Compare
     if STANDARD_INPUT in names_of(source):
         raise InvalidInput("standard input", "a comparison reads its input in every round; save it as a file")
     grades = "expect" in given or "expect_file" in given
-    for name in () if grades else given.keys() & {"tolerance", "confidence"}:
-        raise InvalidInput(option(name), "applies only with " + option("expect"), code="no_effect")
+    if not grades:
+        for name in given.keys() & {"tolerance", "confidence"}:
+            raise InvalidInput(option(name), "applies only with " + option("expect"), code="no_effect")
     own = CompareOptions(**check_options(given, CompareOptions))
     models = _models(given)
     prompts = [{name: _plain(prompt)} for name in ("prompt", "prompt_file") for prompt in _each(given, name)] or [{}]

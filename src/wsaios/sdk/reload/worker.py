@@ -52,10 +52,11 @@ def with_update(own: Document, update: ModelUpdate, served: Collection[str], *, 
         models[name] = after = {key: value for key, value in before.items() if key not in gone} | update.models[name]
         # A model from the Hugging Face Hub may bring code of its own.
         guarded = _NEED_SIGNATURE | ({"model"} if after.get("backend") == TRANSFORMERS else set())
-        for key in () if signed else sorted(guarded):
-            if redacted(before.get(key), ("models", name, key)) != redacted(after.get(key), ("models", name, key)):
-                reason = "changes only by signed messages; set WSAIOS_WORKER_SECRET, or edit the worker's own file"
-                raise InvalidInput(key_path(key_path("models", name), key), reason)
+        if not signed:
+            for key in sorted(guarded):
+                if redacted(before.get(key), ("models", name, key)) != redacted(after.get(key), ("models", name, key)):
+                    reason = "changes only by signed messages; set WSAIOS_WORKER_SECRET, or edit the worker's own file"
+                    raise InvalidInput(key_path(key_path("models", name), key), reason)
     return own | {"models": models}
 
 

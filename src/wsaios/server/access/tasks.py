@@ -222,15 +222,16 @@ async def describe_handler(caller: Caller, request: requests.HandlerOf) -> Handl
 async def open_stream(caller: Caller, request: requests.FollowOpen) -> int:
     """Open a completion stream, if all tasks in its ranges are the caller's."""
     left = _MAX_CHECKED
-    for first, length in () if caller.is_global else request.ranges:
-        ids = IdRange(first, length)
-        if length > 1 and await _within_one_batch(caller, ids):
-            continue
-        left -= length
-        if left < 0:
-            raise InvalidInput("ranges", f"at most {_MAX_CHECKED} tasks outside batches can be followed at once")
-        for number in ids.span(0, length):
-            await caller.check_task(number)
+    if not caller.is_global:
+        for first, length in request.ranges:
+            ids = IdRange(first, length)
+            if length > 1 and await _within_one_batch(caller, ids):
+                continue
+            left -= length
+            if left < 0:
+                raise InvalidInput("ranges", f"at most {_MAX_CHECKED} tasks outside batches can be followed at once")
+            for number in ids.span(0, length):
+                await caller.check_task(number)
     handle = await caller.forward(request)
     caller.streams.add(handle)
     return handle

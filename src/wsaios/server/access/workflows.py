@@ -79,9 +79,10 @@ def _restricted(caller: Caller, content: bytes) -> bytes:
         if ":" in name and not caller.is_global:
             raise InvalidInput("name", f"must not contain a colon: {name!r:.80}")
         definition["name"] = caller.prefix + name
-    for step in steps if isinstance(steps, list) else ():
-        if isinstance(step, dict):
-            _check_step(caller, step)
+    if isinstance(steps, list):
+        for step in steps:
+            if isinstance(step, dict):
+                _check_step(caller, step)
     return msgspec.json.encode({**definition, "imports": False})
 
 

@@ -131,7 +131,8 @@ class Activity:
     async def _newest(self, tenant: str, limit: int) -> list[Status]:
         """Return the newest tasks that have succeeded, and begin to sample their tenants."""
         tasks = await self._ask(ListTasks([int(State.SUCCEEDED)], 0, limit, tenant=tenant, newest_first=True))
-        for name in () if tenant else {task.tenant for task in tasks}:
-            if name in self._series or len(self._series) <= MAX_TENANTS:
-                self._want(name)
+        if not tenant:
+            for name in {task.tenant for task in tasks}:
+                if name in self._series or len(self._series) <= MAX_TENANTS:
+                    self._want(name)
         return tasks

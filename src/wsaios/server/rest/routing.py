@@ -113,13 +113,15 @@ class Operation:
         """
         given: dict[str, Any] = dict(request.path_params)
         wrong: list[Violation] = []
-        for name in request.query_params if request.scope["query_string"] else ():
-            if name not in self.parameters or name in self.in_path:
-                known = ", ".join(parameter for parameter in self.parameters if parameter not in self.in_path) or "none"
-                wrong.append(Violation(("query", name), f"unknown parameter; this route takes {known}"))
-                continue
-            values = request.query_params.getlist(name)
-            given[name] = values if get_origin(self.parameters[name][0]) is tuple else values[-1]
+        if request.scope["query_string"]:
+            for name in request.query_params:
+                if name not in self.parameters or name in self.in_path:
+                    in_query = [parameter for parameter in self.parameters if parameter not in self.in_path]
+                    known = ", ".join(in_query) or "none"
+                    wrong.append(Violation(("query", name), f"unknown parameter; this route takes {known}"))
+                    continue
+                values = request.query_params.getlist(name)
+                given[name] = values if get_origin(self.parameters[name][0]) is tuple else values[-1]
         arguments = {}
         for name in given.keys() & self.parameters.keys():
             try:

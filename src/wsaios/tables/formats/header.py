@@ -127,9 +127,10 @@ def filled_unnamed(names: Sequence[str], rows: Iterable[Sequence[Any]]) -> froze
     """Return the indexes of the columns that have values but no name, apart from a first one that only counts rows."""
     empty = {index for index, name in enumerate(names) if not name.strip()}
     filled: set[int] = set()
-    for cells in rows if empty else ():
-        texts = ((index, str(cells[index]).strip()) for index in empty - filled if index < len(cells))
-        filled.update(index for index, text in texts if text and (index or not text.isdecimal()))
+    if empty:
+        for cells in rows:
+            texts = ((index, str(cells[index]).strip()) for index in empty - filled if index < len(cells))
+            filled.update(index for index, text in texts if text and (index or not text.isdecimal()))
     return frozenset(filled)
 
 

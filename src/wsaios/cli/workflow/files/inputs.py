@@ -111,11 +111,12 @@ class InputFiles:
         unreadable: list[Row] = []
         try:
             self._texts.load(name, table, progress)
-            for row in table.reported_rows(progress) if source.size_bytes else ():
-                (unreadable if row.failure else readable).append(row)
-                # Check while reading, so that a huge file is refused before it fills the memory.
-                self._size_bytes += len(msgspec.json.encode(row.values)) + 1
-                check_size(self._size_bytes, is_sent=is_sent)
+            if source.size_bytes:
+                for row in table.reported_rows(progress):
+                    (unreadable if row.failure else readable).append(row)
+                    # Check while reading, so that a huge file is refused before it fills the memory.
+                    self._size_bytes += len(msgspec.json.encode(row.values)) + 1
+                    check_size(self._size_bytes, is_sent=is_sent)
             rows = list(columns.values(table, readable))
         finally:
             display.close()

@@ -312,14 +312,15 @@ class ProcessLane:
         if self._import_timer is None:
             return
         idle = [worker for worker in self._workers if worker.open and not worker.held]
-        for worker in self._workers if idle else ():
-            run = worker.first
-            able = next(
-                (candidate for candidate in idle if run is not None and run.handler.name in candidate.loaded), None
-            )
-            if able is not None and (runs := worker.take_importing()):
-                idle.remove(able)
-                self._return(runs)
+        if idle:
+            for worker in self._workers:
+                run = worker.first
+                able = next(
+                    (candidate for candidate in idle if run is not None and run.handler.name in candidate.loaded), None
+                )
+                if able is not None and (runs := worker.take_importing()):
+                    idle.remove(able)
+                    self._return(runs)
 
     def _next(self, name: str, usual_us: float) -> Worker | None:
         """Choose the worker for the next call: an idle one, a new one, or one whose queued calls are very short."""

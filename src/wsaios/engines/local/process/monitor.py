@@ -226,8 +226,9 @@ class WorkerMonitor:
     def _wait_and_kill(self, body: WorkerProcess, until_s: float) -> None:
         # Keep reading: a worker that writes while it exits would block forever on a full pipe.
         while not body.ended() and time.monotonic() < until_s:
-            for stream in () if self._log_relay.full else body.streams:
-                stream.read(self._log_relay)
+            if not self._log_relay.full:
+                for stream in body.streams:
+                    stream.read(self._log_relay)
             time.sleep(_POLL_S)
         body.lingered = not body.ended()
         body.kill()

@@ -150,9 +150,10 @@ def _content(path: str, content: object) -> str | list[dict[str, Any]]:
 
 
 def _text(path: str, content: object) -> str | list[dict[str, Any]]:
-    for at, given in objects(path, content) if isinstance(content, list) else ():
-        if _part(at, given)["type"] != "text":
-            raise untranslatable(f"{at}.type", f"{given['type']!r} outside a user's message or a tool's output")
+    if isinstance(content, list):
+        for at, given in objects(path, content):
+            if _part(at, given)["type"] != "text":
+                raise untranslatable(f"{at}.type", f"{given['type']!r} outside a user's message or a tool's output")
     return _joined(_content(path, content))
 
 

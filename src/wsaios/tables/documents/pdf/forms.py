@@ -54,9 +54,10 @@ def is_dynamic_form(reader: PdfReader) -> bool:
 
 def _annotations(page: Any) -> Iterator[dict[str, Any]]:
     references = value_at(page, "/Annots")
-    for reference in references if isinstance(references, list) else ():
-        if isinstance(annotation := reference.get_object(), dict):
-            yield annotation
+    if isinstance(references, list):
+        for reference in references:
+            if isinstance(annotation := reference.get_object(), dict):
+                yield annotation
 
 
 def _flags(value: Any) -> int:

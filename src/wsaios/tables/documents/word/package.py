@@ -49,10 +49,11 @@ class Package:
         """Yield the id, the kind and the path of each part that the part at `source` refers to."""
         folder, name = posixpath.split(source)
         listing = self._paths.get(posixpath.join(folder, "_rels", f"{name}.rels").lower())
-        for link in () if listing is None else self._parsed(listing):
-            target = posixpath.normpath(posixpath.join(folder, link.get("Target", ""))).lstrip("/").lower()
-            if path := self._paths.get(target) or self._paths.get(unquote(target)):
-                yield link.get("Id", ""), link.get("Type", "").rpartition("/")[2], path
+        if listing is not None:
+            for link in self._parsed(listing):
+                target = posixpath.normpath(posixpath.join(folder, link.get("Target", ""))).lstrip("/").lower()
+                if path := self._paths.get(target) or self._paths.get(unquote(target)):
+                    yield link.get("Id", ""), link.get("Type", "").rpartition("/")[2], path
 
     def _parsed(self, path: str) -> Element:
         data = self._archive.read(path)
