@@ -177,7 +177,11 @@ def _fills(after: After) -> list[int]:
     for number, tasks in rows.items():
         shard = after.shard(number)
         lane = after.lane(shard)
-        if lane is None or not may_start(after, shard, lane.name) or after.occupancy.room(lane, shard.grade) <= 0:
+        if (
+            lane is None
+            or not may_start(after, shard, lane.name)
+            or after.occupancy.room(lane, shard.priority_class) <= 0
+        ):
             continue
         head = min(tasks, key=partial(place_of, after))
         if not after.limited.lets(after, head, shard, lane.name) and not excused(after, head, shard, lane.name):

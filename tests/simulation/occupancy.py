@@ -21,7 +21,7 @@ from wsaios.kernel.ports.engine import (
     Yielded,
 )
 from wsaios.kernel.retry import SUSPECT_DEATHS
-from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, LaneSpec, Shard
+from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, LaneSpec, Shard
 from wsaios.scheduler.components.executor.slots import Slots
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 
@@ -112,10 +112,15 @@ class Occupancy:
                 require(call.aside, Check.SLOTS, "{} goes on and did not stop", ref)
                 call.aside = False
 
-    def room(self, lane: LaneSpec, grade: int) -> int:
+    def room(self, lane: LaneSpec, priority_class: int) -> int:
         """How many slots of a lane a class of work may still take."""
-        calls = [call.shard.grade for call in set(self._calls.values()) if call.lane == lane.name and not call.aside]
-        kept = [lane.reserved.get(GRADES[above], 0) - calls.count(above) for above in range(grade + 1, len(GRADES))]
+        calls = [
+            call.shard.priority_class for call in set(self._calls.values()) if call.lane == lane.name and not call.aside
+        ]
+        kept = [
+            lane.reserved.get(PRIORITY_CLASSES[above], 0) - calls.count(above)
+            for above in range(priority_class + 1, len(PRIORITY_CLASSES))
+        ]
         return lane.slots - len(calls) - sum(max(0, each) for each in kept)
 
     def under(self, scope: str) -> Iterator[Call]:

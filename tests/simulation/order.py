@@ -65,7 +65,9 @@ class OrderCheck:
         self._look(after)
         slots, refs = after.core.executor.slots, after.core.executor.suspended.refs()
         turns = {ref: reservation.turn for ref in refs if (reservation := slots.reservation(ref)) is not None}
-        self._stood = {ref: (turn.key, turn.grade, turn.tenant) for ref, turn in turns.items() if turn is not None}
+        self._stood = {
+            ref: (turn.key, turn.priority_class, turn.tenant) for ref, turn in turns.items() if turn is not None
+        }
 
     def _look(self, after: After) -> None:
         _check_let(after)
@@ -82,7 +84,7 @@ class OrderCheck:
             if any(called_off(sweep, waiting.task, waiting.shard, lane) for sweep in sweeps):
                 # It never will start.
                 continue
-            kind = (waiting.shard.tenant if shares else "", waiting.shard.grade)
+            kind = (waiting.shard.tenant if shares else "", waiting.shard.priority_class)
             among = any(meets(sweep, waiting.shard, lane) for sweep in sweeps)
             for heads in (best,) if among else (best, apart):
                 known = heads.setdefault(lane, {}).get(kind)
@@ -97,10 +99,10 @@ class OrderCheck:
             head = min(rows, key=lambda task: place_of(after, task))
             place, shard = place_of(after, head), after.shard(head.shard)
             self._check_suspended(after, work.lane, shard, place)
-            for (tenant, grade), waiting in best.get(work.lane, {}).items():
+            for (tenant, priority_class), waiting in best.get(work.lane, {}).items():
                 # Slots may have been kept from a lower class; tenants that share take turns within a class.
-                kept = grade < shard.grade and after.known.lanes[work.lane].reserved
-                if kept or (tenant and (tenant, grade) != (shard.tenant, shard.grade)):
+                kept = priority_class < shard.priority_class and after.known.lanes[work.lane].reserved
+                if kept or (tenant and (tenant, priority_class) != (shard.tenant, shard.priority_class)):
                     continue
                 # A start can pass the turn to another tenant, which then preempts a task that was not yet waiting.
                 _, since_us, _, reason = waiting.task.body.history[-1]
@@ -120,16 +122,16 @@ class OrderCheck:
             reservation = after.core.executor.slots.reservation(ref)
             if reservation is None or reservation.turn is None or reservation.lane != lane:
                 continue
-            stands = [(reservation.turn.key, reservation.turn.grade, reservation.turn.tenant)]
+            stands = [(reservation.turn.key, reservation.turn.priority_class, reservation.turn.tenant)]
             if ref in lifted:
                 # Perhaps only after this one had started: then it stood where it did before.
-                own = lifted[ref], reservation.shard.grade, reservation.shard.tenant
+                own = lifted[ref], reservation.shard.priority_class, reservation.shard.tenant
                 stands.append(self._stood.get(ref, own))
             goes_first = all(
-                grade >= shard.grade
-                and (not shares or (tenant, grade) == (shard.tenant, shard.grade))
+                priority_class >= shard.priority_class
+                and (not shares or (tenant, priority_class) == (shard.tenant, shard.priority_class))
                 and (key, ref[0]) < place
-                for key, grade, tenant in stands
+                for key, priority_class, tenant in stands
             )
             require(
                 not goes_first, Check.ORDER, "{}: {} started while {} at {} waits to go on", lane, place, ref, stands
@@ -144,7 +146,7 @@ class OrderCheck:
         }
         for name, lane in after.known.lanes.items():
             kinds = best.get(name, {})
-            idle = any(after.occupancy.room(lane, grade) > 0 for _, grade in kinds)
+            idle = any(after.occupancy.room(lane, priority_class) > 0 for _, priority_class in kinds)
             suspended = after.core.executor.suspended
             assert isinstance(suspended, SuspendedCalls)
             if not {"lane:" + name, "all:*"} & after.core.table.paused:

@@ -18,7 +18,7 @@ from wsaios.kernel.limit import (
     Limit,
     Rate,
 )
-from wsaios.kernel.task import GRADES
+from wsaios.kernel.task import PRIORITY_CLASSES
 
 MAX_TASKS: Final = 1_000_000
 _SHORTEST_S: Final = 0.001
@@ -53,13 +53,13 @@ def check_reserved_slots(field: str, reserved: object, slots: int) -> None:
     """
     if not isinstance(reserved, Mapping):
         raise InvalidInput(field, f"must be a mapping of priority classes to slots, not {reserved!r:.80}")
-    for grade, count in reserved.items():
-        if grade not in GRADES[1:]:
-            close = get_close_matches(str(grade), GRADES[1:], 1)
+    for priority_class, count in reserved.items():
+        if priority_class not in PRIORITY_CLASSES[1:]:
+            close = get_close_matches(str(priority_class), PRIORITY_CLASSES[1:], 1)
             hint = f"; did you mean {close[0]!r}?" if close else ""
-            classes = " or ".join(GRADES[1:])
-            raise InvalidInput(field, f"slots can be reserved for {classes}, not for {grade!r:.80}{hint}")
-        check_integer(f"{field}[{grade!r}]", count, 0, slots)
+            classes = " or ".join(PRIORITY_CLASSES[1:])
+            raise InvalidInput(field, f"slots can be reserved for {classes}, not for {priority_class!r:.80}{hint}")
+        check_integer(f"{field}[{priority_class!r}]", count, 0, slots)
     if sum(reserved.values()) >= slots:
         raise InvalidInput(field, f"reserves all {slots} slots, so bulk work could never start; leave at least one")
 

@@ -36,7 +36,7 @@ COMMAND_HANDLER: Final = "wsaios.command"
 """The built-in handler of `command` steps."""
 WORKFLOW_HANDLER: Final = "wsaios.workflow"
 """The built-in handler of `workflow` steps. The child run has the same number as the step's task."""
-GRADES: Final = ("bulk", "default", "interactive")
+PRIORITY_CLASSES: Final = ("bulk", "default", "interactive")
 """The priority classes, lowest first. A task's priority determines its class."""
 BULK_TO: Final = -50
 INTERACTIVE_FROM: Final = 50
@@ -409,9 +409,9 @@ class NewTask(msgspec.Struct, array_like=True):
 class Shard(msgspec.Struct, frozen=True, array_like=True):
     """One queue: the tasks that share a lane, tenant, handler, batch, concurrency key, priority class and accounts.
 
-    An empty `lane` means the handler's lane, a `batch` of 0 means none, and `grade` is an index into GRADES.
-    `accounts` is `Lineage.accounts`, joined by spaces. It is empty for rows, whose batch has their lineage. Only the
-    ledger's owner reads it.
+    An empty `lane` means the handler's lane, and a `batch` of 0 means none. `priority_class` is an index into
+    PRIORITY_CLASSES, and is stored in the column ``grade``. `accounts` is `Lineage.accounts`, joined by spaces. It is
+    empty for rows, whose batch has their lineage. Only the ledger's owner reads it.
     """
 
     id: int
@@ -420,7 +420,7 @@ class Shard(msgspec.Struct, frozen=True, array_like=True):
     handler: str
     batch: int
     concurrency_key: str
-    grade: int = 1
+    priority_class: int = 1
     accounts: str = ""
 
 
@@ -498,8 +498,8 @@ def keyed(shard: Shard, handler: HandlerSpec) -> Shard:
     return msgspec.structs.replace(shard, concurrency_key=key) if key else shard
 
 
-def grade_of(priority: int) -> int:
-    """Return the index in GRADES for a priority: interactive from INTERACTIVE_FROM, bulk up to BULK_TO."""
+def priority_class_of(priority: int) -> int:
+    """Return the index in PRIORITY_CLASSES for a priority: interactive from INTERACTIVE_FROM, bulk up to BULK_TO."""
     if priority >= INTERACTIVE_FROM:
         return 2
     return 0 if priority <= BULK_TO else 1

@@ -10,7 +10,7 @@ from wsaios.kernel.message import joined, option
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.ports.ledger import FactOf, Reads, TaskView
 from wsaios.kernel.states import State
-from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Entry
+from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Entry
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.core.state.task_table import PASSED_ON
@@ -112,7 +112,7 @@ def _job(view: TaskView, history: list[Entry]) -> TraceJob | None:
     return TraceJob(
         arrival_us=could_us,
         service_us=sum(ran_us for ran_us, _ in tries),
-        grade=GRADES[shard.grade],
+        grade=PRIORITY_CLASSES[shard.priority_class],
         priority=body.priority,
         tenant=shard.tenant,
         deadline_us=body.deadline_us,

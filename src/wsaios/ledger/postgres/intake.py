@@ -11,7 +11,7 @@ from wsaios.kernel.intake import NOT_ADMITTED, IntakeBatch, IntakeKind, IntakeRe
 from wsaios.kernel.ports.ledger import Payload, TaskView
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState, Body, NewTask, Shard, Task, grade_of
+from wsaios.kernel.task import Batch, BatchState, Body, NewTask, Shard, Task, priority_class_of
 from wsaios.ledger.postgres.driver.session import Session
 
 _CALLS: Final = msgspec.msgpack.Decoder(list[IntakeTask])
@@ -123,7 +123,9 @@ def _view(record: IntakeRecord, number: int, left: IntakeTask) -> TaskView:
     new = left.task
     at_us = record.at_us
     state = State.PENDING
-    shard = Shard(0, new.lane, new.tenant, new.handler, record.batch, new.concurrency_key, grade_of(new.priority))
+    shard = Shard(
+        0, new.lane, new.tenant, new.handler, record.batch, new.concurrency_key, priority_class_of(new.priority)
+    )
     body = Body(at_us, new.priority, deadline_us=new.deadline_us, options=new.options, traceparent=new.traceparent)
     body.reason = NOT_ADMITTED
     body.history = [(state, at_us, 1, NOT_ADMITTED)]

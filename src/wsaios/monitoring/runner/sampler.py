@@ -75,7 +75,7 @@ class Sampler:
         return Sample(now_us / 1e6, lanes, finished, running)
 
     def _queue(self, lane: str, shard: Shard) -> Queue:
-        return lane, shard.grade > 0, shard.batch in self._healthy
+        return lane, shard.priority_class > 0, shard.batch in self._healthy
 
     def _lanes(self, core: Core, queued: Counter[Queue], latency_s: dict[Queue, float]) -> dict[str, LaneSample]:
         """Return the load of each lane and, where healthy batches run, also its load without their rows."""

@@ -14,7 +14,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TOO_MUCH, LimitBlock
 from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.states import State
-from wsaios.kernel.task import CALLBACK_HANDLER, GRADES, Shard, Task, keyed
+from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
@@ -127,21 +127,21 @@ def by_batch_size(core: Core | None, *shards: Shard) -> dict[int, list[int]]:
     return {size: sorted(numbers) for size, numbers in shard_ids.items()}
 
 
-def describe_slots(core: Core, lane: str, grade: int) -> str:
+def describe_slots(core: Core, lane: str, priority_class: int) -> str:
     """Describe how many of a lane's slots are in use, and how many free ones are reserved for higher classes."""
     slots = core.executor.slots
     detail = f"{slots.slots(lane) - slots.free(lane)} of {slots.slots(lane)} slots of lane {lane!r} are in use"
     if overdue := _overdue_calls(core, lane):
         detail += f", {len(overdue)} of them by calls that outlived their attempts: {_names(overdue.values())}"
-    reserved = _reserved_slots(core, lane, grade)
+    reserved = _reserved_slots(core, lane, priority_class)
     if reserved is None:
         return detail
     return f"{detail}, {reserved[0]} {'is' if reserved[0] == 1 else 'are'} reserved for {reserved[1]} work"
 
 
-def describe_lane(core: Core, lane: str, grade: int) -> str:
+def describe_lane(core: Core, lane: str, priority_class: int) -> str:
     """Name a lane, and mention its slots that are reserved for higher priority classes or held by overdue calls."""
-    reserved = _reserved_slots(core, lane, grade)
+    reserved = _reserved_slots(core, lane, priority_class)
     overdue = _overdue_calls(core, lane)
     detail = f"lane {lane!r}"
     if reserved is None and len(overdue) >= core.executor.slots.slots(lane):
@@ -152,14 +152,14 @@ def describe_lane(core: Core, lane: str, grade: int) -> str:
     return f"{detail}, where {amount(count, 'free slot')} {'is' if count == 1 else 'are'} reserved for {classes} work"
 
 
-def starts_in_s(core: Core, lane: str, grade: int, ahead: int, sort_key: SortKey, now_us: int) -> float | None:
+def starts_in_s(core: Core, lane: str, priority_class: int, ahead: int, sort_key: SortKey, now_us: int) -> float | None:
     """Estimate the seconds until a task with this sort key and `ahead` calls before it starts; None if unknown.
 
     Each call is assumed to hold its slot as long as its handler's recent calls did, or as long as it already has. Slots
     that are reserved for higher priority classes, or held by calls that outlived their attempts, are not counted.
     """
     slots = core.executor.slots
-    reserved = sum(slots.reserved.get(lane, ())[grade + 1 :])
+    reserved = sum(slots.reserved.get(lane, ())[priority_class + 1 :])
     overdue = _overdue_calls(core, lane)
     mean_us = core.executor.lane_us(lane)
     usable = slots.slots(lane) - reserved - len(overdue)
@@ -243,7 +243,7 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
         batch = core.table.batches.get(view.shard.batch)
         stop = None if batch is None else stop_of(batch.meta)
         return Blocker("pause", f"its batch {encode(view.shard.batch, 'batch')} is paused{f': {stop}' if stop else ''}")
-    if core.cycle.bulk_held and not view.shard.grade:
+    if core.cycle.bulk_held and not view.shard.priority_class:
         return Blocker("pause", f"bulk tasks are {core.cycle.bulk_held}")
     # Only the core's own shard has the accounts.
     held = core.table.commands.held(core.table.shards.get(view.shard.id, view.shard))
@@ -380,18 +380,18 @@ def _overdue_calls(core: Core, lane: str) -> dict[int, int]:
     return overdue
 
 
-def _reserved_slots(core: Core, lane: str, grade: int) -> tuple[int, str] | None:
+def _reserved_slots(core: Core, lane: str, priority_class: int) -> tuple[int, str] | None:
     """Return how many free slots are reserved for higher priority classes, and the names of those classes.
 
     Returns None if the lane has no free slot, or has one that this class may use.
     """
     slots = core.executor.slots
     free = slots.free(lane)
-    if not free or slots.room(lane, grade) > 0:
+    if not free or slots.room(lane, priority_class) > 0:
         return None
     names = [
-        GRADES[above]
-        for above in range(grade + 1, len(GRADES))
+        PRIORITY_CLASSES[above]
+        for above in range(priority_class + 1, len(PRIORITY_CLASSES))
         if slots.room(lane, above) > slots.room(lane, above - 1)
     ]
     return free, " and ".join(names)

@@ -253,7 +253,7 @@ class Inspector:
     ) -> Why:
         """Explain a suspended call. There is no start estimate: it is unknown when other calls will free a slot."""
         sort_key, since_us = suspension
-        where = explain.describe_lane(core, self._lane(view), view.shard.grade)
+        where = explain.describe_lane(core, self._lane(view), view.shard.priority_class)
         detail = f"attempt {task.body.attempts} is suspended at a checkpoint, waiting to resume in {where}"
         ahead, _ = await self._ahead(view, sort_key, *explain.competitors(core, self._lane(view)))
         kind = "order" if ahead else "slot"
@@ -274,7 +274,7 @@ class Inspector:
                 ahead, wait_s = await self._estimate_start(core, view, task, limited=kind == "limit")
                 if kind == "slot" and ahead:
                     kind = "order"
-                    detail = f"waits for its turn in {explain.describe_lane(core, lane, view.shard.grade)}"
+                    detail = f"waits for its turn in {explain.describe_lane(core, lane, view.shard.priority_class)}"
         word = State.PENDING.word if kind == "seal" else State(task.state).word
         since = moment(task.body.history[-1][1])
         return Why(encode(task.id), word, kind, detail, since, ahead, wait_s, cause=cause, limit=limit)
@@ -288,8 +288,8 @@ class Inspector:
         now_us = self._clock.now_us()
         ahead, calls = await self._ahead(view, sort_key, *explain.competitors(core, lane))
         waits_s: list[float | None] = [explain.fills_for_s(core, view, now_us)]
-        if not limited or core.executor.slots.room(lane, view.shard.grade) <= 0:
-            waits_s.append(explain.starts_in_s(core, lane, view.shard.grade, calls, sort_key, now_us))
+        if not limited or core.executor.slots.room(lane, view.shard.priority_class) <= 0:
+            waits_s.append(explain.starts_in_s(core, lane, view.shard.priority_class, calls, sort_key, now_us))
         for bottleneck in explain.bottlenecks(core, view, task):
             there = await self._ahead(view, sort_key, bottleneck.windows)
             # The core kept running during the query, and a rate limiter's time must not go backwards.
@@ -447,7 +447,7 @@ class Inspector:
             return Blocker("slot", _UNOWNED, "no_scheduler")
         lane = self._lane(view)
         held = explain.paused_or_missing(core, view, lane) or explain.parked(core, view, task, self._clock.now_us())
-        return held or Blocker("slot", explain.describe_slots(core, lane, view.shard.grade))
+        return held or Blocker("slot", explain.describe_slots(core, lane, view.shard.priority_class))
 
     async def _ahead(
         self,

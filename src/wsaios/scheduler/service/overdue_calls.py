@@ -60,4 +60,4 @@ def _blocks(core: Core, call: Reservation, window: ShardWindow) -> bool:
             for limiter in slots.limiters.of(shard, window.lane)
         )
     holds_its_slot = window.lane == call.lane and not call.away
-    return holds_its_slot and not window.parked and slots.room(call.lane, shard.grade) <= 0
+    return holds_its_slot and not window.parked and slots.room(call.lane, shard.priority_class) <= 0

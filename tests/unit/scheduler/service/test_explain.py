@@ -9,10 +9,10 @@ from wsaios.kernel.ports.engine import Ended, Prefetch, Verdict, Yielded
 from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.ports.ledger import LAST, TaskView
 from wsaios.kernel.stage import Stage
-from wsaios.kernel.task import GRADES, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.task import PRIORITY_CLASSES, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.service.explain import meets_deadline, parked, starts_in_s
 
-BULK, DEFAULT, INTERACTIVE = range(len(GRADES))
+BULK, DEFAULT, INTERACTIVE = range(len(PRIORITY_CLASSES))
 SECOND_US = 1_000_000
 
 
@@ -25,8 +25,8 @@ def lane_rig(slots: int, reserved: dict[str, int] | None = None) -> Rig:
     return rig
 
 
-def guess(rig: Rig, ahead: int, grade: int = DEFAULT) -> float | None:
-    return starts_in_s(rig.core, "default", grade, ahead, LAST, rig.now_us)
+def guess(rig: Rig, ahead: int, priority_class: int = DEFAULT) -> float | None:
+    return starts_in_s(rig.core, "default", priority_class, ahead, LAST, rig.now_us)
 
 
 @pytest.mark.parametrize("before, seconds", [("slow", 10.0), ("quick", 0.1)])

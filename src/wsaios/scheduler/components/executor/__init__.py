@@ -8,5 +8,5 @@ Terms used in this package:
 - parked: a window whose tasks cannot start for now, and which its lane therefore skips.
 - call: one invocation of a handler, for one attempt or a micro-batch. A call takes one slot.
 - ref: the (task id, fence) that identifies an attempt.
-- grade: the index of a priority class in `GRADES`; larger is more urgent.
+- priority class: an index into `PRIORITY_CLASSES`; larger is more urgent.
 """

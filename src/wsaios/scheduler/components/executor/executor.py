@@ -120,10 +120,10 @@ class Executor(ReadyIndex):
         for window in self.arbiter.clear_waits():
             self.unpark(window)
 
-    def _slot_us(self, lane: str, grade: int, now_us: int) -> int:
+    def _slot_us(self, lane: str, priority_class: int, now_us: int) -> int:
         """Estimate when the lane has a free slot for the priority class; return `now_us` if it has one already."""
         slots = self.slots
-        if slots.room(lane, grade) > 0:
+        if slots.room(lane, priority_class) > 0:
             return now_us
         reservations = (reservation for ref in slots if (reservation := slots.reservation(ref)) is not None)
         here = [reservation for reservation in reservations if reservation.lane == lane and not reservation.away]

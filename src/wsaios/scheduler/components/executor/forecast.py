@@ -53,7 +53,7 @@ class Forecast:
         tenants: dict[str, list[ShardWindow]] = {tenant: [] for tenant in suspended}
         for window in windows:
             first = window.place()
-            above = window.shard.grade - shard.grade
+            above = window.shard.priority_class - shard.priority_class
             if first is None:
                 continue
             if window.shard.tenant == shard.tenant:

@@ -18,7 +18,7 @@ class WaitingCall(NamedTuple):
 
 def overtaken_calls(executor: Executor, window: ShardWindow, head: Task) -> list[WaitingCall]:
     """Return the online calls of higher priority that wait for the slot or a limit that `head` is about to take."""
-    if isinstance(executor.ordering.policy, Fcfs) or (window.shard.grade and head.body.flags & Flag.TRANSIENT):
+    if isinstance(executor.ordering.policy, Fcfs) or (window.shard.priority_class and head.body.flags & Flag.TRANSIENT):
         return []
     limiters = executor.slots.limiters.of(window.shard, window.lane)
     calls = []

@@ -21,14 +21,14 @@ YIELD_TIMEOUT_US: Final = 100_000
 class _Candidate(NamedTuple):
     """A call that may be preempted. Sorts in preemption order: lowest class first, then latest start."""
 
-    grade: int
+    priority_class: int
     since: int
     ref: Ref
     key: int
 
     def below(self, claim: SlotClaim) -> bool:
         """Return whether this call has both a lower class and a later sort key than `claim`."""
-        return self.grade < claim.grade and self.key > claim.key
+        return self.priority_class < claim.priority_class and self.key > claim.key
 
 
 class Preemption:
@@ -63,7 +63,7 @@ class Preemption:
         """Register a preemptible call that has just started with sort key `key`."""
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None:
-            reservation.turn = YieldState(key, reservation.shard.grade, reservation.shard.tenant)
+            reservation.turn = YieldState(key, reservation.shard.priority_class, reservation.shard.tenant)
         reservations = self.preemptible.setdefault(lane, {})
         reservations[ref] = None
         if len(reservations) > _SLACK + 2 * self._ready_index.slots.slots(lane):
@@ -88,7 +88,9 @@ class Preemption:
             first = head
             yield self._ready_index.windows[head[2]]
         # Only a class above that of the lowest candidate can preempt anything.
-        for other in sorted(queue.above(self._candidates[0].grade)) if first is not None and self._candidates else ():
+        for other in (
+            sorted(queue.above(self._candidates[0].priority_class)) if first is not None and self._candidates else ()
+        ):
             if other != first:
                 yield self._ready_index.windows[other[2]]
 
@@ -116,7 +118,7 @@ class Preemption:
         claim = self._yields.claim(lane, window)
         if claim.suspended and ahead:
             return [], False
-        room = max(0, self._ready_index.slots.room(lane, claim.grade))
+        room = max(0, self._ready_index.slots.room(lane, claim.priority_class))
         wanted = ahead + (1 if claim.suspended else calls) - room - self._pending
         chosen = self._choose(claim, wanted)
         certain = self._ready_index.kinds[lane] != "async"
@@ -166,16 +168,22 @@ class Preemption:
         key = shard.concurrency_key
         turns = [(reservation, reservation.turn) for reservation in reservations if reservation.turn is not None]
         ending = [reservation for reservation, turn in turns if turn.asked_us is not None]
-        below = [reservation for reservation, turn in turns if turn.grade < shard.grade and turn.key > head.key]
+        below = [
+            reservation
+            for reservation, turn in turns
+            if turn.priority_class < shard.priority_class and turn.key > head.key
+        ]
 
         def enough(victims: list[Reservation]) -> bool:
             over = {*ending, *victims}
-            room = slots.room(window.lane, shard.grade) + sum(reservation.lane == window.lane for reservation in over)
+            room = slots.room(window.lane, shard.priority_class) + sum(
+                reservation.lane == window.lane for reservation in over
+            )
             return room > 0 and self._arbiter.fits(shard, window.lane, options, now_us, after=over)
 
         if not below or (key and slots.key_room(key, options.concurrency_limit) <= 0) or not enough(below):
             return []
-        for spared in sorted(below, key=lambda reservation: (-reservation.shard.grade, reservation.since_us)):
+        for spared in sorted(below, key=lambda reservation: (-reservation.shard.priority_class, reservation.since_us)):
             others = [reservation for reservation in below if reservation is not spared]
             below = others if enough(others) else below
         return below
@@ -195,7 +203,7 @@ class Preemption:
             elif (turn := reservation.turn) is None or reservation.away:
                 continue
             elif turn.asked_us is None:
-                candidates.append(_Candidate(turn.grade, -reservation.since_us, ref, turn.key))
+                candidates.append(_Candidate(turn.priority_class, -reservation.since_us, ref, turn.key))
             elif certain or turn.asked_us + YIELD_TIMEOUT_US > now_us:
                 pending.append(turn.asked_us + YIELD_TIMEOUT_US)
         self._candidates = sorted(candidates)

@@ -76,7 +76,7 @@ class ReadyIndex:
         if window is None:
             window = self.windows[shard.id] = ShardWindow(shard, complete=complete)
             self._touched[shard.id] = window
-            if shard.grade and not shard.batch and shard.handler.startswith(MODEL):
+            if shard.priority_class and not shard.batch and shard.handler.startswith(MODEL):
                 self.online_windows[shard.id] = window
             self.settle(window)
         return window

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from wsaios.kernel.task import GRADES, Effective, Shard
+from wsaios.kernel.task import PRIORITY_CLASSES, Effective, Shard
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
 from wsaios.scheduler.components.executor.ordering.timings import Timings
 from wsaios.scheduler.components.executor.reservation import Reservation
@@ -24,7 +24,7 @@ class Slots:
         self.timings = timings
         self._limits: dict[str, int] = {}
         self._taken: dict[str, int] = {}
-        self._graded: dict[str, list[int]] = {}
+        self._taken_by_class: dict[str, list[int]] = {}
         self.reserved: dict[str, list[int]] = {}
         self._keys: dict[str, int] = {}
         self._key_limits: dict[str, list[int]] = {}
@@ -37,10 +37,10 @@ class Slots:
         self._taken.setdefault(lane, 0)
         self.reserved.pop(lane, None)
         if any(reserved.values()):
-            self.reserved[lane] = [reserved.get(name, 0) for name in GRADES]
-            self._graded[lane] = graded = [0] * len(GRADES)
+            self.reserved[lane] = [reserved.get(name, 0) for name in PRIORITY_CLASSES]
+            self._taken_by_class[lane] = taken_by_class = [0] * len(PRIORITY_CLASSES)
             for reservation in set(self._reservations.values()):
-                graded[reservation.shard.grade] += reservation.lane == lane and not reservation.away
+                taken_by_class[reservation.shard.priority_class] += reservation.lane == lane and not reservation.away
 
     def slots(self, lane: str) -> int:
         """Return the lane's number of slots."""
@@ -50,14 +50,17 @@ class Slots:
         """Return the lane's number of free slots, counting `prefetch` extra ones. Never negative."""
         return max(0, self._limits[lane] + prefetch - self._taken[lane])
 
-    def room(self, lane: str, grade: int) -> int:
+    def room(self, lane: str, priority_class: int) -> int:
         """Return how many free slots the priority class may take, excluding those reserved for higher classes."""
         free = self.free(lane)
         reserved = self.reserved.get(lane)
         if reserved is None:
             return free
-        graded = self._graded[lane]
-        return free - sum(max(0, reserved[above] - graded[above]) for above in range(grade + 1, len(GRADES)))
+        taken_by_class = self._taken_by_class[lane]
+        return free - sum(
+            max(0, reserved[above] - taken_by_class[above])
+            for above in range(priority_class + 1, len(PRIORITY_CLASSES))
+        )
 
     def taken(self) -> int:
         """Return the number of occupied slots in all lanes. Calls that released their slots do not count."""
@@ -93,7 +96,7 @@ class Slots:
             reservation.charged = self.timings.began(lane, shard)
         self._taken[lane] = taken + 1
         if self.reserved and lane in self.reserved:
-            self._graded[lane][shard.grade] += 1
+            self._taken_by_class[lane][shard.priority_class] += 1
         if reservation.key:
             self._count_key(reservation)
         for ref in refs:
@@ -150,7 +153,7 @@ class Slots:
         step = -1 if now else 1
         self._taken[reservation.lane] += step
         if reservation.lane in self.reserved:
-            self._graded[reservation.lane][reservation.shard.grade] += step
+            self._taken_by_class[reservation.lane][reservation.shard.priority_class] += step
 
     def set_overdue(self, ref: Ref) -> Reservation | None:
         """Record that a call runs on after its timeout, and return its reservation."""
@@ -209,7 +212,7 @@ class Slots:
         for reservation in set(self._reservations.values()):
             self._taken[reservation.lane] = self._taken.get(reservation.lane, 0) + (not reservation.away)
             if reservation.lane in self.reserved:
-                self._graded[reservation.lane][reservation.shard.grade] += not reservation.away
+                self._taken_by_class[reservation.lane][reservation.shard.priority_class] += not reservation.away
             reservation.charged = 0.0
             if reservation.turn is not None:
                 reservation.turn.asked_us = None
@@ -236,7 +239,7 @@ class Slots:
             taken = self._taken[lane]
             self._taken[lane] = taken - 1
             if self.reserved and lane in self.reserved:
-                self._graded[lane][reservation.shard.grade] -= 1
+                self._taken_by_class[lane][reservation.shard.priority_class] -= 1
             if now_us is not None:
                 held_us = now_us - reservation.since_us
                 used_us += held_us * slots // taken if reservation.ahead and taken > slots else held_us

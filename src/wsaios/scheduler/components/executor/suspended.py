@@ -26,10 +26,10 @@ class SuspendedCalls:
         """Return the lanes that have suspended calls."""
         return [lane for lane, groups in self._lanes.items() if any(groups.values())]
 
-    def add(self, lane: str, grade: int, tenant: str, call: SuspendedCall) -> None:
+    def add(self, lane: str, priority_class: int, tenant: str, call: SuspendedCall) -> None:
         """Add a suspended call, or update its position."""
         self._current[call.ref] = call
-        heappush(self._lanes.setdefault(lane, {}).setdefault((grade, tenant), []), call)
+        heappush(self._lanes.setdefault(lane, {}).setdefault((priority_class, tenant), []), call)
 
     def leave(self, ref: Ref) -> bool:
         """Remove a call that resumed or finished; return whether it was suspended."""
@@ -47,15 +47,15 @@ class SuspendedCalls:
         """
         firsts: dict[int, tuple[float, SuspendedCall]] = {}
         groups = self._lanes.get(lane, {})
-        for (grade, tenant), heap in list(groups.items()):
+        for (priority_class, tenant), heap in list(groups.items()):
             while heap and self._current.get(heap[0].ref) is not heap[0]:
                 heappop(heap)
             if not heap:
-                del groups[grade, tenant]
-            elif room is None or room(grade) > 0:
+                del groups[priority_class, tenant]
+            elif room is None or room(priority_class) > 0:
                 first = (0.0 if served is None else served(tenant), heap[0])
-                firsts[grade] = min(first, firsts.get(grade, first))
-        return {grade: call for grade, (_, call) in firsts.items()}
+                firsts[priority_class] = min(first, firsts.get(priority_class, first))
+        return {priority_class: call for priority_class, (_, call) in firsts.items()}
 
     def best(
         self, lane: str, room: Callable[[int], int] | None = None, served: Callable[[str], float] | None = None

@@ -30,17 +30,17 @@ class YieldState:
 
     Attributes:
         key: The sort key with which the call competes for a slot.
-        grade: The priority class in which it competes.
+        priority_class: The priority class in which it competes.
         tenant: The tenant whose fair-share counter orders it.
         level: How many times it has used up its time quantum.
         asked_us: When it was asked to yield; None if no request is pending.
     """
 
-    __slots__ = ("asked_us", "grade", "key", "level", "tenant")
+    __slots__ = ("asked_us", "key", "level", "priority_class", "tenant")
 
-    def __init__(self, key: int, grade: int, tenant: str) -> None:
+    def __init__(self, key: int, priority_class: int, tenant: str) -> None:
         self.key = key
-        self.grade = grade
+        self.priority_class = priority_class
         self.tenant = tenant
         self.level = 0
         self.asked_us: int | None = None
@@ -65,6 +65,6 @@ class SlotClaim(NamedTuple):
     `suspended` is true for a suspended call and false for a task that has not started.
     """
 
-    grade: int
+    priority_class: int
     key: int
     suspended: bool

@@ -34,7 +34,7 @@ class Yields:
             return
         turn = reservation.turn
         if turn is None:
-            turn = reservation.turn = YieldState(task.key, shard.grade, shard.tenant)
+            turn = reservation.turn = YieldState(task.key, shard.priority_class, shard.tenant)
         if used_up and self.quantum_us() is not None:
             turn.level += 1
             body = task.body
@@ -43,7 +43,7 @@ class Yields:
                 body.priority, now_us, body.deadline_us, self._ready_index.timings.run_us(handler), level=turn.level
             )
             turn.key = self._ordering().policy.key(facts)
-            turn.grade = shard.grade
+            turn.priority_class = shard.priority_class
             self.lifted.pop(ref, None)
         turn.asked_us = None
         self.newly_suspended = True
@@ -70,25 +70,25 @@ class Yields:
         if turn is not None:
             turn.level = 0
 
-    def lift(self, ref: Ref, key: int, grade: int, tenant: str) -> None:
+    def lift(self, ref: Ref, key: int, priority_class: int, tenant: str) -> None:
         """Let a call inherit the sort key, priority class and tenant of a more urgent task until `unlift`."""
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None and reservation.turn is not None:
             self.lifted.setdefault(ref, reservation.turn.key)
-            self._reposition(ref, key, grade, tenant)
+            self._reposition(ref, key, priority_class, tenant)
 
     def unlift(self, ref: Ref) -> None:
         """Restore the sort key, priority class and tenant that a call had before `lift`."""
         self._reposition(ref, self.lifted.pop(ref))
 
-    def _reposition(self, ref: Ref, key: int, grade: int = 0, tenant: str = "") -> YieldState | None:
+    def _reposition(self, ref: Ref, key: int, priority_class: int = 0, tenant: str = "") -> YieldState | None:
         """Set a call's sort key, priority class (never below its own) and tenant (its own by default)."""
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is None or reservation.turn is None:
             return None
         turn = reservation.turn
         turn.key = key
-        turn.grade = max(grade, reservation.shard.grade)
+        turn.priority_class = max(priority_class, reservation.shard.priority_class)
         turn.tenant = tenant or reservation.shard.tenant
         if ref in self._ready_index.suspended:
             self._enqueue(ref, turn)
@@ -119,7 +119,7 @@ class Yields:
         place = None if window is None else window.place()
         if window is None or place is None:
             return min(firsts.values(), default=None)
-        own = firsts.pop(window.shard.grade, None)
+        own = firsts.pop(window.shard.priority_class, None)
         if own is not None and self._precedes(own, place, window.shard.tenant, lane):
             return min((own, *firsts.values()))
         other = min(firsts.values(), default=None)
@@ -151,10 +151,12 @@ class Yields:
         call = self._next(lane, window, self._firsts(lane, free=False))
         head = window.head()
         if call is None:
-            return SlotClaim(window.shard.grade, 0 if head is None else head.key, suspended=False)
+            return SlotClaim(window.shard.priority_class, 0 if head is None else head.key, suspended=False)
         reservation = self._ready_index.slots.reservation(call.ref)
         return SlotClaim(
-            0 if reservation is None or reservation.turn is None else reservation.turn.grade, call.key, suspended=True
+            0 if reservation is None or reservation.turn is None else reservation.turn.priority_class,
+            call.key,
+            suspended=True,
         )
 
     def _firsts(self, lane: str, *, free: bool = True) -> dict[int, SuspendedCall]:
@@ -167,7 +169,9 @@ class Yields:
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None:
             tenant = turn.tenant if self._ordering().fair is not None else ""
-            self._ready_index.suspended.add(reservation.lane, turn.grade, tenant, SuspendedCall(turn.key, ref[0], ref))
+            self._ready_index.suspended.add(
+                reservation.lane, turn.priority_class, tenant, SuspendedCall(turn.key, ref[0], ref)
+            )
 
     def quantum_us(self, level: int = 0) -> int | None:
         """Return how long a call at this level runs before it yields, or None if it yields only on request."""

@@ -240,7 +240,7 @@ class Cycle:
     def allows(self, shard: Shard, lane: str) -> bool:
         """Return whether no pause, batch restriction or degraded mode blocks the shard's tasks."""
         paused = self._paused()
-        if self._table.commands.held(shard) is not None or (self.bulk_held and not shard.grade):
+        if self._table.commands.held(shard) is not None or (self.bulk_held and not shard.priority_class):
             return False
         return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
 
@@ -415,7 +415,7 @@ class Cycle:
                 if window.shard.concurrency_key:
                     self.promised[window.shard.concurrency_key] = refs, window.shard.id
             ahead += calls
-            if not enough or ahead >= slots or executor.slots.room(lane, window.shard.grade) > 0:
+            if not enough or ahead >= slots or executor.slots.room(lane, window.shard.priority_class) > 0:
                 # The windows behind this one would not get the next slot.
                 break
         for window in claims if self._limiters.any else ():
@@ -513,7 +513,7 @@ class Cycle:
         elif (held := self._table.commands.held(shard)) is not None:
             self._table.commands.report(held)
             window.parked = "only"
-        elif self.bulk_held and not shard.grade:
+        elif self.bulk_held and not shard.priority_class:
             window.parked = "degraded"
         else:
             return False

@@ -62,7 +62,7 @@ class PriorityInheritance:
             head = window.head() if resource is not None else None
             if head is None or (resource == window.shard.concurrency_key and self._fits(window.shard, head)):
                 continue
-            rank = head.key, window.shard.grade, window.shard.tenant
+            rank = head.key, window.shard.priority_class, window.shard.tenant
             ranks[resource] = min(rank, ranks.get(resource, rank))
         return ranks
 

@@ -14,7 +14,7 @@ from wsaios.kernel.ports.events import Effects, Reply, Token
 from wsaios.kernel.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryState
 from wsaios.kernel.states import State
 from wsaios.kernel.step_outages import StepOutages
-from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, grade_of
+from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, priority_class_of
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.state.active_features import ActiveFeatures
 from wsaios.scheduler.core.state.blob_uses import record_blob_uses
@@ -116,7 +116,7 @@ class WorkingSet:
     def shard(self, new: NewTask, batch: int) -> Shard:
         """Return the shard that a new task belongs to, creating it if necessary."""
         accounts = "" if new.lineage is None or batch else " ".join(new.lineage.accounts)
-        key = (new.lane, new.tenant, new.handler, batch, new.concurrency_key, grade_of(new.priority), accounts)
+        key = (new.lane, new.tenant, new.handler, batch, new.concurrency_key, priority_class_of(new.priority), accounts)
         number = self.shard_ids.get(key)
         if number is not None:
             return self.shards[number]
@@ -280,7 +280,15 @@ class WorkingSet:
 
 def shard_key(shard: Shard) -> tuple[str, str, str, int, str, int, str]:
     """Return the fields that identify a shard."""
-    return shard.lane, shard.tenant, shard.handler, shard.batch, shard.concurrency_key, shard.grade, shard.accounts
+    return (
+        shard.lane,
+        shard.tenant,
+        shard.handler,
+        shard.batch,
+        shard.concurrency_key,
+        shard.priority_class,
+        shard.accounts,
+    )
 
 
 def finished(batch: Batch) -> bool:

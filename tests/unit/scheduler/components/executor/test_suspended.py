@@ -22,18 +22,20 @@ class SuspendedCallsMachine(RuleBasedStateMachine):
     @rule(
         number=st.integers(1, 6),
         lane=st.sampled_from(LANES),
-        grade=st.integers(0, 2),
+        priority_class=st.integers(0, 2),
         tenant=st.sampled_from(TENANTS),
         key=st.integers(0, 5),
     )
-    def a_call_stops_or_gets_another_place(self, number: int, lane: str, grade: int, tenant: str, key: int) -> None:
+    def a_call_stops_or_gets_another_place(
+        self, number: int, lane: str, priority_class: int, tenant: str, key: int
+    ) -> None:
         ref = number, 1
         known = self.inside.get(ref)
         # A call keeps its lane and its class; whether tenants share may change.
-        lane, grade = (lane, grade) if known is None else known[:2]
+        lane, priority_class = (lane, priority_class) if known is None else known[:2]
         rest = SuspendedCall(key, number, ref)
-        self.suspended.add(lane, grade, tenant, rest)
-        self.inside[ref] = lane, grade, tenant, rest
+        self.suspended.add(lane, priority_class, tenant, rest)
+        self.inside[ref] = lane, priority_class, tenant, rest
 
     @rule(number=st.integers(1, 6))
     def a_call_goes_on(self, number: int) -> None:
@@ -47,13 +49,13 @@ class SuspendedCallsMachine(RuleBasedStateMachine):
         for each in range(least, 3):
             may = [
                 (HAD[tenant] if shares else 0.0, rest)
-                for where, grade, tenant, rest in self.inside.values()
-                if where == lane and grade == each
+                for where, priority_class, tenant, rest in self.inside.values()
+                if where == lane and priority_class == each
             ]
             firsts += [min(may)[1]] if may else []
         expected = min(firsts, default=None)
         had = HAD.__getitem__ if shares else None
-        assert self.suspended.best(lane, lambda grade: int(grade >= least), had) == expected
+        assert self.suspended.best(lane, lambda priority_class: int(priority_class >= least), had) == expected
 
     @invariant()
     def everybody_is_known(self) -> None:

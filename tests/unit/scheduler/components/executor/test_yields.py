@@ -5,7 +5,7 @@ import pytest
 from tests.unit.scheduler.components.executor.tasks import ready
 from wsaios.kernel.policy import FairShare, Mlfq, Ordering
 from wsaios.kernel.states import State
-from wsaios.kernel.task import GRADES, HandlerSpec, LaneKind, LaneSpec, Shard, Task, effective
+from wsaios.kernel.task import PRIORITY_CLASSES, HandlerSpec, LaneKind, LaneSpec, Shard, Task, effective
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.preemption import YIELD_TIMEOUT_US
@@ -13,7 +13,7 @@ from wsaios.scheduler.components.executor.values import Span
 
 MLFQ = Mlfq(quanta_ms=(4.0, 8.0), boost_s=1.0)
 FENCE = 1
-BULK, DEFAULT, INTERACTIVE = range(len(GRADES))
+BULK, DEFAULT, INTERACTIVE = range(len(PRIORITY_CLASSES))
 
 
 class LaneRig:
@@ -26,14 +26,17 @@ class LaneRig:
         self.yields = self.executor.yields
         self.shards: dict[tuple[int, str], Shard] = {}
 
-    def shard(self, grade: int, tenant: str = "default") -> Shard:
+    def shard(self, priority_class: int, tenant: str = "default") -> Shard:
         return self.shards.setdefault(
-            (grade, tenant), Shard(len(self.shards) + 1, "lane", tenant, "work", 0, "", grade=grade)
+            (priority_class, tenant),
+            Shard(len(self.shards) + 1, "lane", tenant, "work", 0, "", priority_class=priority_class),
         )
 
-    def sits(self, number: int, key: int, grade: int = DEFAULT, *, tenant: str = "default", at_us: int = 0) -> Task:
+    def sits(
+        self, number: int, key: int, priority_class: int = DEFAULT, *, tenant: str = "default", at_us: int = 0
+    ) -> Task:
         """A task that runs and may have to make room."""
-        task, shard = ready(number, key), self.shard(grade, tenant)
+        task, shard = ready(number, key), self.shard(priority_class, tenant)
         task.state, task.shard = State.RUNNING, shard.id
         self.executor.slots.take("lane", shard, [(number, FENCE)], effective(None, None), at_us)
         self.executor.preemption.add("lane", (number, FENCE), key)
@@ -43,8 +46,8 @@ class LaneRig:
         shard = next(shard for shard in self.shards.values() if shard.id == task.shard)
         self.yields.suspend((task.id, task.fence), task, shard, now_us, used_up=used_up)
 
-    def waits(self, number: int, key: int, grade: int = DEFAULT, *, tenant: str = "default") -> ShardWindow:
-        task, shard = ready(number, key), self.shard(grade, tenant)
+    def waits(self, number: int, key: int, priority_class: int = DEFAULT, *, tenant: str = "default") -> ShardWindow:
+        task, shard = ready(number, key), self.shard(priority_class, tenant)
         task.shard = shard.id
         self.executor.offer(task, shard)
         return self.executor.windows[shard.id]

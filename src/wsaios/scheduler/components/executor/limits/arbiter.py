@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import Final
 
 from wsaios.kernel.limit import MANY, NEVER, REQUESTS, TASKS, LimitBlock
-from wsaios.kernel.task import GRADES, Effective, HandlerSpec, Shard, Task
+from wsaios.kernel.task import PRIORITY_CLASSES, Effective, HandlerSpec, Shard, Task
 from wsaios.scheduler.components.executor.limits.backfill import (
     RunUs,
     enough_for_both_us,
@@ -114,7 +114,7 @@ class LimitArbiter:
             rows = limiter.rows(options, now_us, single=spec.batch_size == 1)
             if 0 < rows < together and limiter.lacks(gathered(limiter, options, together), now_us):
                 rows = 0
-            if spec.reserved_share and window.shard.grade < len(GRADES) - 1:
+            if spec.reserved_share and window.shard.priority_class < len(PRIORITY_CLASSES) - 1:
                 calls = self.limiters.unreserved_calls(limiter, spec.name)
                 rows = min(rows, calls) if spec.batch_size == 1 or calls <= 0 else rows
             if rows > 0 and limiter.queue and not window.overtaken:
@@ -393,7 +393,7 @@ class LimitArbiter:
             handler = window.shard.handler
             if handler not in took:
                 took[handler] = self.limiters.run_us(handler).bit_length() // 2
-            groups.append((window.lane, window.shard.grade, took[handler]))
+            groups.append((window.lane, window.shard.priority_class, took[handler]))
         return groups
 
     def _fair_order(self, waiting: list[Place]) -> list[Place]:
@@ -406,7 +406,7 @@ class LimitArbiter:
             window = self._windows[place[1]]
             shard = window.shard
             served = of_lane(window.lane)(shard.tenant)
-            classes.setdefault((window.lane, -shard.grade), []).append((served, shard.tenant, place))
+            classes.setdefault((window.lane, -shard.priority_class), []).append((served, shard.tenant, place))
         for members in classes.values():
             members.sort(reverse=True)
         ordered: list[Place] = []
@@ -430,9 +430,9 @@ class LimitArbiter:
         if self.waiting.served is None or other.lane != window.lane:
             return theirs < mine
         served, own = map(self.waiting.served(window.lane), (other.shard.tenant, window.shard.tenant))
-        if other.shard.grade == window.shard.grade:
+        if other.shard.priority_class == window.shard.priority_class:
             return (served, other.shard.tenant, theirs) < (own, window.shard.tenant, mine)
-        if other.shard.grade < window.shard.grade:
+        if other.shard.priority_class < window.shard.priority_class:
             return passes(theirs, served, mine, own)
         return not passes(mine, own, theirs, served)
 
@@ -509,7 +509,7 @@ class LimitArbiter:
         if other.parked == LIMIT and at is not None:
             free_us = lacked_until_us(at, at.queue[other.shard.id], theirs, now_us, self.limiters.run_us)
         else:
-            free_us = self._slot_us(other.lane, other.shard.grade, now_us)
+            free_us = self._slot_us(other.lane, other.shard.priority_class, now_us)
         over_us = now_us + took_us * wait.caution
         back = given_back(limiter, now_us, over_us, free_us)
         if over_us <= free_us:

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.limit import MANY, MILLION, REQUESTS, TASKS, Limit, Rate, default_reserve, millionths
-from wsaios.kernel.task import GRADES, Effective
+from wsaios.kernel.task import PRIORITY_CLASSES, Effective
 from wsaios.scheduler.components.executor.limits.adaptive import AdaptiveLimit
 from wsaios.scheduler.components.executor.limits.sliding_window import SlidingWindow, Used
 from wsaios.scheduler.components.executor.limits.token_bucket import TokenBucket
@@ -18,7 +18,7 @@ HOLD_US: Final = 1_000_000
 """How long a task waits for a slot or another limit before its part of this limit is held for it."""
 GATHER_US: Final = 5_000_000
 """A micro-batch waits for a token bucket to cover more rows, but only for as many as it refills in this time."""
-_INTERACTIVE: Final = len(GRADES) - 1
+_INTERACTIVE: Final = len(PRIORITY_CLASSES) - 1
 _ROUNDING: Final = 1e-6
 
 
@@ -204,7 +204,7 @@ class Limiter:
         """Count a call and its resources against the limit."""
         self.reservations[reservation] = None
         self.running += _counted(self, reservation)
-        self._below_interactive += reservation.shard.grade < _INTERACTIVE
+        self._below_interactive += reservation.shard.priority_class < _INTERACTIVE
         for unit, amount in reservation.options.resources:
             if unit in self.capacities:
                 self.used[unit] = self.used.get(unit, 0) + amount
@@ -222,7 +222,7 @@ class Limiter:
         if reservation.left or reservation not in self.reservations:
             return
         self.running -= _counted(self, reservation)
-        self._below_interactive -= reservation.shard.grade < _INTERACTIVE
+        self._below_interactive -= reservation.shard.priority_class < _INTERACTIVE
         del self.reservations[reservation]
         for unit, amount in reservation.options.resources:
             if unit in self.capacities:

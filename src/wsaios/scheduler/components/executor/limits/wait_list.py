@@ -24,7 +24,7 @@ class WaitGroup(NamedTuple):
     """
 
     lane: str
-    grade: int
+    priority_class: int
     handler: str
     needs: object
 
@@ -123,7 +123,7 @@ class WaitList:
                 (unit, _magnitude(amount)) for unit, amount in options.resources if unit in limiter.capacities
             )
             needs = resources, tuple(unit for unit, cost in options.costs if cost), limiter.never(options)
-        group = WaitGroup(window.lane, shard.grade, shard.handler, needs)
+        group = WaitGroup(window.lane, shard.priority_class, shard.handler, needs)
         tenant = "" if self.served is None else shard.tenant
         self._indexed[number] = group, tenant, (place, number)
         insort(self._lines.setdefault(limiter, {}).setdefault(group, {}).setdefault(tenant, []), (place, number))

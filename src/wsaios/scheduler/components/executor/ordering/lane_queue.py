@@ -102,10 +102,10 @@ class LaneQueue:
 
     def push(self, window: ShardWindow) -> None:
         """Queue a window that was unparked or whose head may have moved forward."""
-        grade = window.shard.grade
-        group = self._groups.get(grade)
+        priority_class = window.shard.priority_class
+        group = self._groups.get(priority_class)
         if group is None:
-            group = self._groups[grade] = self._new()
+            group = self._groups[priority_class] = self._new()
             self.sole = group.all if len(self._groups) == 1 and self.shares is None else None
         group.push(window)
 
@@ -117,15 +117,15 @@ class LaneQueue:
         best = None
         least = 0.0
         # Highest class first.
-        for grade in sorted(self._groups, reverse=True):
-            group = self._groups[grade]
-            if room is not None and room(grade) <= 0:
+        for priority_class in sorted(self._groups, reverse=True):
+            group = self._groups[priority_class]
+            if room is not None and room(priority_class) <= 0:
                 continue
             head = group.best()
             if head is not None and (best is None or passes(head[:2], group.served, self._place, least)):
                 best = head
                 least = group.served
-                self._at = grade
+                self._at = priority_class
                 self._place = head[:2]
         return best
 
@@ -135,16 +135,16 @@ class LaneQueue:
         The caller should park such a shard if it cannot start. Otherwise it stays first in its class, and a shard
         behind it that should win the comparison is never considered.
         """
-        for grade, group in self._groups.items() if self.shares is not None else ():
-            head = group.best() if grade != self._at else None
+        for priority_class, group in self._groups.items() if self.shares is not None else ():
+            head = group.best() if priority_class != self._at else None
             if head is not None:
                 yield head[2]
 
     def span(self, us: Callable[[], float], room: Callable[[int], int] | None = None) -> Span:
         """Return how far the window found by `best` stays first. `us` returns a task's expected run time."""
         until, most = self._groups[self._at].span(us)
-        for grade, group in self._groups.items():
-            if grade == self._at or (room is not None and room(grade) <= 0):
+        for priority_class, group in self._groups.items():
+            if priority_class == self._at or (room is not None and room(priority_class) <= 0):
                 continue
             other = group.best()
             if other is None:
@@ -152,7 +152,7 @@ class LaneQueue:
             passed = other[:2] < self._place
             if not passed:
                 until = other[:2] if until is None else min(until, other[:2])
-            if self.shares is not None and (passed or grade > self._at):
+            if self.shares is not None and (passed or priority_class > self._at):
                 # The other class takes over as soon as its tenant has the smaller counter.
                 due = self._groups[self._at].due(group.served, us)
                 most = due if most is None else min(most, due)
@@ -170,8 +170,8 @@ class LaneQueue:
 
     def above(self, least: int) -> Iterator[Head]:
         """Yield the heads of all priority classes above `least`, in no particular order."""
-        for grade, group in self._groups.items():
-            if grade > least:
+        for priority_class, group in self._groups.items():
+            if priority_class > least:
                 for heads in group.heads():
                     yield from heads
 

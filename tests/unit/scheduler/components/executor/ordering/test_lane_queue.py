@@ -25,11 +25,11 @@ class Rig:
         self.number = 0
         self.running: list[tuple[tuple[int, int], str, int]] = []
 
-    def submit(self, tenant: str, count: int = 1, grade: int = 1, at_us: int = 0) -> None:
-        shard = self.shards.get((tenant, grade))
+    def submit(self, tenant: str, count: int = 1, priority_class: int = 1, at_us: int = 0) -> None:
+        shard = self.shards.get((tenant, priority_class))
         if shard is None:
-            shard = Shard(len(self.shards) + 1, "", tenant, "work", 0, "", grade)
-            self.shards[tenant, grade] = shard
+            shard = Shard(len(self.shards) + 1, "", tenant, "work", 0, "", priority_class)
+            self.shards[tenant, priority_class] = shard
         for _ in range(count):
             self.number += 1
             body = Body(at_us, history=[(State.READY, at_us, 1, None)])
@@ -48,8 +48,8 @@ class Rig:
             for task in window.run(free if most is None else min(free, most), until, now_us):
                 task.state = State.RUNNING
                 self.executor.slots.take(LANE, window.shard, [(task.id, 1)], effective(None, None), now_us)
-                self.running.append(((task.id, 1), window.shard.tenant, window.shard.grade))
-                started.append((window.shard.tenant, window.shard.grade))
+                self.running.append(((task.id, 1), window.shard.tenant, window.shard.priority_class))
+                started.append((window.shard.tenant, window.shard.priority_class))
         return started
 
     def end(self, place: int, now_us: int) -> str:
@@ -85,9 +85,9 @@ def test_a_flood_of_one_tenant_does_not_hide_the_single_task_of_another() -> Non
 @pytest.mark.parametrize("night, day", [(1, 1), (1, 2), (0, 1), (0, 2)])
 def test_tenants_take_turns_also_where_one_of_them_is_in_a_higher_class(night: int, day: int) -> None:
     rig = Rig(1, FairShare())
-    rig.submit("night", 100, grade=night)
+    rig.submit("night", 100, priority_class=night)
     rig.start(0)
-    rig.submit("ann", 3, grade=day, at_us=1)
+    rig.submit("ann", 3, priority_class=day, at_us=1)
     served = []
     for now_us in range(10, 70, 10):
         rig.end(0, now_us)
@@ -128,16 +128,16 @@ def test_long_calls_count_for_more_than_short_ones() -> None:
 
 def test_reserved_slots_stay_free_for_their_class() -> None:
     rig = Rig(4, reserved={"interactive": 2})
-    rig.submit("a", 10, grade=0)
+    rig.submit("a", 10, priority_class=0)
     assert rig.start(0) == [("a", 0)] * 2
     assert rig.executor.slots.free(LANE) == 2
-    rig.submit("a", 3, grade=2)
+    rig.submit("a", 3, priority_class=2)
     assert rig.start(0) == [("a", 2)] * 2
     rig.end(0, 10)
     # The slot that bulk work left is not reserved: the first task in order takes it, and that is the older bulk row.
     assert rig.start(10) == [("a", 0)]
     rig.end(0, 20)
-    assert [grade for _, _, grade in rig.running] == [2, 2, 0]
+    assert [priority_class for _, _, priority_class in rig.running] == [2, 2, 0]
 
 
 @given(st.lists(st.tuples(st.sampled_from("se"), st.integers(0, 2)), max_size=60), st.integers(0, 3), st.integers(0, 3))
@@ -147,19 +147,19 @@ def test_no_class_takes_slots_reserved_for_higher_ones(
     kept = {2: interactive, 1: default}
     rig = Rig(7, reserved={"interactive": interactive, "default": default})
     now = 0
-    for what, grade in steps:
+    for what, priority_class in steps:
         now += 10
         if what == "s":
-            rig.submit("a", 1, grade, now)
+            rig.submit("a", 1, priority_class, now)
         elif rig.running:
-            rig.end(grade % len(rig.running), now)
+            rig.end(priority_class % len(rig.running), now)
         before = Counter(each for _, _, each in rig.running)
         for _, started in rig.start(now):
             before[started] += 1
             unused = sum(max(0, kept.get(above, 0) - before[above]) for above in range(started + 1, 3))
             assert 7 - before.total() >= unused
         running = Counter(each for _, _, each in rig.running)
-        waiting = {window.shard.grade for window in rig.executor.windows.values() if window.head() is not None}
+        waiting = {window.shard.priority_class for window in rig.executor.windows.values() if window.head() is not None}
         for each in waiting:
             unused = sum(max(0, kept.get(above, 0) - running[above]) for above in range(each + 1, 3))
             assert 7 - running.total() <= unused
