@@ -14,7 +14,7 @@ from wsaios.kernel.ports.engine import AttemptRef, Report, Work
 from wsaios.kernel.ports.ledger import Answer, Committed, DueAfter, ExpiringAfter, ReadyAfter, RecoveryState
 from wsaios.kernel.retry import POISON_DEATHS, POISON_LOSSES, SUSPECT_DEATHS
 from wsaios.kernel.states import State
-from wsaios.kernel.task import WORKFLOW_HANDLER, BatchState, Failure, Flag, Task, lane_of
+from wsaios.kernel.task import WORKFLOW_HANDLER, BatchState, Failure, Flag, NewTask, Task, lane_of
 from wsaios.kernel.trigger import TriggerSpec
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
@@ -32,9 +32,9 @@ from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.dispatch.shard_cleanup import ShardCleanup
 from wsaios.scheduler.core.durable.functions import Functions
 from wsaios.scheduler.core.goal_loop import GoalLoop
-from wsaios.scheduler.core.goals.plans import Plans
 from wsaios.scheduler.core.handover import Handover
 from wsaios.scheduler.core.interrupts import Interrupts
+from wsaios.scheduler.core.state.table_listener import Key
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.batch_keys import BatchKeys
@@ -42,11 +42,10 @@ from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.callbacks import Callbacks
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.tasks.dependencies import Dependencies
+from wsaios.scheduler.core.tasks.kept_answers import KeptAnswers
 from wsaios.scheduler.core.tasks.provider_jobs import ProviderJobs
 from wsaios.scheduler.core.tasks.reports import Reports
 from wsaios.scheduler.core.tasks.reuse import Reuse
-from wsaios.scheduler.core.triggers.launch import Launcher
-from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.triggers.triggers import TriggerManager
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.runs import Runs
@@ -92,59 +91,58 @@ class Core:
             died: False if this owner is only replacing its own core, so that no crash is counted against tasks.
             recover: False to only accept work and apply operations, leaving existing work to the next owner.
         """
-        self.table = table = TaskTable(executor, opening)
+        # Each part gets the earlier parts that it uses. The table reaches later ones only as its `TableListener`.
         self.executor = executor
-        self.cycle = Cycle(table)
-        table.key_freed = table.stage_counts.freed = self.cycle.wake_key
-        self._accounts = self.cycle.caps.above
-        self._upgrade = Upgrade(table, self._accounts.book)
-        self._admission = Admission(table)
-        self._callbacks = Callbacks(table, self._admission)
-        self.reordering = Reordering(table)
-        self._batches = Batches(table, self.reordering)
-        batch_keys = BatchKeys(table, self._batches)
-        self.limit_settings = LimitSettings(table)
-        self.limit_settings.recover(opening.facts)
-        self._reports = Reports(table, rng, self.cycle)
-        self.spending = self._reports.spending
-        self.provider_jobs = ProviderJobs(table, self.cycle, self._reports, opening, recover=recover)
+        self.table = table = TaskTable(executor, opening, listener=self)
+
+        # Accepting and controlling tasks and batches.
+        self._admission = admission = Admission(table)
+        self._control = control = TaskControl(table, opening.facts)
+        self._callbacks = Callbacks(table, admission)
         self._dependencies = Dependencies(table)
-        self._control = TaskControl(table, opening.facts)
-        self.cycle.probes.replay = self._control.replay
-        self._cascades = Cascades(table, self.cycle, self._control.is_sweeping)
-        self.reuse = Reuse(table, self.cycle, self._cascades.bypass, self._cascades.holds_looked_up)
-        table.cascade_rows = self._cascades.rows
-        self._reports.record_in_index = self.reuse.answered
-        self.cycle.awaits_cascade = self._cascades.holds
-        self.cycle.looked_up_rows = self.reuse.rows_allowed
-        self.functions = Functions(table, self._admission, self._batches, self._control, self._accounts.book)
+        self.reordering = Reordering(table)
+        self._batches = batches = Batches(table, self.reordering)
+        batch_keys = BatchKeys(table, batches)
         self._shard_cleanup = ShardCleanup(table)
-        self._catalog = Catalog(table, opening.facts)
-        self.runs = Runs(table, self._admission, self._batches, self._control, serves=recover)
-        self._accounts.runs = self.runs
-        table.commands.is_unfinished_run = self.runs.is_unfinished
-        self._interrupts = Interrupts(table, self.cycle, self.runs)
-        self._spared = SparedWork(table, self._control, self.runs)
-        self._cancellations = Cancellations(table, self._control, self._batches, self.runs, self._spared)
-        self._serves = recover
-        self.degraded_mode = DegradedMode(table, self.cycle, self.runs, self._catalog, opening.facts)
-        self.changes = components.changes if components is not None else None
-        launcher = Launcher(table, self._admission, self._batches, self.runs, PlanCache(table, self._catalog, rng))
-        self.triggers = TriggerManager(table, launcher, self._control, components)
+
+        # The features that submit work.
+        self._catalog = catalog = Catalog(table, opening.facts)
+        self.runs = runs = Runs(table, admission, batches, control, serves=recover)
+        listeners = [runs.event_listener] if recover else []
+        self.triggers = TriggerManager(
+            table, admission, batches, control, runs, catalog, rng, components=components, listeners=listeners
+        )
         self._goal_loop: GoalLoop | None = None
         if components is not None:
-            workflows = PlanCache(table, self._catalog, rng)
-            state = components.component_set.state
-            plans = Plans(table, self._admission, self._control, self.runs, workflows, state)
-            self._goal_loop = goals = GoalLoop(table, plans, components, self.triggers.events.emit)
-            self._accounts.goal_stopped = goals.stop_at_budget
-            book = self._accounts.book
-            book.goal_budget = goals.budgets.budget_of
-            book.goal_charged = goals.budgets.charge
-        if recover:
-            self.triggers.events.listeners.append(self.runs.event_listener)
-        else:
+            emit = self.triggers.events.emit
+            self._goal_loop = GoalLoop(table, admission, control, runs, catalog, rng, components, emit=emit)
+
+        # Starting tasks, and taking their results.
+        self.cycle = cycle = Cycle(table, control, runs, self._goal_loop, self._look_up_kept_answers)
+        self.limit_settings = LimitSettings(table)
+        self.limit_settings.recover(opening.facts)
+        self._cascades = Cascades(table, cycle, control.is_sweeping)
+        self.reuse = Reuse(table, cycle, self._cascades)
+        self.cycle.awaits_cascade = self._cascades.holds
+        self.cycle.looked_up_rows = self.reuse.rows_allowed
+        self._reports = Reports(table, rng, cycle, self.reuse, self._cascades.rows)
+        self.spending = self._reports.spending
+        self._kept_answers = KeptAnswers(table, self._reports)
+        self.provider_jobs = ProviderJobs(table, cycle, self._reports, self._kept_answers, opening, recover=recover)
+
+        # Work that starts other work, and stopping it.
+        self._accounts = cycle.caps.above
+        self._upgrade = Upgrade(table, self._accounts.book)
+        self.functions = Functions(table, admission, batches, control, self._accounts.book)
+        self._interrupts = Interrupts(table, cycle, runs)
+        self._spared = SparedWork(table, control, runs)
+        self._cancellations = Cancellations(table, control, batches, runs, self._spared)
+        self.degraded_mode = DegradedMode(table, cycle, runs, catalog, opening.facts)
+
+        if not recover:
             self.triggers.load(opening.facts)
+        self._serves = recover
+        self.changes = components.changes if components is not None else None
         self._waiting: deque[list[tuple[Any, Callable[[Answer], None]]]] = deque()
         self._opening: RecoveryState | None = opening if recover else None
         self._died = died
@@ -373,6 +371,43 @@ class Core:
     def idle(self) -> bool:
         """Return whether nothing is running and no query to the ledger is outstanding."""
         return not self.held() and not self._waiting
+
+    def key_freed(self, key: Key) -> None:
+        """Wake the tasks that wait for a concurrency key or a stage queue."""
+        self.cycle.wake_key(key)
+
+    def online_call_made(self, new: NewTask) -> None:
+        """Tell the quotas of a new online call."""
+        self.cycle.caps.note_online_call(new)
+
+    def cascade_row_closing(self, task: Task, state: State, failure: Failure | None) -> bool:
+        """Tell a cascade that its row is about to finish, and return whether it has put the row on hold instead."""
+        return self._cascades.rows.closing(task, state, failure)
+
+    def cascade_row_replayed(self, task: Task) -> None:
+        """Tell a cascade that its row has been replayed."""
+        self._cascades.rows.replayed(task)
+
+    def is_unfinished_run(self, run_id: int) -> bool:
+        """Return whether a workflow run is unfinished."""
+        return self.runs.is_unfinished(run_id)
+
+    def run_started_work(self, run_id: int) -> None:
+        """Tell a run that one of its steps has started other work."""
+        self.runs.note_started_work(run_id)
+
+    def outage_in_cycle(self, account: str) -> None:
+        """Tell a goal that a call of its cycle has met an outage."""
+        if self._goal_loop is not None:
+            self._goal_loop.note_outage(account)
+
+    def adopt_budget(self, task: Task) -> None:
+        """Move a cap that release 0.4.0 or earlier stored into the task's account."""
+        self._upgrade.adopt_budget(task)
+
+    def _look_up_kept_answers(self, task_ids: Sequence[int]) -> None:
+        # Dispatch asks for these answers, but they are applied as reports, and `Reports` is built on dispatch.
+        self._kept_answers.look_up(task_ids)
 
     def _run_accounts(self) -> None:
         """End the work that is below cancelled work, or at a cap that cannot be raised."""

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.clock import Rng
 from wsaios.kernel.goals.cycle import CYCLES, WINDOW, Cycle, cycle_key, recent
 from wsaios.kernel.goals.goal import Goal, Progress
 from wsaios.kernel.ports.components import PROGRESS, CoreComponents
@@ -14,6 +15,7 @@ from wsaios.kernel.ports.events import Emit
 from wsaios.kernel.ports.ledger import Answer, RecordsBetween
 from wsaios.kernel.ports.search import Suggestion
 from wsaios.kernel.states import State
+from wsaios.kernel.usage import Cap, Spend
 from wsaios.scheduler.core.goals.budgets import GoalBudgets
 from wsaios.scheduler.core.goals.decisions import Decisions
 from wsaios.scheduler.core.goals.metric import Metric, describe_results
@@ -21,6 +23,11 @@ from wsaios.scheduler.core.goals.plans import GoalPlan, Plans
 from wsaios.scheduler.core.goals.shares import Shares
 from wsaios.scheduler.core.goals.tracked import TrackedGoal
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Admission
+from wsaios.scheduler.core.tasks.control import TaskControl
+from wsaios.scheduler.core.triggers.plans import PlanCache
+from wsaios.scheduler.core.workflows.catalog import Catalog
+from wsaios.scheduler.core.workflows.runs import Runs
 
 _SAMPLER_RETRY_US: Final = 5_000_000
 _UNMEASURED_CYCLES: Final = 3
@@ -36,10 +43,20 @@ class GoalLoop:
     """
 
     def __init__(
-        self, table: TaskTable, plans: Plans, components: CoreComponents, emit: Callable[[Emit], None]
+        self,
+        table: TaskTable,
+        admission: Admission,
+        control: TaskControl,
+        runs: Runs,
+        catalog: Catalog,
+        rng: Rng,
+        components: CoreComponents,
+        *,
+        emit: Callable[[Emit], None],
     ) -> None:
         self._table = table
-        self._plans = plans
+        workflows = PlanCache(table, catalog, rng, self.replan)
+        self._plans = plans = Plans(table, admission, control, runs, workflows, components.component_set.state, self)
         self._components = components
         self._goals = components.component_set.goals
         self._optimizer = components.component_set.optimizer
@@ -54,8 +71,6 @@ class GoalLoop:
         self._timers: list[tuple[int, str]] = []
         self._changes_seen = -1
         self._options_changed = False
-        plans.ended = self._work_ended
-        plans.workflows.changed = self.replan
 
     def recover(self, facts: Sequence[Fact]) -> None:
         """Resume the plans and the progress that the previous owner stored."""
@@ -97,6 +112,18 @@ class GoalLoop:
                 busy = True
         self._table.active.goals = bool(self._tracked)
         return changes
+
+    def budget_of(self, goal: str) -> tuple[Cap | None, Spend]:
+        """Return a goal's cap and usage."""
+        return self.budgets.budget_of(goal)
+
+    def charge(self, account: str, spend: Spend) -> None:
+        """Add usage to a goal or to one of its cycles."""
+        self.budgets.charge(account, spend)
+
+    def note_outage(self, account: str) -> None:
+        """Note that a call below the account of a cycle has met an outage."""
+        self._plans.note_outage(account)
 
     def stop_at_budget(self, goal: str, reason: str) -> None:
         """Cancel the cycle of a goal whose budget has refused a call. The goal then expires."""
@@ -142,7 +169,8 @@ class GoalLoop:
         names = {strategy.workflow for tracked in self._tracked.values() for strategy in tracked.strategies}
         self._plans.workflows.want(names - {""})
 
-    def _work_ended(self, goal: str) -> None:
+    def work_ended(self, goal: str) -> None:
+        """Note that a goal's plan has no work left."""
         self._shares.release(goal)
         self._to_review[goal] = None
 

@@ -31,7 +31,6 @@ class Upgrade:
     def __init__(self, table: TaskTable, book: Book) -> None:
         self._table = table
         self._book = book
-        table.lineages.adopt_budget = self._adopt_budget
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
         """Query the listed tasks, if there are any, and the totals of their child batches."""
@@ -73,7 +72,7 @@ class Upgrade:
             task.body.lineage = lineage if lineage.above else None
             self._table.touch(task)
             if durable.budget is not None:
-                self._adopt_budget(task)
+                self.adopt_budget(task)
 
     def _convert_batch(self, batch: Batch, subtotals: Answer, steps: Answer) -> None:
         parent = parent_of(batch.meta)
@@ -93,7 +92,7 @@ class Upgrade:
         self._table.lineages.note_child(lineage)
         return lineage
 
-    def _adopt_budget(self, task: Task) -> None:
+    def adopt_budget(self, task: Task) -> None:
         """Move a task's cap into its account. A task that had ended is only converted here, after its replay."""
         durable = task.body.durable
         assert durable is not None  # checked by the callers

@@ -1,8 +1,8 @@
 """Stores the usage of accounts, and holds in memory those whose caps are being checked."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
@@ -33,25 +33,36 @@ def total_of(subtotals: Answer) -> Spend:
     return sum((_decode_subtotal(record.value).spend for record in subtotals.records), NOTHING)
 
 
+class GoalAccounts(Protocol):
+    """What the accounts need of the goals, which store their own caps and usage."""
+
+    def budget_of(self, goal: str) -> tuple[Cap | None, Spend]:
+        """Return a goal's cap and usage."""
+
+    def charge(self, account: str, spend: Spend) -> None:
+        """Add usage to a goal or to one of its cycles."""
+
+    def stop_at_budget(self, goal: str, reason: str) -> None:
+        """Stop a goal, before work fails at its budget."""
+
+
 class Book:
     """The usage and the cap of each account. Usage is stored in subtotals, as in `Spending`.
 
     Attributes:
         loaded: The accounts in memory. An account's `spent` is None until the ledger has answered.
-        goal_budget: Returns a goal's cap and usage, which the goal stores with its progress.
-        goal_charged: Called with each charge to a goal or to one of its cycles.
     """
 
-    def __init__(self, table: TaskTable) -> None:
+    def __init__(self, table: TaskTable, goals: GoalAccounts | None) -> None:
+        """Create the book. `goals` is None in a core that pursues no goals."""
         self._table = table
+        self._goals = goals
         self._open: dict[str, tuple[str, Spend]] = {}
         self._opened = 0
         self._caps: dict[str, Cap | None] = {}
         self._needing_prices: set[str] = set()
         self.unwritten: dict[str, None] = {}
         self.loaded: dict[str, CapAccount] = {}
-        self.goal_budget: Callable[[str], tuple[Cap | None, Spend]] = lambda _: (None, NOTHING)
-        self.goal_charged: Callable[[str, Spend], None] = lambda _name, _spend: None
 
     def charge(self, names: Iterable[str], spend: Spend) -> None:
         """Store usage in these accounts. The caller adds it to those that are loaded."""
@@ -59,7 +70,8 @@ class Book:
         spend = msgspec.structs.replace(spend, truncated=0, finish_reason=None, cut_prompts=0)
         for name in names:
             if kind_of(name) == "goal":
-                self.goal_charged(name, spend)
+                if self._goals is not None:
+                    self._goals.charge(name, spend)
                 continue
             key, before = self._open.get(name) or (self._new_key(name), NOTHING)
             self._open[name] = key, before + spend
@@ -93,7 +105,7 @@ class Book:
             account = self.loaded[name] = CapAccount(None)
             self._load(name, account)
         if kind == "goal":
-            self._caps[name], account.spent = self.goal_budget(name)
+            self._caps[name], account.spent = (None, NOTHING) if self._goals is None else self._goals.budget_of(name)
         elif kind == "batch" and (batch := self._table.batches.get(decode(name, "batch"))) is not None:
             self._caps[name] = definition_of(batch.meta).cap
         return account, self._caps.get(name)

@@ -1,7 +1,6 @@
 """Checks the accounts above a task when it is about to start, and stops the work that is at one of their caps."""
 
 from collections import Counter
-from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol
 
 from wsaios.kernel.accounts import kind_of
@@ -13,8 +12,9 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
 from wsaios.kernel.usage import NOTHING, Cap, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.core.dispatch.account_book import Book
+from wsaios.scheduler.core.dispatch.account_book import Book, GoalAccounts
 from wsaios.scheduler.core.dispatch.cap_account import RESERVED, CapAccount, reached
+from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
@@ -59,21 +59,25 @@ class Chain:
 
     Attributes:
         waiting: The ids of the shards whose windows are parked for an account.
-        reserved: Returns the most that the open provider batches below an account may still use, or None.
-        goal_stopped: Called with a goal and the reason, before work fails at its budget.
     """
 
-    runs: PausableRuns
-
-    def __init__(self, table: TaskTable, stops: Stops) -> None:
+    def __init__(
+        self,
+        table: TaskTable,
+        stops: Stops,
+        provider_rows: ProviderRows,
+        runs: PausableRuns,
+        goals: GoalAccounts | None,
+    ) -> None:
         self._table = table
         self._stops = stops
+        self._provider_rows = provider_rows
+        self._runs = runs
+        self._goals = goals
         self.waiting: set[int] = set()
         self._most_loaded = _KEPT
         self._warned: set[str] = set()
-        self.book = Book(table)
-        self.reserved: Callable[[str], Spend | None] = lambda _: None
-        self.goal_stopped: Callable[[str, str], None] = lambda _goal, _reason: None
+        self.book = Book(table, goals)
 
     def rows_allowed(self, window: ShardWindow, accounts: tuple[str, ...], most: int) -> int:
         """Return how many of `most` rows of a window may start under these accounts. If none may, park it."""
@@ -96,12 +100,12 @@ class Chain:
         capped = self._look_up(self._table.lineages.accounts_of(shard))
         if capped is None:
             return None
-        return [
-            cap.minus(
-                (account.spent or NOTHING) + (self.reserved(name) or NOTHING) + account.reserved_by(self.running(name))
-            )
-            for name, account, cap in capped
-        ]
+        left = []
+        for name, account, cap in capped:
+            at_provider = self._provider_rows.reserved_below(name) or NOTHING
+            in_flight = account.reserved_by(self.running(name))
+            left.append(cap.minus((account.spent or NOTHING) + at_provider + in_flight))
+        return left
 
     def record(self, names: list[str], handler: str, spend: Spend, *, whole: bool) -> None:
         """Add a call's usage to those of these accounts that are in memory."""
@@ -128,10 +132,10 @@ class Chain:
                 self._fail(window, stop)
             if window.parked == RESERVED:
                 table.executor.unpark(window)
-        for number, name in self.runs.stopped():
+        for number, name in self._runs.stopped():
             capped = self._look_up((name,))
             if capped is not None and ((stop := self._reached(None, capped)) is None or stop.final):
-                self.runs.end_stop(number)
+                self._runs.end_stop(number)
         if len(self.book.loaded) > self._most_loaded:
             self._evict()
 
@@ -207,7 +211,7 @@ class Chain:
         if kind_of(name) == "batch":
             batch = self._table.batches.get(decode(name, "batch"))
             return batch is not None and not over(batch)
-        return kind_of(name) == "run" and self.runs.can_continue(decode(name, "run"))
+        return kind_of(name) == "run" and self._runs.can_continue(decode(name, "run"))
 
     def _may_spend(self, handler: str) -> bool:
         spec = self._table.executor.handlers.get(handler)
@@ -215,7 +219,7 @@ class Chain:
 
     def _rows(self, name: str, account: CapAccount, cap: Cap, handler: str) -> int:
         executor = self._table.executor
-        cap = cap.minus(self.reserved(name) or NOTHING)
+        cap = cap.minus(self._provider_rows.reserved_below(name) or NOTHING)
         # Counting the running calls takes a pass over all slots, which is needless far from the cap.
         rows = account.rows_surely_allowed(cap, handler, executor.slots.attempts())
         if rows >= executor.handlers[handler].batch_size:
@@ -246,13 +250,13 @@ class Chain:
         between = above[above.index(stop.account) :] if stop.account in above else (stop.account,)
         for name in between:
             if kind_of(name) == "run":
-                self.runs.stop_at_cap(decode(name, "run"), stop.account, stop.reason)
+                self._runs.stop_at_cap(decode(name, "run"), stop.account, stop.reason)
 
     def _fail(self, window: ShardWindow, stop: Reached) -> None:
         table = self._table
         while (head := window.head()) is not None and not _continues(head):
-            if kind_of(stop.account) == "goal" and not stop.unpriced:
-                self.goal_stopped(stop.account, stop.reason)
+            if kind_of(stop.account) == "goal" and not stop.unpriced and self._goals is not None:
+                self._goals.stop_at_budget(stop.account, stop.reason)
             if window.shard.batch:
                 self._stops.stop(table.batches[window.shard.batch], Stop(CAP_ABOVE, stop.reason))
                 return
@@ -266,7 +270,7 @@ class Chain:
         slots = self._table.executor.slots
         waiting = [window.shard for window in table.executor.windows.values() if window.head() is not None]
         used = {name for shard in (*waiting, *slots.shards()) for name in table.lineages.accounts_of(shard)}
-        used.update(name for _, name in self.runs.stopped())
+        used.update(name for _, name in self._runs.stopped())
         for name in [name for name, account in self.book.loaded.items() if account.spent and name not in used]:
             self.book.forget(name)
         self._most_loaded = max(_KEPT, 2 * len(self.book.loaded))

@@ -1,7 +1,7 @@
 """Caps on tokens and cost, checked at dispatch: a batch's own, its tenant's quota, and those of the work above."""
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -35,6 +35,7 @@ from wsaios.scheduler.core.dispatch.account_book import records_of
 from wsaios.scheduler.core.dispatch.account_chain import Chain
 from wsaios.scheduler.core.dispatch.cap_account import RESERVED, CapAccount, reached
 from wsaios.scheduler.core.dispatch.online_sizes import OnlineSizes
+from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -63,21 +64,18 @@ class Caps:
         quotas: By tenant, or by ``*`` for each tenant that is not listed. None exempts a tenant.
         accounts: The usage under each cap that has been checked.
         above: Checks the accounts of the work that started a task.
-        reserved: A function that returns the most that the open provider batches of a batch or tenant may still use, or
-            None if there are none.
     """
 
-    def __init__(self, table: TaskTable, stops: Stops) -> None:
+    def __init__(self, table: TaskTable, stops: Stops, provider_rows: ProviderRows, above: Chain) -> None:
         self._table = table
         self._stops = stops
+        self._provider_rows = provider_rows
         self._waiting: dict[str, set[int]] = {RESERVED: set(), USED_UP: set()}
         self._period_ends_us: int | None = None
         self.quotas: Mapping[str, Cap | None] = {}
         self.accounts: dict[Owner, CapAccount] = {}
-        self.reserved: Callable[[Owner], Spend | None] = lambda _: None
-        self.above = Chain(table, stops)
+        self.above = above
         self._online = OnlineSizes(table)
-        table.online_call_made = self._note_online_call
 
     @property
     def active(self) -> bool:
@@ -102,7 +100,7 @@ class Caps:
         if (quota := self._cap(shard.tenant)) is not None:
             account = self._account(shard.tenant, quota)
             if account.spent is not None and account.meters(shard.handler) and _is_online(window):
-                left = quota.minus(account.spent + (self.reserved(shard.tenant) or NOTHING))
+                left = quota.minus(account.spent + (self._provider_rows.reserved(shard.tenant) or NOTHING))
                 if left.reached(NOTHING):
                     self._refuse(window)
                     return 0
@@ -136,7 +134,8 @@ class Caps:
                 return None
             unspent = cap.minus(account.spent)
             kept_free = _online_share(unspent) if isinstance(owner, str) else NOTHING
-            left.append(unspent.minus(kept_free + (self.reserved(owner) or NOTHING) + self._in_flight(owner)))
+            at_provider = self._provider_rows.reserved(owner) or NOTHING
+            left.append(unspent.minus(kept_free + at_provider + self._in_flight(owner)))
         return left
 
     def record(self, shard: Shard, spend: Spend, *, whole: bool) -> None:
@@ -270,7 +269,7 @@ class Caps:
     def _rows(self, owner: Owner, cap: Cap, handler: str) -> int:
         account = self.accounts[owner]
         executor = self._table.executor
-        if (reserved := self.reserved(owner)) is not None:
+        if (reserved := self._provider_rows.reserved(owner)) is not None:
             cap = cap.minus(reserved)
         if isinstance(owner, str):
             cap = cap.minus(self._online.reserved(owner, account))
@@ -280,7 +279,8 @@ class Caps:
             return rows
         return account.rows_allowed(cap, handler, self._running(owner))
 
-    def _note_online_call(self, new: NewTask) -> None:
+    def note_online_call(self, new: NewTask) -> None:
+        """Remember the size of a new online call, if its tenant has a quota."""
         if self.quotas and self._cap(new.tenant) is not None and new.handler.startswith(MODEL):
             self._online.add(new)
 
@@ -329,7 +329,7 @@ class Caps:
         spent = account.spent
         if batch is None or cap is None:
             del self.accounts[number]
-        elif self.reserved(number) is not None:
+        elif self._provider_rows.reserved(number) is not None:
             return
         elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._spending(number):
             self._stops.stop(batch, account.uncounted or Stop("cap", reached("the batch", cap, spent)))

@@ -1,7 +1,7 @@
 """The dispatch cycle: picks the first eligible task, forms its micro-batch, and reserves a slot and its limits."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Final
 
@@ -13,6 +13,8 @@ from wsaios.kernel.task import Effective, Flag, Shard, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.overtaking import WaitingCall, next_in_turn, overtaken_calls
 from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.dispatch.account_book import GoalAccounts
+from wsaios.scheduler.core.dispatch.account_chain import Chain, PausableRuns
 from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
 from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.caps import Caps
@@ -22,8 +24,9 @@ from wsaios.scheduler.core.dispatch.probes import Probes
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine, pause_oversized
 from wsaios.scheduler.core.dispatch.stops import Stops
-from wsaios.scheduler.core.state.stage_counts import Key
+from wsaios.scheduler.core.state.table_listener import Key
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.control import TaskControl
 
 _STARTED: Final = Flag.STARTED
 LOOKING_UP: Final = "reuse"
@@ -56,7 +59,14 @@ class Cycle:
         stalled: Scope keys of lanes whose next task may be in the ledger, behind tasks being cancelled.
     """
 
-    def __init__(self, table: TaskTable) -> None:
+    def __init__(
+        self,
+        table: TaskTable,
+        control: TaskControl,
+        runs: PausableRuns,
+        goals: GoalAccounts | None,
+        look_up_answers: Callable[[Sequence[int]], None],
+    ) -> None:
         self._table = table
         self._executor = table.executor
         self._fills: dict[int, int] = {}
@@ -72,12 +82,11 @@ class Cycle:
         self.quarantine = Quarantine(table, self._start_alone, self._resume, self.allows)
         self.stops = Stops(table)
         self.first_rows = FirstRows(table, self.stops)
-        self.probes = Probes(table, self.stops, self.first_rows)
+        self.probes = Probes(table, self.stops, self.first_rows, control.replay)
         self.breakers = Breakers(table, self.stops, self.probes, self._is_paused)
-        self.caps = Caps(table, self.stops)
-        self.provider_rows = ProviderRows(table, self.stops)
-        self.caps.reserved = self.provider_rows.reserved
-        self.caps.above.reserved = self.provider_rows.reserved_below
+        self.provider_rows = ProviderRows(table, self.stops, self.first_rows, look_up_answers)
+        accounts = Chain(table, self.stops, self.provider_rows, runs, goals)
+        self.caps = Caps(table, self.stops, self.provider_rows, accounts)
         self.awaits_cascade: Callable[[Shard], bool] = lambda _: False
         self.looked_up_rows: Callable[[ShardWindow], int] = lambda _: MANY
         self._halted = self._waits = False

@@ -107,15 +107,16 @@ class Probes:
     Attributes:
         series: By batch and handler, the failures so far.
         sent: The probes that are running.
-        replay: Makes a failed task ready again.
     """
 
-    replay: Callable[[Outcome], object]
-
-    def __init__(self, table: TaskTable, stops: Stops, first_rows: FirstRows) -> None:
+    def __init__(
+        self, table: TaskTable, stops: Stops, first_rows: FirstRows, replay: Callable[[Outcome], object]
+    ) -> None:
+        """`replay` makes a failed task ready again."""
         self._table = table
         self._stops = stops
         self._first_rows = first_rows
+        self._replay = replay
         self._needed: dict[_Key, int] = {}
         self._count = 0
         self.series: dict[_Key, _Series] = {}
@@ -310,7 +311,7 @@ class Probes:
         # A stop that does not pause the batch fails all its rows, and replaying the batch runs them again.
         for outcome in answer.outcomes if pauses(definition_of(batch.meta), stop) else ():
             if outcome.state == State.FAILED:
-                self.replay(outcome)
+                self._replay(outcome)
 
     def _blame_rows(self, key: _Key, series: _Series) -> None:
         needed = 2 * self._rows_needed(key)

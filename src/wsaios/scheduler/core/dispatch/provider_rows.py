@@ -23,6 +23,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, Shard, Task
 from wsaios.kernel.usage import Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, probe_rows, store_pace, switch_us
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -52,26 +53,27 @@ class ProviderRows:
     Attributes:
         jobs: The open jobs, by token.
         job_tasks: The tasks of each open job that this core created, by token.
-        look_up_answers: Gives ready tasks the answers that their earlier jobs have left, in a later step.
-        is_judging: Whether a batch's model would still be stopped if its next rows all failed alike.
-        on_trial: The batches and handlers whose rows run online for as long as that is so. After a restart, the
-            provider lane asks for this again.
+        on_trial: The batches and handlers whose rows run online for as long as `is_untried` holds. After a restart,
+            the provider lane asks for this again.
         inherited_jobs: The tokens of the open jobs that an earlier core created.
         used: Whether `run` has anything to do.
         again_us: When `run` has to be called again, if no event arrives.
     """
 
-    def __init__(self, table: TaskTable, stops: Stops) -> None:
+    def __init__(
+        self, table: TaskTable, stops: Stops, first_rows: FirstRows, look_up_answers: Callable[[Sequence[int]], None]
+    ) -> None:
+        """`look_up_answers` gives ready tasks the answers that their earlier jobs have left, in a later step."""
         self._table = table
         self._stops = stops
+        self._first_rows = first_rows
+        self._look_up_answers = look_up_answers
         self._parked: set[int] = set()
         self._awaits_job: set[int] = set()
         self._wanted: dict[tuple[int, str], int] = {}
         self._watched: set[int] = set()
         self.jobs: dict[str, Job] = {}
         self.job_tasks: dict[str, set[int]] = {}
-        self.look_up_answers: Callable[[Sequence[int]], None] = lambda _: None
-        self.is_judging: Callable[[Batch, str], bool] = lambda _batch, _handler: False
         self.on_trial: set[tuple[int, str]] = set()
         self.inherited_jobs: set[str] = set()
         self.used = False
@@ -120,7 +122,7 @@ class ProviderRows:
         batch = self._table.batches.get(number)
         if batch is None or batch.rows < _ROWS_WORTH_A_TRIAL or cascade_of(batch.meta) is not None:
             return False
-        return self.is_judging(batch, handler)
+        return self._first_rows.is_judging(batch, handler)
 
     def online_rows(self, window: ShardWindow, limit: int) -> int:
         """Return how many rows of a batch's window may start online. If none may, dispatch them and park the window.
@@ -214,7 +216,7 @@ class ProviderRows:
         if any(job.token not in self.job_tasks or not self.job_tasks[job.token].isdisjoint(left) for job in jobs):
             self._awaits_job.add(shard.id)
         else:
-            self.look_up_answers(left)
+            self._look_up_answers(left)
         return True
 
     def _probes(self, batch: Batch, shard: Shard) -> int:

@@ -73,10 +73,9 @@ class Functions:
         self._seen = 0
         self._store = store = Store(table)
         self.watchers = Watchers(table)
-        self._notices = Notices(table, store, self.watchers, control, book)
-        self._children = Children(table, admission, batches, control)
         self._clean_ups = CleanUps(table, store, admission)
-        self._notices.cancelled_while_waiting = self._clean_ups.start
+        self._notices = Notices(table, store, self.watchers, control, book, self._clean_ups)
+        self._children = Children(table, admission, batches, control)
         self._parked = ParkedCalls(table, store)
         self._waits = Waits(table, store, self.watchers, self._children, self._notices.wake)
         self.handlers: dict[type, Callable[[Any], None]] = {

@@ -1,6 +1,6 @@
 """When a task or batch ends, update its parent and cancel its unfinished children."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
 from typing import Any, Final, Literal
 
@@ -32,7 +32,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Codec, Failure, Flag, Outcome, Task
 from wsaios.kernel.usage import BY_BATCH, Spend, Subtotal
 from wsaios.scheduler.core.dispatch.account_book import Book, total_of
-from wsaios.scheduler.core.durable.clean_ups import needs_clean_up
+from wsaios.scheduler.core.durable.clean_ups import CleanUps, needs_clean_up
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -62,20 +62,19 @@ class Notices:
     """Creates and applies a `Notice` for each consequence of a finished task or batch.
 
     A notice that cannot be applied at once is stored as a fact until it has been applied, so it survives a crash.
-
-    Attributes:
-        cancelled_while_waiting: Called with the outcome and the batch of a function whose clean-up must run.
     """
 
-    def __init__(self, table: TaskTable, store: Store, watchers: Watchers, control: TaskControl, book: Book) -> None:
+    def __init__(
+        self, table: TaskTable, store: Store, watchers: Watchers, control: TaskControl, book: Book, clean_ups: CleanUps
+    ) -> None:
         self._table = table
         self._store = store
         self._watchers = watchers
         self._control = control
         self._book = book
+        self._clean_ups = clean_ups
         self._stored = 0
         self._stopping: set[int] = set()
-        self.cancelled_while_waiting: Callable[[Outcome, Answer], None] = lambda _outcome, _batch: None
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
         """Apply the notices that the previous owner left."""
@@ -248,7 +247,7 @@ class Notices:
     def _cancel_children(self, key: str, reason: str, cleans: Outcome | None, answer: Answer, batch: Answer) -> None:
         self._done(key)
         if cleans is not None:
-            self.cancelled_while_waiting(cleans, batch)
+            self._clean_ups.start(cleans, batch)
         for child in self._table.adopt(answer.tasks):
             assert child.body.durable is not None
             child.body.durable.orphaned = True

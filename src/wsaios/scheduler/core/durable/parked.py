@@ -32,7 +32,7 @@ class ParkedCalls:
             table.reply(event.token, value=False)
         else:
             if key := slots.release_key(reservation):
-                table.key_freed(key)
+                table.listener.key_freed(key)
             table.reply(event.token, value=True)
 
     def resume(self) -> None:

@@ -24,7 +24,6 @@ class GoalBudgets:
         self._plans = plans
         self.progress: dict[str, Progress] = {}
         self.unwritten: dict[str, None] = {}
-        plans.charge = self.charge
 
     def recover(self) -> None:
         """Charge the goals with what an earlier release counted only for their unfinished cycles."""

@@ -1,9 +1,9 @@
 """Plans: the cycles in progress. A plan runs its actions in sequence, or one workflow."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -77,10 +77,18 @@ def actions_in(facts: Iterable[tuple[str, str, Any]]) -> dict[int, Lineage]:
     return {plan.task: plan.lineage for plan in plans if plan.task}
 
 
-class Plans:
-    """Runs at most one plan per goal. `ended` is called with the id of a goal whose plan has no work left.
+class PlanListener(Protocol):
+    """What the plans need of the goal loop."""
 
-    `charge` is called with usage that no account has counted.
+    def work_ended(self, goal: str) -> None:
+        """Note that a goal's plan has no work left."""
+
+    def charge(self, account: str, spend: Spend) -> None:
+        """Add usage that no account has counted to a goal or to one of its cycles."""
+
+
+class Plans:
+    """Runs at most one plan per goal.
 
     A plan is stored as a fact in the commit that submits its task or run, so a crash neither loses nor repeats it.
     """
@@ -93,6 +101,7 @@ class Plans:
         runs: Runs,
         workflows: PlanCache,
         state: States,
+        listener: PlanListener,
     ) -> None:
         self._table = table
         self._admission = admission
@@ -100,11 +109,9 @@ class Plans:
         self._runs = runs
         self._state = state
         self.workflows = workflows
-        self.ended: Callable[[str], None] = lambda _: None
-        self.charge: Callable[[str, Spend], None] = lambda _account, _spend: None
+        self._listener = listener
         self.of: dict[str, GoalPlan] = {}
         self._by_work: dict[int, GoalPlan] = {}
-        table.lineages.outage_in_cycle = self._note_outage
         self._effects: object = None
         self._tasks_seen = self._runs_seen = 0
 
@@ -179,7 +186,8 @@ class Plans:
         del self.of[plan.goal]
         self._table.commit.facts.append((_PLAN, plan.goal, None))
 
-    def _note_outage(self, account: str) -> None:
+    def note_outage(self, account: str) -> None:
+        """Note that a call below the account of a cycle has met an outage."""
         plan = self.of.get(account.partition(".")[0])
         if plan is not None and plan.account == account and not (plan.ended_us or plan.cycle.interruption):
             plan.cycle.interruption = "outage"
@@ -193,7 +201,7 @@ class Plans:
         if body.lineage is None and body.spend is not None and not self._table.shards[outcome.shard].batch:
             # Release 0.4.0 or earlier began this cycle. The rows of a step have the lineage of their batch.
             for account in plan.lineage.charged:
-                self.charge(account, body.spend)
+                self._listener.charge(account, body.spend)
 
     def _tasks_found(self, tasks: Sequence[int], answer: Answer) -> None:
         for number in sorted(set(tasks) - {task.id for task in answer.tasks}):
@@ -266,7 +274,7 @@ class Plans:
         plan.ended_us = self._table.now_us
         plan.cycle.error = error[:_MAX_ERROR]
         self.store(plan)
-        self.ended(plan.goal)
+        self._listener.work_ended(plan.goal)
 
     def store(self, plan: GoalPlan) -> None:
         """Add a plan to the commit."""

@@ -4,7 +4,7 @@ A command's scheduler starts such work only while a command follows it. Any othe
 with the models and servers that the command had. None starts it while it is paused by an interrupt.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -15,6 +15,7 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import RestrictToWork
 from wsaios.kernel.reuse import model_and_server
 from wsaios.kernel.task import Shard
+from wsaios.scheduler.core.state.table_listener import TableListener
 from wsaios.scheduler.core.state.working_set import WorkingSet, over
 
 _RESTRICTED: Final = "this process is restricted to another batch"
@@ -33,14 +34,13 @@ class Commands:
     Attributes:
         work: The records, by id. Those of finished work stay until the next `prune`.
         restriction: What may start, if this is the scheduler of a command.
-        is_unfinished_run: Returns whether the run with this number is unfinished.
     """
 
-    def __init__(self, table: WorkingSet, facts: Iterable[tuple[str, str, Any]]) -> None:
+    def __init__(self, table: WorkingSet, facts: Iterable[tuple[str, str, Any]], listener: TableListener) -> None:
         self._table = table
+        self._listener = listener
         self.work = {key: msgspec.convert(value, CommandWork) for part, key, value in facts if part == COMMANDS}
         self.restriction: RestrictToWork | None = None
-        self.is_unfinished_run: Callable[[int], bool] = lambda _: False
         self._followed = frozenset[str]()
         self._followed_runs = frozenset[str]()
         # ``batch run`` leaves no record if it is of an earlier release, or has used a running scheduler.
@@ -156,7 +156,7 @@ class Commands:
 
     def _is_unfinished(self, name: str) -> bool:
         if kind_of(name) == "run":
-            return self.is_unfinished_run(decode(name, "run"))
+            return self._listener.is_unfinished_run(decode(name, "run"))
         batch = self._table.batches.get(decode(name, "batch"))
         return batch is not None and not over(batch)
 

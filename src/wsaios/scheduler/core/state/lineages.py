@@ -1,6 +1,6 @@
 """Which work started the tasks and batches that the core holds, and what it has started itself."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from wsaios.kernel.accounts import (
@@ -23,6 +23,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Body, Flag, Shard, Task
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.joins import Joins
+from wsaios.scheduler.core.state.table_listener import TableListener
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
 
@@ -51,13 +52,11 @@ class Lineages:
         new_joins: The work that has just been joined and may be spared, each after the lineage below its joiner.
         unchecked: The tasks and batches that may be model calls of spared work, each with whether it is new.
         admitted: The shards with accounts that have got tasks, and that the accounts have yet to look at.
-        run_started_work: Called with the id of a run in which a step has started other work.
-        outage_in_cycle: Called with the account of a goal's cycle, below which a call has met an outage.
-        adopt_budget: Called with a task that starts other work, if release 0.4.0 or earlier stored its `max_cost`.
     """
 
-    def __init__(self, table: WorkingSet, facts: Iterable[tuple[str, str, Any]]) -> None:
+    def __init__(self, table: WorkingSet, facts: Iterable[tuple[str, str, Any]], listener: TableListener) -> None:
         self._table = table
+        self._listener = listener
         self.joins = Joins(table, facts)
         self.outliving: dict[Ref, Lineage] = {}
         self.cancelled: dict[str, int] = {}
@@ -65,9 +64,6 @@ class Lineages:
         self.new_joins: list[tuple[Lineage, str]] = []
         self.unchecked: list[tuple[Task | Batch, bool]] = []
         self.admitted: set[int] = set()
-        self.run_started_work: Callable[[int], None] = lambda _: None
-        self.outage_in_cycle: Callable[[str], None] = lambda _: None
-        self.adopt_budget: Callable[[Task], None] = lambda _: None
 
     def of(self, task: Task) -> Lineage:
         """Return the lineage of a task."""
@@ -144,7 +140,7 @@ class Lineages:
             kind = kind_of(name)
             if kind == "task" and (task := table.tasks.get(decode(name))) is not None:
                 if task.body.durable is not None and task.body.durable.budget is not None:
-                    self.adopt_budget(task)
+                    self._listener.adopt_budget(task)
                 if not task.body.flags & Flag.STARTED_WORK:
                     task.body.flags |= Flag.STARTED_WORK
                     table.touch(task)
@@ -154,7 +150,7 @@ class Lineages:
                     table.touch_batch(batch)
                     self.copy_caps(batch)
             elif kind == "run":
-                self.run_started_work(decode(name, "run"))
+                self._listener.run_started_work(decode(name, "run"))
 
     def note_key(self, submitter: int, kind: Subtask, number: int) -> None:
         """Note that a task has submitted the idempotency key of this task, batch or run."""
@@ -200,7 +196,7 @@ class Lineages:
         """Note that an attempt of a task has failed because a service was down or overloaded."""
         above = self.of(task).above
         if len(above) > 1 and kind_of(above[0]) == "goal":
-            self.outage_in_cycle(above[1])
+            self._listener.outage_in_cycle(above[1])
 
     def note_outliving(self, task: Task) -> None:
         """Note that the current attempt of a task is about to end, although its call may go on."""

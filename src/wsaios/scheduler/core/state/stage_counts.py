@@ -1,21 +1,16 @@
 """Row counts of the queues between a batch's handlers, stored in the batch record by the commits that move rows."""
 
-from collections.abc import Callable
-
 from wsaios.kernel.stage import THEN, Queue, queue_after, queue_of, queues
 from wsaios.kernel.task import Shard
+from wsaios.scheduler.core.state.table_listener import TableListener
 from wsaios.scheduler.core.state.working_set import WorkingSet
-
-Key = str | tuple[int, str]
-"""A concurrency key, or a stage queue identified by its batch and the handler that it feeds."""
 
 
 class StageCounts:
-    """Keeps the row counts of stage queues, and calls `freed` whenever a queue gains room."""
+    """Keeps the row counts of stage queues, and tells the listener whenever a queue gains room."""
 
-    freed: Callable[[Key], None]
-
-    def __init__(self, working_set: WorkingSet) -> None:
+    def __init__(self, working_set: WorkingSet, listener: TableListener) -> None:
+        self._listener = listener
         self._working_set = working_set
 
     def after(self, shard: Shard) -> Queue | None:
@@ -44,7 +39,7 @@ class StageCounts:
             self._working_set.touch_batch(batch)
             queue.rows += by
             if by < 0:
-                self.freed((shard.batch, queue.handler))
+                self._listener.key_freed((shard.batch, queue.handler))
 
     def add_paused(self, shard: Shard, by: int) -> None:
         """Add `by` to the number of paused rows at the shard's stage."""
@@ -55,7 +50,7 @@ class StageCounts:
             # The record may have been written by an owner that did not count paused rows.
             queue.paused = max(0, queue.paused + by)
             if by > 0:
-                self.freed((shard.batch, queue.handler))
+                self._listener.key_freed((shard.batch, queue.handler))
 
     def add_incoming(self, shard: Shard, by: int) -> None:
         """Add `by` to the number of running rows that will enter the queue after this shard."""
@@ -64,4 +59,4 @@ class StageCounts:
             self._working_set.touch_batch(self._working_set.batches[shard.batch])
             queue.coming += by
             if by < 0:
-                self.freed((shard.batch, queue.handler))
+                self._listener.key_freed((shard.batch, queue.handler))

@@ -1,7 +1,6 @@
 """Task state changes. Each is checked against the table of allowed transitions and recorded in the task's history."""
 
-from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
 import msgspec
 
@@ -29,7 +28,6 @@ from wsaios.kernel.task import (
     Codec,
     Failure,
     Flag,
-    NewTask,
     Outcome,
     Shard,
     Task,
@@ -40,7 +38,8 @@ from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.commands import Commands
 from wsaios.scheduler.core.state.lineages import Lineages
-from wsaios.scheduler.core.state.stage_counts import Key, StageCounts
+from wsaios.scheduler.core.state.stage_counts import StageCounts
+from wsaios.scheduler.core.state.table_listener import TableListener
 from wsaios.scheduler.core.state.working_set import WorkingSet, finished
 
 PASSED_ON: Final = " succeeded; goes on with "
@@ -53,37 +52,18 @@ _TRANSIENT: Final = Flag.TRANSIENT
 _STARTED_WORK: Final = Flag.STARTED_WORK
 
 
-class CascadeHooks(Protocol):
-    """The callbacks through which `CascadeRows` learns about the rows of batches that have a cheap model."""
-
-    def succeeded(self, task: Task, result: bytes) -> bool:
-        """Record the result of a running row. Return True if it is the cheap model's, so the row does not finish."""
-
-    def closing(self, task: Task, state: State, failure: Failure | None) -> bool:
-        """Record that a row is about to finish. Return True if it was put on hold instead, and must not finish."""
-
-    def replayed(self, task: Task) -> None:
-        """Record that a finished row has been replayed."""
-
-
 class TaskTable(WorkingSet):
-    """In-memory tasks; validates and records every state transition.
+    """In-memory tasks; validates and records every state transition."""
 
-    `key_freed` is called whenever capacity becomes free under a concurrency key, and `online_call_made` with each new
-    online call.
-    """
-
-    key_freed: Callable[[Key], None]
     quotas: TenantQuotas | None = None
     """The tenants' quotas on the work that runs, triggers and events create. None unless a server has set them."""
-    cascade_rows: CascadeHooks
 
-    def __init__(self, executor: Executor, opening: RecoveryState) -> None:
+    def __init__(self, executor: Executor, opening: RecoveryState, listener: TableListener) -> None:
         super().__init__(executor, opening)
-        self.stage_counts = StageCounts(self)
-        self.lineages = Lineages(self, opening.facts)
-        self.commands = Commands(self, opening.facts)
-        self.online_call_made: Callable[[NewTask], None] = lambda _: None
+        self.listener = listener
+        self.stage_counts = StageCounts(self, listener)
+        self.lineages = Lineages(self, opening.facts, listener)
+        self.commands = Commands(self, opening.facts, listener)
 
     def add(self, task: Task, payload: Payload) -> None:
         """Accept a new task. Its first history entry must already exist."""
@@ -270,7 +250,7 @@ class TaskTable(WorkingSet):
         was = task.state
         if (was, state) not in ALLOWED:
             raise IllegalTransition(encode(task.id), State(was).word, state.word)
-        if task.body.cascade is not None and self.cascade_rows.closing(task, state, failure):
+        if task.body.cascade is not None and self.listener.cascade_row_closing(task, state, failure):
             return
         stored = task.stored_fence
         if not stored:
@@ -396,7 +376,7 @@ class TaskTable(WorkingSet):
         if self.lineages.outliving:
             self.lineages.outliving.pop(ref, None)
         if reservation is not None and reservation.key:
-            self.key_freed(reservation.key)
+            self.listener.key_freed(reservation.key)
         if reservation is not None and reservation.size > 1:
             self.effects.sizes[AttemptRef(*ref)] = reservation.size
         return reservation
@@ -435,7 +415,7 @@ class TaskTable(WorkingSet):
             if f"batch:{shard.batch}" not in self.paused:
                 self.batches[shard.batch].meta.pop(STOP, None)
             if body.cascade is not None:
-                self.cascade_rows.replayed(task)
+                self.listener.cascade_row_replayed(task)
         return task
 
     def _withdraw(self, ref: AttemptRef) -> bool:
@@ -486,7 +466,7 @@ class TaskTable(WorkingSet):
         spec = self.executor.handlers.get(shard.handler)
         key = "" if spec is None else keyed(shard, spec).concurrency_key
         if key:
-            self.key_freed(key)
+            self.listener.key_freed(key)
 
     def _pause(self, task: Task, by: int) -> None:
         shard = self.shards[task.shard]
@@ -519,4 +499,4 @@ def free_keys(table: TaskTable) -> None:
     """Wake every window that waits for a concurrency key, so that paused tasks do not block those behind them."""
     windows = table.executor.windows.values()
     for key in {window.shard.concurrency_key for window in windows if window.parked == "key"}:
-        table.key_freed(key)
+        table.listener.key_freed(key)

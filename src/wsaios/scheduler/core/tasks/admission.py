@@ -286,7 +286,7 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
     body.callback = new.callback
     if new.transient and not batch:
         body.flags = Flag.TRANSIENT
-        table.online_call_made(new)
+        table.listener.online_call_made(new)
     elif not batch and new.handler.startswith(MODEL) and needs_own_call(table, new.handler, new.payload):
         body.cap = 1
     if new.path_us:

@@ -53,15 +53,20 @@ class ProviderJobs:
     """
 
     def __init__(
-        self, table: TaskTable, cycle: Cycle, reports: Reports, opening: RecoveryState, *, recover: bool
+        self,
+        table: TaskTable,
+        cycle: Cycle,
+        reports: Reports,
+        kept: KeptAnswers,
+        opening: RecoveryState,
+        *,
+        recover: bool,
     ) -> None:
         self._table = table
         self._cycle = cycle
         self._rows = cycle.provider_rows
         self._reports = reports
-        self._kept = KeptAnswers(table, reports)
-        self._rows.look_up_answers = self._kept.look_up
-        self._rows.is_judging = cycle.first_rows.is_judging
+        self._kept = kept
         self._rows.load(opening.facts)
         self._inherited = [(task.id, task.fence) for task in opening.running if at_provider(task)]
         self.adopts = recover and bool(self._inherited or self._rows.jobs)

@@ -3,7 +3,7 @@
 Reports with a stale fence are counted and ignored.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -51,9 +51,11 @@ from wsaios.kernel.task import MODEL, Effective, Failure, Flag, Shard, Task, eff
 from wsaios.kernel.task_log import KEPT_ATTEMPTS, AttemptLog, storing
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import HUNG
+from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.dispatch.breakers import ProviderFault
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.reuse import Reuse
 from wsaios.scheduler.core.tasks.spending import Spending
 from wsaios.scheduler.core.tasks.stages import Stages
 
@@ -97,13 +99,12 @@ class Reports:
     """Applies engine reports to tasks and slots.
 
     `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
-    `record_in_index` gets each successful attempt of a row that has been looked up in the index of answers.
     """
 
-    record_in_index: Callable[[Task, Ended], None]
-
-    def __init__(self, table: TaskTable, rng: Rng, cycle: Cycle) -> None:
+    def __init__(self, table: TaskTable, rng: Rng, cycle: Cycle, reuse: Reuse, cascade_rows: CascadeRows) -> None:
         self._table = table
+        self._reuse = reuse
+        self._cascade_rows = cascade_rows
         self._breakers = cycle.breakers
         self._first_rows = cycle.first_rows
         self._probes = cycle.probes
@@ -151,8 +152,8 @@ class Reports:
         if report.origin is not None:
             table.note_version(task, report.origin)
         if task.looked_up:
-            self.record_in_index(task, report)
-        if task.body.cascade is not None and table.cascade_rows.succeeded(task, report.result):
+            self._reuse.answered(task, report)
+        if task.body.cascade is not None and self._cascade_rows.succeeded(task, report.result):
             return
         if task.body.then:
             self._first_rows.clear(table.shards[task.shard])

@@ -1,6 +1,5 @@
 """Look up each row of a batch in the index of answers before it calls a model, and record the answer that it gets."""
 
-from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -33,6 +32,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
 from wsaios.kernel.usage import NOTHING, PromptCount, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.cascade.cascades import Cascades
 from wsaios.scheduler.core.dispatch.cycle import LOOKING_UP, Cycle
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -54,15 +54,8 @@ class Reuse:
     different occurrence numbers.
     """
 
-    def __init__(
-        self,
-        table: TaskTable,
-        cycle: Cycle,
-        bypass_cascade: Callable[[Batch, bytes], None],
-        cascade_holds: Callable[[Batch, Task, FoundRow], bool],
-    ) -> None:
-        self._cascade_holds = cascade_holds
-        self._bypass_cascade = bypass_cascade
+    def __init__(self, table: TaskTable, cycle: Cycle, cascades: Cascades) -> None:
+        self._cascades = cascades
         self._table = table
         self._cycle = cycle
         self._stages = Stages(table)
@@ -247,10 +240,10 @@ class Reuse:
         if row.source is None:
             if not (row.job and self.awaited.holds(batch, look_up.definition, task, row.job)):
                 task.looked_up = self._round
-                self._cascade_holds(batch, task, row)
+                self._cascades.holds_looked_up(batch, task, row)
         elif task.body.then and not self._has_room(look_up.shard):
             self._full.add(task.shard)
-        elif not self._cascade_holds(batch, task, row):
+        elif not self._cascades.holds_looked_up(batch, task, row):
             self._give(batch, look_up.shard, task, row)
 
     def _give(self, batch: Batch, shard: Shard, task: Task, row: FoundRow) -> None:
@@ -281,7 +274,7 @@ class Reuse:
         )
         body.flags |= Flag.STARTED
         table.stage_counts.add_incoming(shard, 1)
-        if cascade is not None and table.cascade_rows.succeeded(task, row.result):
+        if cascade is not None and self._cascades.rows.succeeded(task, row.result):
             # The estimate of what a cheap model has saved is in proportion to its tokens.
             cascade.tokens = ended.tokens
             return
@@ -289,7 +282,7 @@ class Reuse:
             body.flags |= Flag.REUSED
             batch.meta[REUSED] = batch.meta.get(REUSED, 0) + 1
         if cascade is None and shard.handler == batch.handler:
-            self._bypass_cascade(batch, row.result)
+            self._cascades.bypass(batch, row.result)
         if body.then:
             self._stages.pass_on(task, row.result)
         else:

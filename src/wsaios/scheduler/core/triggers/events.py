@@ -1,7 +1,7 @@
 """Emitted events. Each is delivered once to the triggers that exist when it is emitted, and to core listeners."""
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -64,12 +64,20 @@ class Events:
     are not acknowledged.
     """
 
-    def __init__(self, table: TaskTable, registry: TriggerRegistry, firing: Firing, *, fires: bool) -> None:
+    def __init__(
+        self,
+        table: TaskTable,
+        registry: TriggerRegistry,
+        firing: Firing,
+        listeners: Iterable[EventListener],
+        *,
+        fires: bool,
+    ) -> None:
         self._table = table
         self._registry = registry
         self._firing = firing
         self._fires = fires
-        self.listeners: list[EventListener] = []
+        self.listeners = list(listeners)
         self._queue: deque[PendingEvent] = deque()
         self._named: dict[str, PendingEvent] = {}
         self._delivered_tokens: list[str] = []

@@ -22,14 +22,14 @@ class PlanCache:
     the cache holds the reason until something is published under that name.
     """
 
-    def __init__(self, table: TaskTable, catalog: Catalog, rng: Rng) -> None:
+    def __init__(self, table: TaskTable, catalog: Catalog, rng: Rng, changed: Callable[[], None]) -> None:
         self._table = table
         self._catalog = catalog
         self._rng = rng
         self._names: frozenset[str] = frozenset()
         self._compiled_workflows: dict[str, CompiledWorkflow | str] = {}
         self._asked: set[str] = set()
-        self.changed: Callable[[], None] = lambda: None
+        self._changed = changed
         catalog.listeners.append(self._published)
 
     def want(self, names: Iterable[str]) -> None:
@@ -82,14 +82,14 @@ class PlanCache:
                 if isinstance(self._compiled_workflows.get(version), str):
                     del self._compiled_workflows[version]
             self.want(self._names)
-            self.changed()
+            self._changed()
 
     def _found(self, version: str, answer: Answer) -> None:
         self._asked.discard(version)
         if any(version in self._catalog.shares(name) for name in self._names):
             definitions = answer.definitions
             self._compiled_workflows[version] = self._read(version, definitions[0].content) if definitions else _GONE
-            self.changed()
+            self._changed()
 
     def _read(self, version: str, content: bytes) -> CompiledWorkflow | str:
         try:

@@ -11,17 +11,23 @@ from typing import Any, Final
 from wsaios.definitions.triggers.due import due
 from wsaios.definitions.triggers.state_changes import Tree, changed, placed, tree_of
 from wsaios.definitions.triggers.validate import first_through_us
+from wsaios.kernel.clock import Rng
 from wsaios.kernel.errors import NotPossible, UnknownTrigger
 from wsaios.kernel.ports.components import CoreComponents
 from wsaios.kernel.ports.events import ActOnTrigger, PutTrigger, QueryTriggers
 from wsaios.kernel.state_value import LAST_DELETION
 from wsaios.kernel.trigger import Occurrence, OnCron, OnTime, StartWorkflow, TriggerSpec
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.admission import Admission
+from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.control import TaskControl
-from wsaios.scheduler.core.triggers.events import Events
+from wsaios.scheduler.core.triggers.events import EventListener, Events
 from wsaios.scheduler.core.triggers.firing import Firing
 from wsaios.scheduler.core.triggers.launch import Launcher
+from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry, view
+from wsaios.scheduler.core.workflows.catalog import Catalog
+from wsaios.scheduler.core.workflows.runs import Runs
 
 _STATE: Final = "state"
 Facts = Sequence[tuple[str, str, Any]]
@@ -34,7 +40,17 @@ class TriggerManager:
     """
 
     def __init__(
-        self, table: TaskTable, launcher: Launcher, control: TaskControl, components: CoreComponents | None
+        self,
+        table: TaskTable,
+        admission: Admission,
+        batches: Batches,
+        control: TaskControl,
+        runs: Runs,
+        catalog: Catalog,
+        rng: Rng,
+        *,
+        components: CoreComponents | None,
+        listeners: Iterable[EventListener],
     ) -> None:
         """Create the manager. Triggers fire only if `components` is given and has parsers for their expressions."""
         languages = components.languages if components is not None else None
@@ -42,10 +58,10 @@ class TriggerManager:
         self._snapshot: Callable[[], Tree] = components.component_set.state.snapshot if components is not None else dict
         self._fires = languages is not None
         self._registry = TriggerRegistry(table, languages)
+        self._plans = PlanCache(table, catalog, rng, self._workflows_changed)
+        launcher = Launcher(table, admission, batches, runs, self._plans)
         self._firing = Firing(table, self._registry, launcher, control)
-        self._plans = launcher.plans
-        self._plans.changed = self._workflows_changed
-        self.events = Events(table, self._registry, self._firing, fires=self._fires)
+        self.events = Events(table, self._registry, self._firing, listeners, fires=self._fires)
         self._times: list[tuple[int, str]] = []
         self._state: Tree | None = None
         self._needs_step = False

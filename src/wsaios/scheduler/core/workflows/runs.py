@@ -80,7 +80,6 @@ class Runs:
         self.event_listener = RunEventListener(self._waits, lambda: bool(self._deferred))
         self._touched = self._steps.touched
         self.accounts = self._steps.accounts
-        table.lineages.run_started_work = self._note_started_work
         self._definitions: dict[str, StoredDefinition] = {}
         self._loading: deque[Run] = deque()
         self._recovered: dict[int, Run] = {}
@@ -191,7 +190,8 @@ class Runs:
         for number, (account, reason) in waiting.items():
             self.stop_at_cap(number, account, reason)
 
-    def _note_started_work(self, number: int) -> None:
+    def note_started_work(self, number: int) -> None:
+        """Note that a step of a run has started other work."""
         if self.is_unfinished(number):
             self.accounts.note_started_work(number, loaded=number in self._live_runs)
 
