@@ -486,8 +486,8 @@ class Core:
         for task in table.adopt(opening.running):
             self._recover_task(task)
         self._note_stop(stopping=False)
-        for number in opening.ready_shards:
-            executor.open(table.shards[number], complete=False)
+        for shard_id in opening.ready_shards:
+            executor.open(table.shards[shard_id], complete=False)
         for batch in list(table.batches.values()):
             if batch.state != BatchState.SEALED:
                 self._batches.discard(batch)
@@ -584,11 +584,11 @@ class Core:
         """Update a lane. Its workers may have changed, so try its tasks again that fitted none of them."""
         executor = self.executor
         executor.lane(event.spec, event.handlers, event.sharing)
-        for number in list(executor.unfit):
-            task = self.table.tasks[number]
+        for task_id in list(executor.unfit):
+            task = self.table.tasks[task_id]
             shard = self.table.shards[task.shard]
             if lane_of(shard, executor.handlers) == event.spec.name:
-                del executor.unfit[number]
+                del executor.unfit[task_id]
                 executor.offer(task, shard)
 
     def _handler_registered(self, event: ev.HandlerRegistered) -> None:
@@ -679,7 +679,9 @@ class Core:
             return
         bound = (tasks[-1].key, tasks[-1].id) if len(tasks) >= limit else None
         for evicted in self.table.evicted:
-            for task in tasks if evicted else ():
+            if not evicted:
+                continue
+            for task in tasks:
                 if task.id in evicted:
                     window.miss(task)
         if (missed := window.missed) is not None:

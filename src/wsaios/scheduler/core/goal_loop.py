@@ -107,9 +107,10 @@ class GoalLoop:
                 goal, question, suggestion = answers.pop(0)
                 if goal in self._tracked and self._tracked[goal].question is question:
                     self._decide(self._tracked[goal], suggestion)
-            for goal in self._shares.admit(self._has_room) if self._shares.waiting else ():
-                self._decide(self._tracked[goal])
-                busy = True
+            if self._shares.waiting:
+                for goal in self._shares.admit(self._has_room):
+                    self._decide(self._tracked[goal])
+                    busy = True
         self._table.active.goals = bool(self._tracked)
         return changes
 

@@ -45,7 +45,7 @@ class _Cause(NamedTuple):
 
     def is_below_success(self, outcomes: _Outcomes) -> bool:
         """Return whether one of those tasks has succeeded. One that has been pruned counts as such."""
-        return any(outcomes.get(number, State.SUCCEEDED) == State.SUCCEEDED for number in self.unknown)
+        return any(outcomes.get(task_id, State.SUCCEEDED) == State.SUCCEEDED for task_id in self.unknown)
 
 
 class _Covered(NamedTuple):
@@ -167,11 +167,11 @@ class Cancellations:
         tasks = [decode(work) for work in (*between, name) if kind_of(work) == "task"]
         return _Cause(cancelled[0], list(filter(self._may_have_succeeded, tasks)))
 
-    def _may_have_succeeded(self, number: int) -> bool:
+    def _may_have_succeeded(self, task_id: int) -> bool:
         table = self._table
-        if (task := table.tasks.get(number)) is not None:
+        if (task := table.tasks.get(task_id)) is not None:
             return bool(task.body.flags & Flag.FOLLOW_UP)
-        return table.ended_now.get(number, State.SUCCEEDED) == State.SUCCEEDED
+        return table.ended_now.get(task_id, State.SUCCEEDED) == State.SUCCEEDED
 
     def _cancel_tasks(self, tasks: list[Task], outcomes: _Outcomes | None = None) -> None:
         """Cancel those of the tasks that a cancellation reaches.

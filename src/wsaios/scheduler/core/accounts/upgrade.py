@@ -109,9 +109,10 @@ class Upgrade:
             self._charge([name], decode_late(record.value).spend)
 
     def _charge(self, names: Iterable[str], spend: Spend) -> None:
-        for name in names if spend != NOTHING else ():
-            self._book.charge([name], spend)
-            self._book.forget(name)
+        if spend != NOTHING:
+            for name in names:
+                self._book.charge([name], spend)
+                self._book.forget(name)
 
 
 def _minus(total: Spend, part: Spend) -> Spend:

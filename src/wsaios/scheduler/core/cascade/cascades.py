@@ -107,13 +107,13 @@ class Cascades:
     def run(self) -> None:
         """Advance each active cascade until it has to wait, and forget those that are complete."""
         rows = self.rows
-        for number in sorted(rows.active):
-            batch = self._table.batches.get(number)
+        for batch_id in sorted(rows.active):
+            batch = self._table.batches.get(batch_id)
             cascade = None if batch is None or over(batch) else cascade_of(batch.meta)
             if batch is None or cascade is None or (cascade.phase == "decided" and not cascade.held):
-                rows.active.discard(number)
-                self._runs.pop(number, None)
-                self._starting.pop(number, None)
+                rows.active.discard(batch_id)
+                self._runs.pop(batch_id, None)
+                self._starting.pop(batch_id, None)
             else:
                 self._continue(batch, cascade)
         rows.changed.clear()

@@ -112,12 +112,12 @@ class Procedure:
         keys = list[tuple[int, int, bool]]()
         pilot_rows = dict[int, CascadeRow]()
         yield from self._read(
-            self._all(), lambda number, row: keys.append((sample_key(seed, row.key or number), number, row.answered))
+            self._all(), lambda task_id, row: keys.append((sample_key(seed, row.key or task_id), task_id, row.answered))
         )
         if keys and all(answered for _, _, answered in keys):
             self._enter("decided")
             return
-        pilot = [number for _, number, _ in nsmallest(pilot_size(len(keys)), keys)]
+        pilot = [task_id for _, task_id, _ in nsmallest(pilot_size(len(keys)), keys)]
         yield from self._ask_cheap(pilot[:PROBE_ROWS])
         yield from self._read(pilot[:PROBE_ROWS], pilot_rows.__setitem__)
         if pilot_rows and all(row.error for row in pilot_rows.values()):
@@ -172,13 +172,13 @@ class Procedure:
         cascade = self._cascade
         definition = self._definition
         roles, order, answered = yield from self._survey()
-        reused = [number for number in order if roles[number] == "reused"]
-        fresh = [number for number in order if roles[number] != "reused"]
+        reused = [task_id for task_id in order if roles[task_id] == "reused"]
+        fresh = [task_id for task_id in order if roles[task_id] != "reused"]
         targets = definition.agreement, definition.confidence, definition.provider_batch
         training = Training(len(fresh), len(definition.labels or ()), *targets, self._recalls)
 
         # The rows without an answer must pay for the training and the sample, unless an earlier batch has done so.
-        has_sample = any(not roles[number] for number in answered)
+        has_sample = any(not roles[task_id] for task_id in answered)
         unanswered = len(set(fresh) - answered)
         if not has_sample and training._replace(rows=unanswered).is_too_small:
             return "too few rows lack an answer for it to pay for itself" if answered else _TOO_SMALL
@@ -186,7 +186,7 @@ class Procedure:
         yield from self._fit({}, [], [])
 
         drawn = fresh[: training.random_rows]
-        trained_before = [number for number in fresh[len(drawn) :] if roles[number]]
+        trained_before = [task_id for task_id in fresh[len(drawn) :] if roles[task_id]]
         yield from self._ask_cheap([*drawn, *trained_before, *reused[:MAX_REUSED_ROWS]])
         yield from self._train_on(reused, "reused")
         yield from self._train_on([*drawn, *trained_before], "random")
@@ -205,11 +205,11 @@ class Procedure:
         keys = dict[int, int]()
         answered = set[int]()
 
-        def note(number: int, row: CascadeRow) -> None:
-            roles[number] = row.training
-            keys[number] = row.key or number
+        def note(task_id: int, row: CascadeRow) -> None:
+            roles[task_id] = row.training
+            keys[task_id] = row.key or task_id
             if row.answered:
-                answered.add(number)
+                answered.add(task_id)
 
         yield from self._read(self._all(), note)
         return _Survey(roles, training_order(self._cascade.seed, keys), answered)
@@ -225,15 +225,15 @@ class Procedure:
         while True:
             rows = dict[int, CascadeRow]()
             yield from self._read(pool, rows.__setitem__)
-            labels = {number: row.label for number, row in rows.items() if row.label}
-            untrained = sorted(number for number, row in rows.items() if not row.training)
+            labels = {task_id: row.label for task_id, row in rows.items() if row.label}
+            untrained = sorted(task_id for task_id, row in rows.items() if not row.training)
             label_counts = Counter(labels.values())
             role_counts = Counter(row.training for row in rows.values())
-            checked = [number for number in drawn if number in labels]
+            checked = [task_id for task_id in drawn if task_id in labels]
 
             predictions = yield from self._fit(labels, untrained, checked, training.sought(label_counts))
             agrees = cross_validated(drawn, labels, predictions)
-            candidates = {number: predictions[number] for number in untrained if number in predictions}
+            candidates = {task_id: predictions[task_id] for task_id in untrained if task_id in predictions}
 
             unsure = training.next_round(agrees, candidates, role_counts["unsure"])
             if (yield from self._train_on(unsure, "unsure")):
@@ -262,11 +262,11 @@ class Procedure:
         labels = dict[int, str]()
         others = list[int]()
 
-        def note(number: int, row: CascadeRow) -> None:
+        def note(task_id: int, row: CascadeRow) -> None:
             if row.label:
-                labels[number] = row.label
+                labels[task_id] = row.label
             elif not row.training and row.score is None:
-                others.append(number)
+                others.append(task_id)
 
         def store(task: Task, row: CascadeRow) -> None:
             label, row.score, _ = predictions[task.id]
@@ -292,12 +292,12 @@ class Procedure:
         ranked = list[_Ranked]()
         known = dict[int, CascadeRow]()
 
-        def note(number: int, row: CascadeRow) -> None:
+        def note(task_id: int, row: CascadeRow) -> None:
             if row.score is not None:
                 label = (row.cheap_label or label_in(row.answer.encode())) if self._recalls else ""
-                ranked.append(_Ranked(-row.score, number, sample_key(cascade.seed, row.key or number), label))
+                ranked.append(_Ranked(-row.score, task_id, sample_key(cascade.seed, row.key or task_id), label))
                 if row.place == Place.EXPENSIVE:
-                    known[number] = row
+                    known[task_id] = row
 
         yield from self._read(self._all(), note)
         ranked.sort()
@@ -405,12 +405,12 @@ class Procedure:
         """Call `take` for each of these rows that belongs to the cascade, finished or not."""
         for query in _queries(ids):
             answer = yield query
-            for number, body in (
+            for task_id, body in (
                 *((task.id, task.body) for task in answer.tasks),
                 *((task.id, task.body) for task in answer.outcomes),
             ):
                 if body.cascade is not None:
-                    take(number, body.cascade)
+                    take(task_id, body.cascade)
 
     def _change(self, ids: Iterable[int], change: Callable[[Task, CascadeRow], None]) -> Steps:
         """Call `change` for each of these rows that is held."""
@@ -434,5 +434,5 @@ class Procedure:
 
 
 def _queries(ids: Iterable[int]) -> Iterable[ById]:
-    numbers = iter(ids)
-    return map(ById, iter(lambda: tuple(islice(numbers, _CHUNK_ROWS)), ()))
+    task_ids = iter(ids)
+    return map(ById, iter(lambda: tuple(islice(task_ids, _CHUNK_ROWS)), ()))

@@ -26,16 +26,16 @@ _KEPT: Final = 64
 class PausableRuns(Protocol):
     """What the accounts need of the workflow runs."""
 
-    def can_continue(self, number: int) -> bool:
+    def can_continue(self, run_id: int) -> bool:
         """Return whether a run is neither finished, nor failing or being cancelled."""
 
-    def stop_at_cap(self, number: int, account: str, reason: str) -> None:
+    def stop_at_cap(self, run_id: int, account: str, reason: str) -> None:
         """Pause a run at the cap of this account, unless it is paused or cannot continue."""
 
     def stopped(self) -> list[tuple[int, str]]:
         """Return each run that has paused at a cap, with the account."""
 
-    def end_stop(self, number: int) -> None:
+    def end_stop(self, run_id: int) -> None:
         """Resume a run that has paused at a cap."""
 
 
@@ -118,10 +118,10 @@ class Chain:
         Call this before the runs and goals advance, so that they see those failures.
         """
         table = self._table
-        numbers = self.waiting | table.lineages.admitted
+        shard_ids = self.waiting | table.lineages.admitted
         self.waiting = set()
         table.lineages.admitted = set()
-        for window in map(table.executor.windows.get, sorted(numbers)):
+        for window in map(table.executor.windows.get, sorted(shard_ids)):
             if window is None:
                 continue
             capped = self._look_up(table.lineages.accounts_of(window.shard))
@@ -132,10 +132,10 @@ class Chain:
                 self._fail(window, stop)
             if window.parked == RESERVED:
                 table.executor.unpark(window)
-        for number, name in self._runs.stopped():
+        for run_id, name in self._runs.stopped():
             capped = self._look_up((name,))
             if capped is not None and ((stop := self._reached(None, capped)) is None or stop.final):
-                self._runs.end_stop(number)
+                self._runs.end_stop(run_id)
         if len(self.book.loaded) > self._most_loaded:
             self._evict()
 

@@ -331,7 +331,7 @@ class Breakers:
     def _blame(self, breaker: _Breaker) -> None:
         self._blamed = {batch: rows for batch, rows in self._blamed.items() if batch in self._table.batches}
         blamed = self._blamed.setdefault(breaker.shard.batch, {})
-        blamed |= {(breaker.shard.id, number): row.failures for number, row in breaker.rows.items()}
+        blamed |= {(breaker.shard.id, task_id): row.failures for task_id, row in breaker.rows.items()}
         breaker.rows.clear()
         breaker.close()
 
@@ -342,7 +342,7 @@ class Breakers:
         return at_us <= self._table.now_us
 
     def _running(self, shard: int) -> list[Task]:
-        tasks = (self._table.tasks.get(number) for number, _ in self._table.executor.slots)
+        tasks = (self._table.tasks.get(task_id) for task_id, _ in self._table.executor.slots)
         return [task for task in tasks if task is not None and task.shard == shard and task.state == State.RUNNING]
 
 

@@ -157,9 +157,10 @@ class Caps:
         if not spend.calls:
             return
         self.above.record(names, handler, spend, whole=whole)
-        for name in names if self.accounts else ():
-            if kind_of(name) == "batch" and (account := self.accounts.get(decode(name, "batch"))) is not None:
-                account.add(handler, spend, whole=whole)
+        if self.accounts:
+            for name in names:
+                if kind_of(name) == "batch" and (account := self.accounts.get(decode(name, "batch"))) is not None:
+                    account.add(handler, spend, whole=whole)
 
     def record_success(self, report: Ended) -> None:
         """Record that a row has succeeded.
@@ -289,11 +290,11 @@ class Caps:
         shard = window.shard
         reserved = self._in_flight(shard.tenant)
         most = self._table.executor.handlers[shard.handler].batch_size
-        for count, (_, number) in enumerate(islice(window, most)):
+        for count, (_, task_id) in enumerate(islice(window, most)):
             if left.reached(reserved):
                 return count
             reserved += account.reserved_by({shard.handler: 1})
-            reserved += self._online.beyond_average(shard.tenant, account, number)
+            reserved += self._online.beyond_average(shard.tenant, account, task_id)
         return most
 
     def _refuse(self, window: ShardWindow) -> None:
@@ -322,18 +323,18 @@ class Caps:
         """Count the running calls of a batch and of the work below it, except those that wait for such work."""
         return self.above.running(encode(batch, "batch")) if self._has_children(batch) else self._running(batch)
 
-    def _check_batch(self, number: int, account: CapAccount) -> None:
+    def _check_batch(self, batch_id: int, account: CapAccount) -> None:
         """Stop a batch that has reached its cap. Its running calls finish first, since they are paid for anyway."""
-        batch = self._table.batches.get(number)
-        cap = self._cap(number)
+        batch = self._table.batches.get(batch_id)
+        cap = self._cap(batch_id)
         spent = account.spent
         if batch is None or cap is None:
-            del self.accounts[number]
-        elif self._provider_rows.reserved(number) is not None:
+            del self.accounts[batch_id]
+        elif self._provider_rows.reserved(batch_id) is not None:
             return
-        elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._spending(number):
+        elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._spending(batch_id):
             self._stops.stop(batch, account.uncounted or Stop("cap", reached("the batch", cap, spent)))
-            del self.accounts[number]
+            del self.accounts[batch_id]
 
     def _forget_tenants(self) -> None:
         self.accounts = {owner: account for owner, account in self.accounts.items() if isinstance(owner, int)}

@@ -59,13 +59,13 @@ class OnlineSizes:
         written = min(max(limit * (limits.n or 1), 0), _MAX_OUTPUT_TOKENS)
         self._sizes.setdefault(new.tenant, {})[new.id] = Charge(new.handler, read, written)
 
-    def forget(self, tenant: str, number: int) -> None:
+    def forget(self, tenant: str, task_id: int) -> None:
         """Forget a call that has been refused."""
-        self._sizes.get(tenant, {}).pop(number, None)
+        self._sizes.get(tenant, {}).pop(task_id, None)
 
-    def beyond_average(self, tenant: str, account: CapAccount, number: int) -> Spend:
+    def beyond_average(self, tenant: str, account: CapAccount, task_id: int) -> Spend:
         """Return what a call reserves in addition to the average of its model, which every running row reserves."""
-        size = self._sizes.get(tenant, {}).get(number)
+        size = self._sizes.get(tenant, {}).get(task_id)
         if size is None:
             return NOTHING
         if not size.output_tokens and not account.has_average(size.handler):
@@ -80,9 +80,9 @@ class OnlineSizes:
         """Return the sum of `beyond_average` for a tenant's running calls, and forget the calls that have finished."""
         sizes = self._sizes.get(tenant, {})
         total = NOTHING
-        for number in list(sizes):
-            if (task := self._table.tasks.get(number)) is None:
-                del sizes[number]
+        for task_id in list(sizes):
+            if (task := self._table.tasks.get(task_id)) is None:
+                del sizes[task_id]
             elif task.state == State.RUNNING:
-                total += self.beyond_average(tenant, account, number)
+                total += self.beyond_average(tenant, account, task_id)
         return total

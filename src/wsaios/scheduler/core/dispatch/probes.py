@@ -177,15 +177,15 @@ class Probes:
         key = (shard.batch, shard.handler)
         series = self.series[key]
         series.phase = _Phase.SENT
-        number, later_stages = series.request
+        task_id, later_stages = series.request
         self._count += 1
         fence = _FIRST_FENCE + (table.epoch * _FENCES_PER_EPOCH + self._count) % _FIRST_FENCE
-        self.sent[number, fence] = key
-        table.lineages.outliving[number, fence] = table.lineages.of(head)
-        table.commit.fetch.append(number)
+        self.sent[task_id, fence] = key
+        table.lineages.outliving[task_id, fence] = table.lineages.of(head)
+        table.commit.fetch.append(task_id)
         if (definition := definition_of(table.batches[shard.batch].meta)).renders:
             table.effects.definitions[shard.batch] = definition
-        return Attempt(number, fence, 1, -1, b"", shard.tenant, shard.batch, fresh=True, later_stages=later_stages)
+        return Attempt(task_id, fence, 1, -1, b"", shard.tenant, shard.batch, fresh=True, later_stages=later_stages)
 
     def ended(self, report: Ended) -> None:
         """Judge a probe that is in `sent`. Its answer is dropped, because its row already has one."""
@@ -309,9 +309,10 @@ class Probes:
         stop = Stop(FAILING, str(series.held[0].failure))
         self._stops.stop(batch, stop)
         # A stop that does not pause the batch fails all its rows, and replaying the batch runs them again.
-        for outcome in answer.outcomes if pauses(definition_of(batch.meta), stop) else ():
-            if outcome.state == State.FAILED:
-                self._replay(outcome)
+        if pauses(definition_of(batch.meta), stop):
+            for outcome in answer.outcomes:
+                if outcome.state == State.FAILED:
+                    self._replay(outcome)
 
     def _blame_rows(self, key: _Key, series: _Series) -> None:
         needed = 2 * self._rows_needed(key)

@@ -99,14 +99,14 @@ class ProviderRows:
         task = self._table.tasks.get(ref[0])
         return task is not None and task.fence == ref[1] and at_provider(task)
 
-    def is_late(self, number: int) -> bool:
+    def is_late(self, batch_id: int) -> bool:
         """Return whether a batch's jobs have to be cancelled, so that it finishes in time."""
-        batch = self._table.batches.get(number)
+        batch = self._table.batches.get(batch_id)
         return batch is not None and _is_late(batch, definition_of(batch.meta))
 
-    def sends(self, number: int, handler: str) -> bool:
+    def sends(self, batch_id: int, handler: str) -> bool:
         """Return whether the next rows of a batch's handler go to the batch API."""
-        batch = self._table.batches.get(number)
+        batch = self._table.batches.get(batch_id)
         if batch is None or not batch.meta.get(DEFINITION, {}).get("provider_batch"):
             return False
         if _is_late(batch, definition_of(batch.meta)) or handler in pace_of(batch).no_api:
@@ -117,9 +117,9 @@ class ProviderRows:
             return False
         return handler == batch.handler or not why_no_batch_api(handler, self._table.executor.handlers.get(handler))
 
-    def is_untried(self, number: int, handler: str) -> bool:
+    def is_untried(self, batch_id: int, handler: str) -> bool:
         """Return whether a large batch has yet to show that its handler's rows can succeed. A cascade's sample does."""
-        batch = self._table.batches.get(number)
+        batch = self._table.batches.get(batch_id)
         if batch is None or batch.rows < _ROWS_WORTH_A_TRIAL or cascade_of(batch.meta) is not None:
             return False
         return self._first_rows.is_judging(batch, handler)
@@ -165,10 +165,12 @@ class ProviderRows:
         self._wanted[wanted.batch, wanted.handler] = wanted.rows
         return self.has_ready(wanted.batch, wanted.handler)
 
-    def has_ready(self, number: int, handler: str | None = None) -> bool:
+    def has_ready(self, batch_id: int, handler: str | None = None) -> bool:
         """Return whether rows of a batch wait for the lane to take them."""
         windows = filter(None, map(self._table.executor.windows.get, self._parked - self._awaits_job))
-        own = (window for window in windows if window.shard.batch == number and handler in {None, window.shard.handler})
+        own = (
+            window for window in windows if window.shard.batch == batch_id and handler in {None, window.shard.handler}
+        )
         return any(window.place() is not None for window in own)
 
     def run(self, is_excluded: Callable[[int], bool]) -> None:
@@ -181,9 +183,9 @@ class ProviderRows:
         self.again_us = None
         self._watched &= table.batches.keys()
         self.on_trial = {trial for trial in self.on_trial if self.is_untried(*trial)}
-        for number in sorted(self._watched):
-            if not is_excluded(number) and not {"all:*", f"batch:{number}"} & table.paused:
-                self._check_time(table.batches[number])
+        for batch_id in sorted(self._watched):
+            if not is_excluded(batch_id) and not {"all:*", f"batch:{batch_id}"} & table.paused:
+                self._check_time(table.batches[batch_id])
         for window in map(table.executor.windows.get, sorted(self._parked)):
             if window is not None and window.parked == SENDING:
                 table.executor.unpark(window)
@@ -205,7 +207,7 @@ class ProviderRows:
         """
         shard = window.shard
         tasks = self._table.tasks
-        first = filter(None, (tasks.get(number) for _, number in islice(window, _CHECKED_ROWS)))
+        first = filter(None, (tasks.get(task_id) for _, task_id in islice(window, _CHECKED_ROWS)))
         left = [task.id for task in first if task.body.flags & Flag.LEFT_AT_PROVIDER]
         if not left:
             return False

@@ -72,12 +72,12 @@ class Stops:
             # A window without its handler or lane has to stay parked until that is registered.
             if self._fails(window.shard.batch) and window.parked not in {"handler", "lane"}:
                 self._fail_rows(window, self.failing[window.shard.batch])
-        for number in [number for number in self.failing if not self._fails(number)]:
-            del self.failing[number]
-            self._unpark(number)
+        for batch_id in [batch_id for batch_id in self.failing if not self._fails(batch_id)]:
+            del self.failing[batch_id]
+            self._unpark(batch_id)
 
-    def _fails(self, number: int) -> bool:
-        batch = self._table.batches.get(number) if number in self.failing else None
+    def _fails(self, batch_id: int) -> bool:
+        batch = self._table.batches.get(batch_id) if batch_id in self.failing else None
         return batch is not None and STOP in batch.meta and not over(batch)
 
     def _fail_rows(self, window: ShardWindow, failure: Failure) -> None:

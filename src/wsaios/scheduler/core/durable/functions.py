@@ -130,26 +130,26 @@ class Functions:
 
     def replay_from(self, event: Act) -> None:
         """Replay a task after deleting the step `event.scope.name` and those that started after it."""
-        number = event.scope.number
-        queries = self._store.tasks([number]), self._store.under(STEPS, prefix_of(number))
+        task_id = event.scope.number
+        queries = self._store.tasks([task_id]), self._store.under(STEPS, prefix_of(task_id))
         self._store.ask(queries, partial(self._replay_from, event))
 
     def _replay_from(self, event: Act, loaded: Answer, answer: Answer) -> None:
         store = self._store
-        number = event.scope.number
+        task_id = event.scope.number
         name = event.scope.name
-        if loaded.outcomes and may_replay(loaded.outcomes[0]) and number not in self._table.tasks:
-            prefix = step_key(number, len(loaded.outcomes[0].body.then))
-            steps = {key: decode_step(value) for key, value in store.records_in(answer, STEPS, number, prefix)}
+        if loaded.outcomes and may_replay(loaded.outcomes[0]) and task_id not in self._table.tasks:
+            prefix = step_key(task_id, len(loaded.outcomes[0].body.then))
+            steps = {key: decode_step(value) for key, value in store.records_in(answer, STEPS, task_id, prefix)}
             first = steps.get(prefix + name)
             if first is None:
                 known = ", ".join(step.name for key, step in steps.items() if key.startswith(prefix)) or "none"
-                reason = f"{encode(number)} has no step {name!r}; its steps: {known:.1000}"
+                reason = f"{encode(task_id)} has no step {name!r}; its steps: {known:.1000}"
                 self._table.reply(event.token, error=InvalidInput("from_step", reason))
                 return
             for key, step in steps.items():
                 if step.started_us >= first.started_us:
-                    store.put(STEPS, number, key, None)
+                    store.put(STEPS, task_id, key, None)
         self._control.found(event, loaded)
 
     def _watch(self, request: ev.WatchStep) -> None:
@@ -250,10 +250,10 @@ class Functions:
     def _store_step(self, event: ev.WriteStep, task: Task | Outcome) -> None:
         step = event.step
         now_us = self._table.now_us
-        (number, stages_left) = steps_of(task)
+        (task_id, stages_left) = steps_of(task)
         step.started_us = now_us - event.ran_us
         step.ended_us = now_us
-        self._store.put_step(number, step_key(number, stages_left, step.name), step)
+        self._store.put_step(task_id, step_key(task_id, stages_left, step.name), step)
         self._table.reply(event.token, value=True)
 
     def _clean_up_later(self, event: ev.Suspend, outcome: Outcome) -> None:

@@ -84,12 +84,12 @@ class Notices:
 
     def task_ended(self, closed: Closed) -> None:
         """Handle the end of a durable function or of a child."""
-        number = closed.outcome.id
+        task_id = closed.outcome.id
         durable = closed.outcome.body.durable
         assert durable is not None
-        self._watchers.dismiss(number)
+        self._watchers.dismiss(task_id)
         if durable.has_waited:
-            self._keep(Notice("ended", number))
+            self._keep(Notice("ended", task_id))
         if durable.parent:
             self._child_ended(closed, durable)
 
@@ -159,14 +159,14 @@ class Notices:
 
     def _load(self, key: str, notice: Notice) -> None:
         store = self._store
-        number = notice.number
+        work_id = notice.number
         if notice.kind == "batch":
-            store.ask([BatchById(number)], partial(self._batch_loaded, key, notice))
+            store.ask([BatchById(work_id)], partial(self._batch_loaded, key, notice))
         elif notice.kind == "ended":
-            queries = store.tasks([number]), store.under(STEPS, prefix_of(number))
-            store.ask(queries, partial(self._cancel_steps, key, number))
+            queries = store.tasks([work_id]), store.under(STEPS, prefix_of(work_id))
+            store.ask(queries, partial(self._cancel_steps, key, work_id))
         else:
-            store.ask([store.tasks([number])], partial(self._task_loaded, key, notice))
+            store.ask([store.tasks([work_id])], partial(self._task_loaded, key, notice))
 
     def _task_loaded(self, key: str, notice: Notice, answer: Answer) -> None:
         self._done(key)
@@ -213,18 +213,18 @@ class Notices:
             step.error = StepError(kind, f"{failed} of {batch.rows} rows did not succeed")
         self._end_step(parent.task, parent.step, step)
 
-    def _cancel_steps(self, key: str, number: int, loaded: Answer, steps: Answer) -> None:
+    def _cancel_steps(self, key: str, task_id: int, loaded: Answer, steps: Answer) -> None:
         """Cancel the steps that a finished task was waiting for, unless it has been replayed since."""
         store = self._store
         children = []
-        if store.live(loaded, number) is not None or not loaded.outcomes:
+        if store.live(loaded, task_id) is not None or not loaded.outcomes:
             self._done(key)
             return
         outcome = loaded.outcomes[0]
-        reason = f"its parent {encode(number)} is {State(outcome.state).word}"
+        reason = f"its parent {encode(task_id)} is {State(outcome.state).word}"
         waited = False
-        stage = step_key(number, len(outcome.body.then))
-        for record_key, value in store.records_in(steps, STEPS, number, prefix_of(number)):
+        stage = step_key(task_id, len(outcome.body.then))
+        for record_key, value in store.records_in(steps, STEPS, task_id, prefix_of(task_id)):
             step = decode_step(value)
             if step.state != "waiting":
                 continue
@@ -232,10 +232,10 @@ class Notices:
             if step.kind == "call":
                 children.append(step.child)
             elif step.kind == "wait_for":
-                store.put(APPROVALS, number, approval_key(self._table.shards[outcome.shard].tenant, record_key), None)
+                store.put(APPROVALS, task_id, approval_key(self._table.shards[outcome.shard].tenant, record_key), None)
             elif step.kind == "call_many":
                 step.state = "cancelled"
-                store.put_step(number, record_key, step)
+                store.put_step(task_id, record_key, step)
                 self._control.act(Act(None, "cancel", Scope("batch", step.child), reason))
         cleans = outcome if needs_clean_up(outcome, has_open_wait=waited) else None
         queries = store.tasks(children), BatchById(self._table.shards[outcome.shard].batch)

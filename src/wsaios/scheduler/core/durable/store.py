@@ -28,9 +28,9 @@ class Store:
         """Forget the uncommitted writes. The commit is complete, so the answers to later queries include them."""
         self._written.clear()
 
-    def running(self, number: int, fence: int) -> Task | None:
+    def running(self, task_id: int, fence: int) -> Task | None:
         """Return the task if it is running and `fence` is that of its current attempt. Otherwise return None."""
-        task = self._table.tasks.get(number)
+        task = self._table.tasks.get(task_id)
         return task if task is not None and task.state == State.RUNNING and task.fence == fence else None
 
     def enrol(self, task: Task) -> Durable:
@@ -66,14 +66,14 @@ class Store:
             self._table.ask(query, answers.append)
         self._table.ask(queries[-1], last)
 
-    def tasks(self, numbers: Iterable[int]) -> ById:
+    def tasks(self, task_ids: Iterable[int]) -> ById:
         """Return the query for these tasks, ignoring 0."""
-        return ById(tuple(sorted(set(numbers) - {0})))
+        return ById(tuple(sorted(set(task_ids) - {0})))
 
-    def live(self, answer: Answer, number: int) -> Task | None:
+    def live(self, answer: Answer, task_id: int) -> Task | None:
         """Return the unfinished task with this id, from memory or else from the answer, or None."""
-        self._table.adopt(task for task in answer.tasks if task.id == number)
-        return self._table.tasks.get(number)
+        self._table.adopt(task for task in answer.tasks if task.id == task_id)
+        return self._table.tasks.get(task_id)
 
     def one(self, key: str) -> RecordsByKey:
         """Return the query for one step."""

@@ -128,6 +128,7 @@ class Decisions:
         now_us = self._table.now_us
         metric = tracked.metric
         tracked.measure()
+        estimates = tracked.estimates[:_EVIDENCE] if self.searches(tracked) else []
         cycle = Cycle(
             number=tracked.progress.cycles + 1,
             begun_us=now_us,
@@ -137,7 +138,7 @@ class Decisions:
             why=why,
             evidence=[
                 Evidence(estimate.strategy, estimate.params, estimate.reward, estimate.trials[-_EVIDENCE_CYCLES:])
-                for estimate in (tracked.estimates[:_EVIDENCE] if self.searches(tracked) else ())
+                for estimate in estimates
             ],
             strategy=strategy.key,
             actions=strategy.actions,

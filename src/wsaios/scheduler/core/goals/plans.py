@@ -204,9 +204,9 @@ class Plans:
                 self._listener.charge(account, body.spend)
 
     def _tasks_found(self, tasks: Sequence[int], answer: Answer) -> None:
-        for number in sorted(set(tasks) - {task.id for task in answer.tasks}):
-            if number in self._by_work:
-                self._end(self._by_work[number], _UNSEEN)
+        for task_id in sorted(set(tasks) - {task.id for task in answer.tasks}):
+            if task_id in self._by_work:
+                self._end(self._by_work[task_id], _UNSEEN)
 
     def _start_run(self, plan: GoalPlan) -> None:
         try:

@@ -96,9 +96,10 @@ class TrackedGoal:
             return ("paused", "") if goal.state == "paused" else ("reached", "")
         if self.deadline_us is not None and now_us >= self.deadline_us:
             return "expired", "its deadline has passed"
-        for unit, most in msgspec.structs.asdict(options.budget).items() if options.budget and not in_cycle else ():
-            if most is not None and getattr(self.progress, unit) >= most:
-                return "expired", f"its budget is used up: {unit} {getattr(self.progress, unit):g} of {most:g}"
+        if options.budget and not in_cycle:
+            for unit, most in msgspec.structs.asdict(options.budget).items():
+                if most is not None and getattr(self.progress, unit) >= most:
+                    return "expired", f"its budget is used up: {unit} {getattr(self.progress, unit):g} of {most:g}"
         return ("paused", "") if goal.state == "paused" else ("active", goal.reason if goal.state == "active" else "")
 
     def record(self, cycle: Cycle, optimizer: Optimizer, commit: Commit) -> None:

@@ -54,8 +54,8 @@ class Commands:
     def restrict(self, event: RestrictToWork) -> None:
         """Apply a restriction, and record this scheduler's models for the work that is followed."""
         self.restriction = None if event.batches is None else event
-        self._followed_runs = frozenset(encode(number, "run") for number in event.runs)
-        self._followed = self._followed_runs | {encode(number, "batch") for number in event.batches or ()}
+        self._followed_runs = frozenset(encode(run_id, "run") for run_id in event.runs)
+        self._followed = self._followed_runs | {encode(batch_id, "batch") for batch_id in event.batches or ()}
         self.prune()
         self._record_followed()
 

@@ -67,8 +67,8 @@ class Lineages:
 
     def of(self, task: Task) -> Lineage:
         """Return the lineage of a task."""
-        number = self._table.shards[task.shard].batch
-        return lineage_of(task.body, number, self._table.batches[number].meta if number else {})
+        batch_id = self._table.shards[task.shard].batch
+        return lineage_of(task.body, batch_id, self._table.batches[batch_id].meta if batch_id else {})
 
     def below(self, task: Task) -> Lineage:
         """Return the lineage of what a task starts."""
@@ -152,13 +152,13 @@ class Lineages:
             elif kind == "run":
                 self._listener.run_started_work(decode(name, "run"))
 
-    def note_key(self, submitter: int, kind: Subtask, number: int) -> None:
+    def note_key(self, submitter: int, kind: Subtask, work_id: int) -> None:
         """Note that a task has submitted the idempotency key of this task, batch or run."""
         tasks = self._table.tasks
-        name = encode(number, kind)
+        name = encode(work_id, kind)
         if submitter not in tasks or name in (below := self.below(tasks[submitter])).above:
             return
-        subtask = tasks.get(number) if kind == "task" else None
+        subtask = tasks.get(work_id) if kind == "task" else None
         if subtask is None or self.of(subtask).parent != encode(submitter):
             self.joins.add(submitter, name)
             if not below.spared_from and (subtask is None or self.of(subtask).spared_from):
@@ -176,9 +176,9 @@ class Lineages:
 
     def _keep_as_follow_ups(self, joiner: Lineage, joined: list[str]) -> None:
         table = self._table
-        numbers = {decode(work) for work in joined if kind_of(work) == "task"}
-        self._flag_follow_ups(joiner, [table.tasks[number] for number in sorted(numbers) if number in table.tasks])
-        if stored := sorted(number for number in numbers if number not in table.tasks):
+        task_ids = {decode(work) for work in joined if kind_of(work) == "task"}
+        self._flag_follow_ups(joiner, [table.tasks[task_id] for task_id in sorted(task_ids) if task_id in table.tasks])
+        if stored := sorted(task_id for task_id in task_ids if task_id not in table.tasks):
             table.ask(ById(tuple(stored)), lambda answer: self._flag_follow_ups(joiner, table.adopt(answer.tasks)))
 
     def _flag_follow_ups(self, joiner: Lineage, tasks: Iterable[Task]) -> None:

@@ -113,7 +113,7 @@ class TaskTable(WorkingSet):
         if len(body.history) > HISTORY_KEPT:
             self._spill(task)
 
-    def start(self, tasks: list[Task], shard: Shard) -> list[Attempt]:
+    def start(self, tasks: list[Task], shard: Shard) -> list[Attempt]:  # noqa: C901  # every task starts here
         """Mark ready tasks of one shard as running, each under a new fence, and return their attempts.
 
         An attempt has codec -1 if its payload must be fetched from the ledger.
@@ -127,7 +127,7 @@ class TaskTable(WorkingSet):
         attempts = []
         for task in tasks:
             body = task.body
-            number = task.id
+            task_id = task.id
             task.fence = fence = task.fence + 1
             task.state = _RUNNING
             body.attempts += 1
@@ -136,25 +136,26 @@ class TaskTable(WorkingSet):
             body.history.append((_RUNNING, now, fence, None))
             if len(body.history) > HISTORY_KEPT:
                 self._spill(task)
-            dirty[number] = task
+            dirty[task_id] = task
             if task.expires_us is not None:
                 self.executor.expiring.leave(task)
             if body.durable is not None and body.durable.cleans is not None:
                 attempts.append(self._clean_up_attempt(task, body.durable.cleans, tenant))
                 continue
-            payload = new_payloads.get(number)
+            payload = new_payloads.get(task_id)
             if payload is None:
-                fetch.append(number)
+                fetch.append(task_id)
                 codec = -1
                 data = b""
             else:
                 codec = payload.codec
                 data = payload.data
-            attempts.append(Attempt(number, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
+            attempts.append(Attempt(task_id, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
         if batch:
             self.stage_counts.add_incoming(shard, len(tasks))
-            for attempt in attempts if FRESH in self.batches[batch].meta else ():
-                attempt.fresh = True
+            if FRESH in self.batches[batch].meta:
+                for attempt in attempts:
+                    attempt.fresh = True
             if (
                 batch not in self.effects.definitions
                 and (definition := definition_of(self.batches[batch].meta)).renders
@@ -358,8 +359,9 @@ class TaskTable(WorkingSet):
         """
         reservation = self.executor.slots.reservation(ref)
         tasks = []
-        for number, fence in (ref,) if reservation is None else reservation.refs:
-            task = self.tasks.get(number)
+        refs = (ref,) if reservation is None else reservation.refs
+        for task_id, fence in refs:
+            task = self.tasks.get(task_id)
             if task is not None and task.state == _RUNNING and task.fence == fence:
                 tasks.append(task)
         return tasks
@@ -477,8 +479,8 @@ class TaskTable(WorkingSet):
         batch = self.batches[shard.batch]
         if self._touched_batches.get(batch.id) is not batch:
             self.touch_batch(batch)
-        number = int(state)
-        batch.ended[number] = batch.ended.get(number, 0) + by
+        state_code = int(state)
+        batch.ended[state_code] = batch.ended.get(state_code, 0) + by
         if THEN in batch.meta:
             self.stage_counts.add_rows(shard, -by)
             if ran:

@@ -117,9 +117,9 @@ class WorkingSet:
         """Return the shard that a new task belongs to, creating it if necessary."""
         accounts = "" if new.lineage is None or batch else " ".join(new.lineage.accounts)
         key = (new.lane, new.tenant, new.handler, batch, new.concurrency_key, priority_class_of(new.priority), accounts)
-        number = self.shard_ids.get(key)
-        if number is not None:
-            return self.shards[number]
+        shard_id = self.shard_ids.get(key)
+        if shard_id is not None:
+            return self.shards[shard_id]
         shard = Shard(self._next_shard, *key)
         self._next_shard += 1
         self.shard_ids[key] = shard.id
@@ -244,9 +244,9 @@ class WorkingSet:
                     self.commit.facts.append((CALLED_OFF, str(batch.id), None))
                 if f"batch:{batch.id}" in self.paused:
                     self._clear_pause(batch)
-        for number in self.visited:
-            if number not in self._touched_batches and number in self.batches and over(self.batches[number]):
-                del self.batches[number]
+        for batch_id in self.visited:
+            if batch_id not in self._touched_batches and batch_id in self.batches and over(self.batches[batch_id]):
+                del self.batches[batch_id]
 
     def _clear_pause(self, batch: Batch) -> None:
         """Clear the pause and the parked windows of a finished batch, so that they do not block a replayed row."""
@@ -266,9 +266,9 @@ class WorkingSet:
         Sealing writes only the batch's record, so the stored row does not have that entry.
         """
         history = task.body.history
-        number = self.shards[task.shard].batch
-        if number and task.state == _READY and history[-1][0] == _PENDING:
-            batch = self.batches.get(number)
+        batch_id = self.shards[task.shard].batch
+        if batch_id and task.state == _READY and history[-1][0] == _PENDING:
+            batch = self.batches.get(batch_id)
             if batch is not None and batch.sealed_us:
                 task.body.reason = None
                 history.append((_READY, batch.sealed_us, task.fence, SEALED))

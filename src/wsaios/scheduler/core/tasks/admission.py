@@ -62,12 +62,12 @@ class Admission:
     def accept(self, new: NewTask, depth: int, step: tuple[int, int, int]) -> int:
         """Accept the task of a workflow step, whose dependency depth is already known, and return its id."""
         table = self._table
-        number = new.id = table.ids.one(table.now_us)
+        task_id = new.id = table.ids.one(table.now_us)
         task = make(table, new, depth=depth)
         task.body.step = step
         start(task, table.now_us)
         self._add(task, new)
-        return number
+        return task_id
 
     def admit_batch(self, event: AdmitBatch) -> None:
         """Accept a batch record from the intake. Its rows arrive in later events."""

@@ -76,14 +76,14 @@ class AwaitedJobs:
 
     def run(self) -> None:
         """Wake the rows of each batch that no longer waits for one of its jobs."""
-        for number in sorted(self.batches - self._waking):
-            batch = self._table.batches.get(number)
+        for batch_id in sorted(self.batches - self._waking):
+            batch = self._table.batches.get(batch_id)
             if batch is None or not batch.meta.get(AWAITED_JOBS):
-                self.batches.discard(number)
+                self.batches.discard(batch_id)
                 continue
-            gives_up = self._rows.is_late(number) or number in self._stops.failing
+            gives_up = self._rows.is_late(batch_id) or batch_id in self._stops.failing
             if ended := set(batch.meta[AWAITED_JOBS]) - (frozenset() if gives_up else self.open_jobs(batch)):
-                self._waking.add(number)
+                self._waking.add(batch_id)
                 self._wake(batch, ended, iter(walk([IdRange(*part) for part in batch.ranges])), Answer())
 
     def _watch(self, batch: Batch) -> None:

@@ -94,8 +94,8 @@ class Batches:
             body.cap = 1
         body.reason = STAGED if model.due_us is None else body.reason
         body.history = [(State.PENDING, table.now_us, 1, body.reason)]
-        rows = [msgspec.structs.replace(model, id=number) for number in ids]
-        table.stage(rows, [Payload(number, new.codec, data) for number, data in zip(ids, payloads, strict=True)])
+        rows = [msgspec.structs.replace(model, id=task_id) for task_id in ids]
+        table.stage(rows, [Payload(task_id, new.codec, data) for task_id, data in zip(ids, payloads, strict=True)])
         if model.due_us is not None or model.expires_us is not None:
             self._timed.add(batch.id)
         batch.rows += len(ids)
@@ -152,11 +152,12 @@ class Batches:
                 raise NotPossible("run", encode(batch.id, "batch"), "paused", "ask an operator to resume it")
             before = definition_of(meta)
             kept = operator_caps(meta) if event.restricted else {}
-            for name, value in kept.items() if STOP in meta else ():
-                # The submitter is about to resume the batch, which would then spend more than the submitter allows.
-                if (own := event.options.get(name)) is not None and value is not None and own < value:
-                    state = "capped by an operator at " + option(name, value)
-                    raise NotPossible("resume", encode(batch.id, "batch"), state, "give that value, or none")
+            if STOP in meta:
+                for name, value in kept.items():
+                    # The submitter is about to resume the batch, which would then spend more than the submitter allows.
+                    if (own := event.options.get(name)) is not None and value is not None and own < value:
+                        state = "capped by an operator at " + option(name, value)
+                        raise NotPossible("resume", encode(batch.id, "batch"), state, "give that value, or none")
             before = replace(fixed_part(before), **kept) if event.anew else before
             put_definition(meta, changed(before, event.options | kept, handlers_of(batch), table.executor.handlers.get))
             table.lineages.copy_caps(batch)
@@ -178,15 +179,17 @@ class Batches:
 
         self._change(event.token, event.batch, change)
 
-    def _change(self, token: Token, number: int, change: Callable[[Batch], None], loaded: Answer | None = None) -> None:
+    def _change(
+        self, token: Token, batch_id: int, change: Callable[[Batch], None], loaded: Answer | None = None
+    ) -> None:
         """Change the record of a sealed batch. A finished one is not in memory, so it is loaded first."""
         table = self._table
-        if number not in table.batches and loaded is None:
-            table.ask(BatchById(number), partial(self._change, token, number, change))
+        if batch_id not in table.batches and loaded is None:
+            table.ask(BatchById(batch_id), partial(self._change, token, batch_id, change))
             return
-        batch = table.batches.get(number) or (loaded.batches[0] if loaded and loaded.batches else None)
+        batch = table.batches.get(batch_id) or (loaded.batches[0] if loaded and loaded.batches else None)
         if batch is None or batch.state != BatchState.SEALED:
-            table.reply(token, error=UnknownBatch(encode(number, "batch")))
+            table.reply(token, error=UnknownBatch(encode(batch_id, "batch")))
             return
         try:
             change(batch)
@@ -210,15 +213,15 @@ class Batches:
 
     def purge(self) -> None:
         """Add the next chunk of a pending deletion to the commit, if there is one."""
-        for number, batch in list(self.purging.items()):
+        for batch_id, batch in list(self.purging.items()):
             table = self._table
             spans = [(first, IdRange(first, length).last) for first, length in batch.ranges if length]
             if not spans:
-                del self.purging[number]
-                table.batches.pop(number, None)
+                del self.purging[batch_id]
+                table.batches.pop(batch_id, None)
                 continue
             table.commit.purged.extend(spans)
-            table.ask(BatchById(number), partial(self._purged, batch))
+            table.ask(BatchById(batch_id), partial(self._purged, batch))
             break
 
     def record_purged(self, purged_rows: int) -> None:
@@ -233,14 +236,14 @@ class Batches:
             self._table.touch_batch(batch)
             self._table.batches.pop(batch.id, None)
 
-    def staging(self, token: object, operation: str, number: int) -> Batch | None:
+    def staging(self, token: object, operation: str, batch_id: int) -> Batch | None:
         """Return an open batch. If there is none with this id, reply with the error and return None."""
-        batch = self._table.batches.get(number)
+        batch = self._table.batches.get(batch_id)
         if batch is None:
-            self._table.reply(token, error=UnknownBatch(encode(number, "batch")))
+            self._table.reply(token, error=UnknownBatch(encode(batch_id, "batch")))
         elif batch.state != BatchState.STAGING:
             word = BatchState(batch.state).name.lower()
-            self._table.reply(token, error=NotPossible(operation, encode(number, "batch"), word))
+            self._table.reply(token, error=NotPossible(operation, encode(batch_id, "batch"), word))
             return None
         return batch
 

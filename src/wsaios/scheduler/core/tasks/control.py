@@ -61,9 +61,9 @@ class Sweep(msgspec.Struct):
         """Return whether the sweep was requested before `at_us`."""
         return 0 < self.asked_us < at_us
 
-    def ahead(self, number: int) -> bool:
+    def ahead(self, task_id: int) -> bool:
         """Return whether the sweep has yet to reach this task id."""
-        return any(first <= number <= last for first, last in self.spans)
+        return any(first <= task_id <= last for first, last in self.spans)
 
 
 class TaskControl:
@@ -163,20 +163,20 @@ class TaskControl:
         return True
 
     def _stalled(self) -> frozenset[str]:
-        windows = (self._table.executor.windows.get(number) for number in self._emptied)
+        windows = (self._table.executor.windows.get(shard_id) for shard_id in self._emptied)
         headless = (window for window in windows if window is not None and not window.parked and window.head() is None)
         return frozenset(Scope("lane", name=window.lane).key for window in headless)
 
-    def _ranges(self, number: int) -> list[tuple[int, int]]:
-        batch = self._table.batches.get(number)
+    def _ranges(self, batch_id: int) -> list[tuple[int, int]]:
+        batch = self._table.batches.get(batch_id)
         return [] if batch is None else batch.ranges
 
     def _unpark_skipped(self) -> None:
         """Unpark skipped windows if a sweep has ended or shrunk, or if new tasks have arrived in them."""
-        for number in list(self._emptied):
-            window = self._table.executor.windows.get(number)
+        for shard_id in list(self._emptied):
+            window = self._table.executor.windows.get(shard_id)
             if window is None or self._changed:
-                self._emptied.discard(number)
+                self._emptied.discard(shard_id)
             if window is not None and (self._changed or window.head() is not None) and window.parked in {"", "cancel"}:
                 self._table.executor.unpark(window)
         self._changed = False
@@ -190,18 +190,18 @@ class TaskControl:
                     self._by_scope.setdefault(sweep.scope.key, []).append(sweep)
         return self._by_scope
 
-    def _sweeps_covering(self, number: int) -> list[Sweep]:
+    def _sweeps_covering(self, shard_id: int) -> list[Sweep]:
         """Return the cancel sweeps in progress that cover a shard."""
-        shard = self._table.shards.get(number)
+        shard = self._table.shards.get(shard_id)
         known = self._cancels()
         if shard is None:
             return []
-        scopes = Scope("all"), Scope("lane", name=self._lane(number)), Scope("batch", shard.batch)
+        scopes = Scope("all"), Scope("lane", name=self._lane(shard_id)), Scope("batch", shard.batch)
         in_scope = [sweep for scope in scopes for sweep in known.get(scope.key, ())]
-        return [sweep for sweep in in_scope if self._covers(sweep, number)]
+        return [sweep for sweep in in_scope if self._covers(sweep, shard_id)]
 
-    def _lane(self, number: int) -> str:
-        return lane_of(self._table.shards[number], self._table.executor.handlers)
+    def _lane(self, shard_id: int) -> str:
+        return lane_of(self._table.shards[shard_id], self._table.executor.handlers)
 
     def _unknown(self, event: Act) -> bool:
         table = self._table
@@ -232,14 +232,14 @@ class TaskControl:
         """Load those batches of these outcomes that are not in memory. Return True if the caller must wait for any."""
         shards = self._table.shards
         batches = self._table.batches
-        numbers = {shards[outcome.shard].batch for outcome in outcomes if outcome.shard in shards} - {0}
-        missing = [number for number in numbers if number not in batches]
-        for number in missing:
-            self._table.ask(BatchById(number), partial(self._remember, number))
+        batch_ids = {shards[outcome.shard].batch for outcome in outcomes if outcome.shard in shards} - {0}
+        missing = [batch_id for batch_id in batch_ids if batch_id not in batches]
+        for batch_id in missing:
+            self._table.ask(BatchById(batch_id), partial(self._remember, batch_id))
         return bool(missing)
 
-    def _remember(self, number: int, answer: Answer) -> None:
-        gone = Batch(number, BatchState.ABORTED, "", "", 0)
+    def _remember(self, batch_id: int, answer: Answer) -> None:
+        gone = Batch(batch_id, BatchState.ABORTED, "", "", 0)
         self._visit(answer.batches[0] if answer.batches else gone)
 
     def _is_deleted(self, outcome: Outcome) -> bool:
@@ -497,8 +497,8 @@ class TaskControl:
     def _covers(self, sweep: Sweep, shard: int) -> bool:
         return self._in_scope(sweep.scope, shard) and not any(self._in_scope(scope, shard) for scope in sweep.but)
 
-    def _in_scope(self, scope: Scope, number: int) -> bool:
-        shard = self._table.shards.get(number)
+    def _in_scope(self, scope: Scope, shard_id: int) -> bool:
+        shard = self._table.shards.get(shard_id)
         if shard is None:
             return False
         if scope.kind == "batch":

@@ -17,7 +17,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.reports import Reports
 
 KEPT_ANSWERS: Final = "provider_batch.answers"
-"""The record collection of the answers, by task number."""
+"""The record collection of the answers, by task id."""
 _KEPT_US: Final = 30 * DAY_US
 
 
@@ -45,18 +45,18 @@ class KeptAnswers:
         expires_us = self._table.now_us + _KEPT_US
         self._table.commit.records.append(RecordChange(KEPT_ANSWERS, str(report.task), value, expires_us))
 
-    def look_up(self, numbers: Sequence[int]) -> None:
+    def look_up(self, task_ids: Sequence[int]) -> None:
         """Ask the ledger for the answers of these tasks, whose jobs must have committed all their results."""
-        if new := [number for number in numbers if number not in self._asked]:
+        if new := [task_id for task_id in task_ids if task_id not in self._asked]:
             self._asked.update(new)
             query = RecordsByKey(KEPT_ANSWERS, tuple(map(str, new)), self._table.now_us)
             self._table.ask(query, partial(self._found, new))
 
-    def _found(self, numbers: list[int], answer: Answer) -> None:
+    def _found(self, task_ids: list[int], answer: Answer) -> None:
         table = self._table
         stored = {int(record.key): record.value for record in answer.records}
-        self._asked.difference_update(numbers)
-        for task in filter(None, map(table.tasks.get, numbers)):
+        self._asked.difference_update(task_ids)
+        for task in filter(None, map(table.tasks.get, task_ids)):
             if task.state != State.READY or task.id in table.ended_now:
                 continue
             task.body.flags &= ~Flag.LEFT_AT_PROVIDER

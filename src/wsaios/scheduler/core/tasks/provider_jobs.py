@@ -206,9 +206,10 @@ class ProviderJobs:
         table = self._table
         batch = self._table.batches.get(action.batch)
         tokens = {job.token for job in self._rows.jobs.values() if job.batch == action.batch}
-        for other in list(table.batches.values()) if action.cannot_collect else ():
-            if not tokens.isdisjoint(other.meta.get(AWAITED_JOBS, ())):
-                self._cycle.stops.stop(other, action.stop)
+        if action.cannot_collect:
+            for other in list(table.batches.values()):
+                if not tokens.isdisjoint(other.meta.get(AWAITED_JOBS, ())):
+                    self._cycle.stops.stop(other, action.stop)
         if batch is None:
             return
         if not action.no_api or action.handler == batch.handler:

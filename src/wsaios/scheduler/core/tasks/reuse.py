@@ -119,10 +119,10 @@ class Reuse:
         """Let the rows go on that have waited for a job, or for room in the queue of their next stage."""
         if self.awaited.batches:
             self.awaited.run()
-        for number in sorted(self._full):
-            if number not in self._table.shards or self._has_room(self._table.shards[number]):
-                self._full.discard(number)
-                self._wake(number)
+        for shard_id in sorted(self._full):
+            if shard_id not in self._table.shards or self._has_room(self._table.shards[shard_id]):
+                self._full.discard(shard_id)
+                self._wake(shard_id)
 
     def take(self, event: LookedUp) -> None:
         """Apply a look-up. If it has failed, stop the batch, so that it does not pay for answers that may exist."""
@@ -141,8 +141,8 @@ class Reuse:
                 task = table.tasks.get(row.task)
                 if task is not None and task.state == State.READY and task.shard == shard.id:
                     self._apply(batch, look_up, task, row)
-        for number in sorted(self._waiting.pop(shard.batch, ())):
-            self._wake(number)
+        for shard_id in sorted(self._waiting.pop(shard.batch, ())):
+            self._wake(shard_id)
 
     def index_earlier(self, event: IndexEarlier) -> None:
         """Store the entries of an earlier release's rows, unless one has left its provider since it was read."""

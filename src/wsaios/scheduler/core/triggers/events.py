@@ -129,8 +129,8 @@ class Events:
             pending.tokens.append(request.token)
         else:
             table = self._table
-            number = table.ids.one(table.now_us)
-            event = EmittedEvent(number, request.name, request.data, table.now_us, tenant=request.tenant)
+            event_id = table.ids.one(table.now_us)
+            event = EmittedEvent(event_id, request.name, request.data, table.now_us, tenant=request.tenant)
             pending = PendingEvent(event, request)
             self._queue.append(pending)
             table.active.events = True

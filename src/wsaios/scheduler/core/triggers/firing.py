@@ -64,9 +64,9 @@ class Firing:
                 self._registry.touch(trigger)
             if status.live:
                 self._track(trigger)
-            for number in status.leaving:
-                self._tasks[number] = name
-                self._control.act(Act(None, "cancel", Scope("task", number), _replaced(name)))
+            for task_id in status.leaving:
+                self._tasks[task_id] = name
+                self._control.act(Act(None, "cancel", Scope("task", task_id), _replaced(name)))
             # An owner that cannot fire triggers may have recorded a completion without starting the next firing.
             self.next(trigger)
         unverified = tuple(sorted(self._tasks.keys() - self._table.tasks.keys()))
@@ -157,8 +157,8 @@ class Firing:
         name = trigger.spec.name
         self._tasks_needed.pop(name, None)
         for tracked in (self._tasks, self._batches, self._runs):
-            for number in [number for number, trigger_name in tracked.items() if trigger_name == name]:
-                del tracked[number]
+            for work_id in [work_id for work_id, trigger_name in tracked.items() if trigger_name == name]:
+                del tracked[work_id]
 
     def process_finished(self) -> bool:
         """Process the work that finished since the last call. Return whether a queued firing started as a result."""
@@ -174,11 +174,12 @@ class Firing:
             name = self._tasks.pop(end.outcome.id, None)
             if name is not None:
                 started = self._finished(name, end.outcome.id, encode(end.outcome.id)) or started
-        for number, name in list(self._batches.items()) if self._batches else ():
-            batch = self._table.batches.get(number)
-            if batch is None or finished(batch):
-                del self._batches[number]
-                started = self._finished(name, number, encode(number, _BATCH)) or started
+        if self._batches:
+            for batch_id, name in list(self._batches.items()):
+                batch = self._table.batches.get(batch_id)
+                if batch is None or finished(batch):
+                    del self._batches[batch_id]
+                    started = self._finished(name, batch_id, encode(batch_id, _BATCH)) or started
         ended = effects.runs[self._runs_seen :] if self._runs else ()
         self._runs_seen = len(effects.runs)
         for run in ended:
@@ -201,12 +202,12 @@ class Firing:
         may_overlap = not trigger.status.live or trigger.spec.overlap in {"allow", "cancel_running"}
         return may_overlap and not self._postpones(trigger)
 
-    def _finished(self, name: str, number: int, encoded_id: str) -> bool:
+    def _finished(self, name: str, work_id: int, encoded_id: str) -> bool:
         trigger = self._registry.named(name)
         status = trigger.status
         self._registry.touch(trigger)
-        if number in status.leaving:
-            status.leaving.remove(number)
+        if work_id in status.leaving:
+            status.leaving.remove(work_id)
         if status.last == encoded_id:
             status.live = False
             self._skips.finished(status)
@@ -265,21 +266,21 @@ class Firing:
 
     def _check(self, unverified: tuple[int, ...], answer: Answer) -> None:
         unfinished = {task.id for task in self._table.adopt(answer.tasks)}
-        for number in unverified:
-            if number not in unfinished and (name := self._tasks.pop(number, None)) is not None:
-                self._finished(name, number, encode(number))
+        for task_id in unverified:
+            if task_id not in unfinished and (name := self._tasks.pop(task_id, None)) is not None:
+                self._finished(name, task_id, encode(task_id))
 
     def _track(self, trigger: RegisteredTrigger) -> None:
         """Track the completion of the work that the trigger started last."""
         last = trigger.status.last
         name = trigger.spec.name
-        tracked, number = self._tracker(last)
-        tracked[number] = name
+        tracked, work_id = self._tracker(last)
+        tracked[work_id] = name
 
     def _untrack(self, last: str) -> None:
         """Stop tracking work that is no longer the trigger's latest."""
-        tracked, number = self._tracker(last)
-        tracked.pop(number, None)
+        tracked, work_id = self._tracker(last)
+        tracked.pop(work_id, None)
 
     def _tracker(self, last: str) -> tuple[dict[int, str], int]:
         """Return the tracking map (runs, batches or tasks) for an encoded id, and the numeric id."""
@@ -302,13 +303,13 @@ class Firing:
             self._untrack(status.last)
             self._control.act(Act(None, "cancel", Scope("batch", decode(status.last, _BATCH)), reason))
             return
-        number = decode(status.last)
-        self._control.act(Act(None, "cancel", Scope("task", number), reason))
-        if number in self._table.ended_now:
+        task_id = decode(status.last)
+        self._control.act(Act(None, "cancel", Scope("task", task_id), reason))
+        if task_id in self._table.ended_now:
             self._untrack(status.last)
         else:
             # The task is not in memory, so a later commit cancels it.
-            status.leaving.append(number)
+            status.leaving.append(task_id)
 
 
 def _replaced(name: str) -> str:

@@ -99,12 +99,12 @@ class Launcher:
             self._count(budget, filled.tenant, 0, len(filled.input), runs=1)
             new = filled
             new.unattended = bool(compiled.outage_steps)
-            number = self.runs.begin(check_run(new), f"trigger {moment.key}", compiled)
+            run_id = self.runs.begin(check_run(new), f"trigger {moment.key}", compiled)
             fault = ""
         except (InvalidInput, ExpressionFailed, MissingExtra, QuotaExceeded) as error:
             fault = str(error)
-            number = self.runs.refuse(new, Failure(type(error).__name__, fault))
-        return encode(number, "run"), fault
+            run_id = self.runs.refuse(new, Failure(type(error).__name__, fault))
+        return encode(run_id, "run"), fault
 
     def _count(self, budget: Budget | None, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
         if budget is not None:

@@ -42,8 +42,8 @@ class Skips:
             return
         work = status.last
         if kind_of(work) == "run":
-            number = decode(work, "run")
-            paused = self._runs.can_continue(number) and not self._runs.is_running(number)
+            run_id = decode(work, "run")
+            paused = self._runs.can_continue(run_id) and not self._runs.is_running(run_id)
             self._note(trigger, queued=queued, paused=paused)
         elif kind_of(work) == "batch":
             self._note(trigger, queued=queued, paused=f"batch:{decode(work, 'batch')}" in self._table.paused)

@@ -281,9 +281,9 @@ class TriggerManager:
             self._table.reply(event.token, error=NotPossible("fire", f"trigger {event.name!r}", state, hint))
             return
         table = self._table
-        number = table.ids.one(table.now_us)
-        table.id_high = max(table.id_high, number)
-        self._firing.fire(trigger, Occurrence(table.now_us, f"{event.name}!{number}"))
+        firing_id = table.ids.one(table.now_us)
+        table.id_high = max(table.id_high, firing_id)
+        self._firing.fire(trigger, Occurrence(table.now_us, f"{event.name}!{firing_id}"))
         table.reply(event.token, view(trigger))
 
     def _changes(self, facts: Facts) -> None:
