@@ -2,11 +2,19 @@
 
 import time
 from concurrent.futures import Future
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 
-from wsaios.engines.invoke.execution import Key
+from wsaios.engines.invoke.execution import Execution, Key
 from wsaios.engines.local.tracker import Tracker
 from wsaios.scheduler.api.requests import ParkCall, Request, ResumeCall
+
+
+class _Change(NamedTuple):
+    """The scheduler has parked a call, or has resumed it."""
+
+    key: Key
+    is_parked: bool
 
 
 class Parking:
@@ -17,14 +25,11 @@ class Parking:
 
     def __init__(self, tracker: Tracker) -> None:
         self._tracker = tracker
-        self._changes = tracker.mailbox(self._change)
+        self._changes = tracker.mailbox(self._apply)
 
     def refusal(self, request: Request[Any]) -> "Future[Any] | None":
         """Return the answer False for a call that cannot be parked, because it has its slot or the engine stops."""
-        if not isinstance(request, ParkCall):
-            return None
-        run = self._tracker.running.get((request.task, request.fence))
-        if run is None or (run.open_waits and not self._tracker.draining):
+        if not isinstance(request, ParkCall) or self._may_park((request.task, request.fence)):
             return None
         refused = Future[Any]()
         refused.set_result(False)
@@ -32,24 +37,36 @@ class Parking:
 
     def follow(self, request: Request[Any], answer: "Future[Any]") -> None:
         """Apply the answer to a request, if that is one to park or resume a call."""
-        if not isinstance(request, ParkCall | ResumeCall):
-            return
-        change = (request.task, request.fence), isinstance(request, ParkCall)
+        if isinstance(request, ParkCall | ResumeCall):
+            change = _Change((request.task, request.fence), is_parked=isinstance(request, ParkCall))
+            answer.add_done_callback(partial(self._post_if_granted, change))
 
-        def answered(_: object) -> None:
-            if not answer.cancelled() and answer.exception() is None and answer.result():
-                self._changes.post(change)
-
-        answer.add_done_callback(answered)
-
-    def _change(self, change: tuple[Key, bool]) -> None:
-        key, parked = change
+    def _may_park(self, key: Key) -> bool:
         run = self._tracker.running.get(key)
-        if run is None or run.cancelled or run.parked == parked:
+        if run is None:
+            # The engine knows nothing against it, so the scheduler decides.
+            return True
+        return bool(run.open_waits) and not self._tracker.draining
+
+    def _post_if_granted(self, change: _Change, answer: "Future[Any]") -> None:
+        if answer.cancelled() or answer.exception() is not None:
             return
-        run.parked = parked
-        if parked:
+        if answer.result():
+            # The answer may arrive on any thread, and only the engine's loop may change the deadlines.
+            self._changes.post(change)
+
+    def _apply(self, change: _Change) -> None:
+        run = self._tracker.running.get(change.key)
+        # The call may have ended, or been cancelled, while the change was on its way.
+        if run is None or run.cancelled or run.parked == change.is_parked:
+            return
+        run.parked = change.is_parked
+        if change.is_parked:
             self._tracker.deadlines.disarm(run)
-        elif run.work.timeout_s is not None:
+        else:
+            self._restart_timeout(run)
+
+    def _restart_timeout(self, run: Execution) -> None:
+        if run.work.timeout_s is not None:
             run.begun_s = time.monotonic()
             self._tracker.deadlines.arm(run, run.work.timeout_s)

@@ -4,7 +4,7 @@ The rounds always have the same rows, so a repeated comparison finds its batches
 """
 
 import hashlib
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import cached_property
 from math import inf
@@ -28,6 +28,7 @@ from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
+from wsaios.kernel.task import Batch
 from wsaios.kernel.usage import BILLION, NOTHING
 from wsaios.kernel.views import amount
 from wsaios.registry.working_dir import ledger_from
@@ -80,28 +81,42 @@ class Rounds:
         """Validate every candidate on all rows that it may be asked, before any of them is paid for."""
         notes: list[str] = []
         for candidate in self.candidates:
-            async with self._planned(candidate, self.request.sample, notes.append) as (plan, _):
-                if (trial := plan.trial) is None or not trial.rows:
-                    raise InvalidInput("data", "has no rows")
-                if plan.intake.prompts is None or plan.intake.prompts.gives_vectors:
-                    reason = f"{candidate.name} is an embedding model, and gives no answers without "
-                    raise InvalidInput(option("model"), reason + option("labels"))
-                self._keep_inputs(plan)
-                self.answers.append(Answers(trial.graders, _method_of(plan), is_free=candidate.is_built_in))
-                self.input_rows = trial.rows
-                self.expected = {row: trial.cells(row, {}) for row in sorted(trial.graded_rows)}
-                notes += candidate.call.warnings()
-        sample = len(self.inputs)
-        options = self.options
-        order = random_order(self.input_rows, len(self.expected) or sample, self.expected)
-        labels = {row: self.answers[0].expected_labels(self.expected.get(row, {})) for row in order}
-        self.schedule = Schedule(len(self.candidates), labels, sample, options.tolerance, options.confidence)
-        further = sorted(self.schedule.labels.first_rows() - self.inputs.keys())
-        for candidate in self.candidates if further else ():
-            async with self._planned(candidate, len(further), notes.append, further) as (plan, _):
-                self._keep_inputs(plan)
+            await self._check_sample(candidate, notes)
+        self.schedule = self._make_schedule()
+        await self._check_rows_beyond_sample(notes)
+        # Candidates share their input, so most notes come once for each of them.
         for note in dict.fromkeys(notes):
             warn(note)
+
+    async def _check_sample(self, candidate: Candidate, notes: list[str]) -> None:
+        """Validate a candidate on the sample, and keep the sample's inputs and right answers."""
+        async with self._planned(candidate, self.request.sample, notes.append) as (plan, _):
+            trial = plan.trial
+            if trial is None or not trial.rows:
+                raise InvalidInput("data", "has no rows")
+            if plan.intake.prompts is None or plan.intake.prompts.gives_vectors:
+                reason = f"{candidate.name} is an embedding model, and gives no answers without "
+                raise InvalidInput(option("model"), reason + option("labels"))
+            self._keep_inputs(plan)
+            self.answers.append(Answers(trial.graders, _method_of(plan), is_free=candidate.is_built_in))
+            self.input_rows = trial.rows
+            self.expected = {row: trial.cells(row, {}) for row in sorted(trial.graded_rows)}
+            notes += candidate.call.warnings()
+
+    def _make_schedule(self) -> Schedule:
+        sample_size = len(self.inputs)
+        order = random_order(self.input_rows, len(self.expected) or sample_size, self.expected)
+        labels = {row: self.answers[0].expected_labels(self.expected.get(row, {})) for row in order}
+        return Schedule(len(self.candidates), labels, sample_size, self.options.tolerance, self.options.confidence)
+
+    async def _check_rows_beyond_sample(self, notes: list[str]) -> None:
+        """Validate every candidate on the rows that the schedule may choose by label, and that the sample lacks."""
+        rows = sorted(self.schedule.labels.first_rows() - self.inputs.keys())
+        if not rows:
+            return
+        for candidate in self.candidates:
+            async with self._planned(candidate, len(rows), notes.append, rows) as (plan, _):
+                self._keep_inputs(plan)
 
     def _keep_inputs(self, plan: BatchPlan) -> None:
         names = (*plan.table.always_kept, *plan.table.wanted)
@@ -115,24 +130,39 @@ class Rounds:
         Raises:
             BatchStopped: a provider is down or refuses the calls, or `max_cost` is too low for the first round.
         """
-        for asked, end in self.schedule.rounds(self._costs if self.expected else None):
-            done = self.schedule.done
-            results_by_candidate = {}
-            for at, rows in asked.items():
-                if not rows:
-                    continue
-                which = f"rows {done + 1:,} to {end:,}" if end else f"{amount(len(rows), 'row')} chosen by label"
-                listener.note(f"{which}: {self.candidates[at].name}")
-                if (results := await self._ask(at, rows, end, listener)) is None:
-                    if not done:
-                        raise self._stopped("cap", option("max_cost") + f" is too low for the first {end:,} rows")
-                    self.reached_cap = True
-                    return
-                results_by_candidate[at] = results
+        for rows_by_candidate, end in self.schedule.rounds(self._costs if self.expected else None):
+            results_by_candidate = await self._ask_round(rows_by_candidate, end, listener)
+            if results_by_candidate is None:
+                if not self.schedule.done:
+                    raise self._stopped("cap", option("max_cost") + f" is too low for the first {end:,} rows")
+                self.reached_cap = True
+                return
+            # Only a whole round counts, so that the candidates are compared on the same rows.
             for at, results in results_by_candidate.items():
-                self._add(at, asked[at], results)
+                self._add(at, rows_by_candidate[at], results)
+
+    async def _ask_round(
+        self, rows_by_candidate: Mapping[int, list[int]], end: int | None, listener: SilentProgress
+    ) -> dict[int, Results] | None:
+        """Return each candidate's results, by its position, or None if `max_cost` is reached.
+
+        `end` is the size of the sample after this round, or None if the rows are chosen by label.
+        """
+        first = self.schedule.done + 1
+        results_by_candidate = {}
+        for at, rows in rows_by_candidate.items():
+            if not rows:
+                continue
+            which = f"rows {first:,} to {end:,}" if end else f"{amount(len(rows), 'row')} chosen by label"
+            listener.note(f"{which}: {self.candidates[at].name}")
+            results = await self._ask(at, rows, end, listener)
+            if results is None:
+                return None
+            results_by_candidate[at] = results
+        return results_by_candidate
 
     def _costs(self) -> list[float]:
+        # A candidate without a price must not pass for the cheapest.
         return [inf if answers.cost is None else answers.cost for answers in self.answers]
 
     def _add(self, at: int, rows: Sequence[int], results: Results) -> None:
@@ -151,32 +181,44 @@ class Rounds:
     async def _ask(self, at: int, rows: list[int], end: int | None, listener: SilentProgress) -> Results | None:
         """Return a candidate's results for the rows of one round, or None if `max_cost` is reached."""
         candidate = self.candidates[at]
-        cap = candidate.call.request.max_cost
         results = Results(candidate.call.answer_class)
-        left = None if cap is None else round(cap - self.spent.nanocost / BILLION, 9)
-        if left is not None and left <= 0:
+        cost_left = self._cost_left(candidate)
+        if cost_left is not None and cost_left <= 0:
             return None
         async with self._planned(candidate, end or len(rows), numbers=None if end else rows) as (sample, host):
-            plan = replace(_restricted(sample, rows, left), warn=listener.note)
+            plan = replace(_restricted(sample, rows, cost_left), warn=listener.note)
             await host.start(plan, _WHO, listener)
             driver = BatchDriver(plan, host, listener, handler_wait_s=HANDLER_WAIT_S)
-            batch = await driver.start(await driver.find())
-            self._last_batch = encode(batch.id, "batch")
-            try:
-                await driver.follow(batch)
-            except BaseException:
-                await host.interrupt(batch.id, listener.note)
-                raise
-            await host.finish()
-            self.spent += driver.spent
-            if (stop := driver.stopped) is None:
+            batch = await self._run_batch(driver, host, listener)
+            stop = driver.stopped
+            if stop is None:
                 await results.read(plan, host.ask, batch.id, listener, DictRows([]))
-                self.answers[at].projections += filter(None, [await project(plan, host.ask, batch)])
-                self.answers[at].method = with_batch(self.answers[at].method, await host.ask(BatchStatusOf(batch.id)))
+                await _keep_projection_and_method(self.answers[at], plan, host, batch)
                 return results
         if stop.reason == "cap":
             return None
         raise self._stopped(stop.reason, f"{candidate.name}: " + stop.message)
+
+    def _cost_left(self, candidate: Candidate) -> float | None:
+        """Return what the next batch may cost. `max_cost` covers all batches of the comparison together."""
+        max_cost = candidate.call.request.max_cost
+        if max_cost is None:
+            return None
+        return round(max_cost - self.spent.nanocost / BILLION, 9)
+
+    async def _run_batch(self, driver: BatchDriver, host: CommandHost, listener: SilentProgress) -> Batch:
+        """Start or continue a round's batch, wait until it has finished or stopped, and count what it has used."""
+        batch = await driver.start(await driver.find())
+        self._last_batch = encode(batch.id, "batch")
+        try:
+            await driver.follow(batch)
+        except BaseException:
+            # Otherwise the batch could go on spending after Ctrl-C.
+            await host.interrupt(batch.id, listener.note)
+            raise
+        await host.finish()
+        self.spent += driver.spent
+        return batch
 
     def _stopped(self, reason: str, cause: str) -> BatchStopped:
         return BatchStopped(self._last_batch, reason, cause + "; a repeated comparison uses the answers so far", None)
@@ -200,6 +242,14 @@ class Rounds:
                 yield prepare(request, self._folder, lambda _: None, lambda _: None, note, supplied), host
             finally:
                 await host.stop()
+
+
+async def _keep_projection_and_method(answers: Answers, plan: BatchPlan, host: CommandHost, batch: Batch) -> None:
+    """Add what a finished batch tells about the cost of the whole input, and about how its rows were asked."""
+    if projection := await project(plan, host.ask, batch):
+        answers.projections.append(projection)
+    status = await host.ask(BatchStatusOf(batch.id))
+    answers.method = with_batch(answers.method, status)
 
 
 def _method_of(plan: BatchPlan) -> Method:
