@@ -109,7 +109,7 @@ class Batch:
         return self.length
 
     def __iter__(self) -> Iterator[Task]:
-        return (Task(self._operations, number) for number in walk(self.ranges))
+        return (Task(self._operations, task_id) for task_id in walk(self.ranges))
 
     def __getitem__(self, index: int) -> Task:
         """Return the task of row `index` (0-based; a negative index counts from the end)."""
@@ -259,4 +259,4 @@ def ranges_of(tasks: Batch | Iterable[Task]) -> list[tuple[int, int]]:
     """
     if isinstance(tasks, Batch):
         return [(part.first, part.length) for part in tasks.ranges]
-    return [(number, 1) for number in dict.fromkeys(task_number(task) for task in tasks)]
+    return [(task_id, 1) for task_id in dict.fromkeys(task_number(task) for task in tasks)]

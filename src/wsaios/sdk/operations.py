@@ -263,11 +263,11 @@ class Operations(ABC):
 
         With `with_prompt`, its `definition` also has what the batch asks, if the caller may read that.
         """
-        number = number_of(batch_id, "batch")
-        view = await self._send(requests.BatchStatusOf(number))
+        internal_id = number_of(batch_id, "batch")
+        view = await self._send(requests.BatchStatusOf(internal_id))
         if with_prompt and view.stores_columns:
             with suppress(Forbidden, WrongVersion):  # the caller is a viewer, or the owner is of an earlier release
-                return replace(view, definition=await self._send(requests.BatchDefinitionOf(number)))
+                return replace(view, definition=await self._send(requests.BatchDefinitionOf(internal_id)))
         return view
 
     @watched
@@ -491,8 +491,8 @@ class Operations(ABC):
         Raises:
             NotPossible: no step of `run` can ever receive it.
         """
-        number = 0 if run is None else number_of(run, "run")
-        return await self._send(requests.SignalOn(event, checked(data, "data"), number, step))
+        run_id = 0 if run is None else number_of(run, "run")
+        return await self._send(requests.SignalOn(event, checked(data, "data"), run_id, step))
 
     @watched
     async def retry(self, run_id: str | Handle, *, from_step: str | None = None, latest: bool = False) -> str:

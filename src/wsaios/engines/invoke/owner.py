@@ -64,9 +64,9 @@ class Answer(msgspec.Struct, array_like=True, tag=1):
     error: EncodedError | None = None
 
     @classmethod
-    def failed(cls, number: int, error: BaseException) -> "Answer":
+    def failed(cls, request_id: int, error: BaseException) -> "Answer":
         """Return the answer that raises `error` in the caller."""
-        return cls(number, error=encode_error(error))
+        return cls(request_id, error=encode_error(error))
 
     def settle(self, future: "Future[Any]", kind: "type[Request[Any]]") -> None:
         """Complete the future of a request of class `kind`, unless it was cancelled."""

@@ -129,9 +129,9 @@ class Channel:
         """Fail the open requests."""
         self._fail_all(NotRunning("the worker", stopped=True))
 
-    def _resend(self, numbers: Sequence[int]) -> None:
+    def _resend(self, request_ids: Sequence[int]) -> None:
         messages = []
-        for pending in filter(None, map(self._open.get, numbers)):
+        for pending in filter(None, map(self._open.get, request_ids)):
             if pending.session == self._session or pending.message.receipt or pending.request.may_resend():
                 messages.append(replace(pending.message, request=encoded_request(pending.request.resent()), again=True))
             else:
@@ -148,8 +148,8 @@ class Channel:
             answer.settle(waiting.future, type(waiting.request))
 
     def _fail_all(self, error: Exception) -> None:
-        for number in list(self._open):
-            self._settle(Answer.failed(number, error))
+        for request_id in list(self._open):
+            self._settle(Answer.failed(request_id, error))
 
     def _receipt_for(self, request: Request[Any]) -> str:
         """Return a key that no open request has, so that the ledger holds only as many as there are threads."""

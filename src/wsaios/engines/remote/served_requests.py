@@ -53,23 +53,25 @@ class ServedRequests:
 
     def _polled(self, poll: Poll) -> None:
         # A poll may be late, and must not open a request again that a later one has closed.
-        self._open = {number for number in poll.open if number > self._last or number in self._open}
+        self._open = {request_id for request_id in poll.open if request_id > self._last or request_id in self._open}
         self._last = poll.last
-        for number in [number for number in self._tasks if number <= poll.last and number not in self._open]:
-            self._tasks.pop(number).cancel()
-        for number in sorted(self._open):
-            if (task := self._tasks.get(number)) is None:
-                self._due.missing.append(number)
+        for request_id in [
+            request_id for request_id in self._tasks if request_id <= poll.last and request_id not in self._open
+        ]:
+            self._tasks.pop(request_id).cancel()
+        for request_id in sorted(self._open):
+            if (task := self._tasks.get(request_id)) is None:
+                self._due.missing.append(request_id)
                 self.on_due()
             elif task.done():
-                self._finished(number, task)
+                self._finished(request_id, task)
 
-    def _finished(self, number: int, task: "asyncio.Task[Answer | None]") -> None:
-        if self._tasks.get(number) is not task:
+    def _finished(self, request_id: int, task: "asyncio.Task[Answer | None]") -> None:
+        if self._tasks.get(request_id) is not task:
             return
         if task.cancelled() or (answer := task.result()) is None:
             # The next poll finds it missing, so that the worker sends it again.
-            del self._tasks[number]
+            del self._tasks[request_id]
         else:
             self._due.answers.append(answer)
             self.on_due()

@@ -90,7 +90,7 @@ async def ends(session: Session, ids: Sequence[int]) -> Ends:
     """
     tasks = await finished(session, ids)
     ended = {outcome.id for outcome, _, _ in tasks}
-    rest = [number for number in ids if number not in ended]
+    rest = [task_id for task_id in ids if task_id not in ended]
     return tasks, await unknown(session, rest) if rest else []
 
 
@@ -101,12 +101,12 @@ async def payloads(session: Session, ids: Sequence[int]) -> dict[int, Payload]:
 
 async def ended_ids(session: Session, first: int, last: int, limit: int) -> list[tuple[int, int]]:
     """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
-    return [(number, state) for number, state in await session.rows("ended_ids", first=first, last=last, limit=limit)]
+    return [(task_id, state) for task_id, state in await session.rows("ended_ids", first=first, last=last, limit=limit)]
 
 
 async def unknown(session: Session, ids: Sequence[int]) -> list[int]:
     """Return those of `ids` that belong to no task, in the order given."""
-    return [number for (number,) in await session.rows("unknown_ids", ids=list(ids))]
+    return [task_id for (task_id,) in await session.rows("unknown_ids", ids=list(ids))]
 
 
 async def asked(session: Session, query: Query) -> Answer:
@@ -205,7 +205,7 @@ async def _scan(
     edge = await session.value(f"scan_edge_{order}", cursor=cursor, rows=rows - 1)
     low, high = where.bounds(cursor, edge)
     ids = await session.rows("scan_ids", low=low, high=high, limit=limit, **asdict(where))
-    answer = await PostgresLookups(session).answer(ById(tuple(number for (number,) in ids)))
+    answer = await PostgresLookups(session).answer(ById(tuple(task_id for (task_id,) in ids)))
     views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in answer.tasks]
     views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in answer.outcomes]
     views = await _with_shards(session, views)

@@ -69,19 +69,21 @@ def batch_of(record: IntakeRecord) -> Batch:
     )
 
 
-async def view_of(session: Session, number: int) -> TaskView | None:
+async def view_of(session: Session, task_id: int) -> TaskView | None:
     """Return the view of a task that is in the intake, or None if it is not there.
 
     Raises:
         LedgerUnavailable: this version cannot decode the task.
     """
-    for record in records_of(await session.rows("intake_of", id=number)):
+    for record in records_of(await session.rows("intake_of", id=task_id)):
         if record.kind == IntakeKind.BATCH:
             continue
         try:
-            return next((_view(record, *call) for call in tasks_of(record) if call[0] == number), None)
+            return next((_view(record, *call) for call in tasks_of(record) if call[0] == task_id), None)
         except msgspec.MsgspecError as error:
-            reason = f"{encode(number)} was enqueued by another version of wsaios and needs a scheduler of that version"
+            reason = (
+                f"{encode(task_id)} was enqueued by another version of wsaios and needs a scheduler of that version"
+            )
             raise LedgerUnavailable(session.ledger, reason) from error
     return None
 
@@ -101,10 +103,10 @@ async def views_after(session: Session, after: int, limit: int) -> list[TaskView
     return views[:limit]
 
 
-async def batch_in(session: Session, number: int) -> Batch | None:
+async def batch_in(session: Session, batch_id: int) -> Batch | None:
     """Return the batch with this id if its header is in the intake and can be decoded, else None."""
-    for record in records_of(await session.rows("intake_of", id=number)):
-        if record.kind == IntakeKind.BATCH and record.first == number:
+    for record in records_of(await session.rows("intake_of", id=batch_id)):
+        if record.kind == IntakeKind.BATCH and record.first == batch_id:
             with suppress(msgspec.MsgspecError):
                 return batch_of(record)
     return None
@@ -119,7 +121,7 @@ async def batches_in(session: Session, limit: int) -> list[Batch]:
     return batches
 
 
-def _view(record: IntakeRecord, number: int, left: IntakeTask) -> TaskView:
+def _view(record: IntakeRecord, task_id: int, left: IntakeTask) -> TaskView:
     new = left.task
     at_us = record.at_us
     state = State.PENDING
@@ -129,5 +131,5 @@ def _view(record: IntakeRecord, number: int, left: IntakeTask) -> TaskView:
     body = Body(at_us, new.priority, deadline_us=new.deadline_us, options=new.options, traceparent=new.traceparent)
     body.reason = NOT_ADMITTED
     body.history = [(state, at_us, 1, NOT_ADMITTED)]
-    task = Task(number, 0, state, 1, 0, left.due_us(at_us), new.expires_us, body)
-    return TaskView(shard, live=task, payload=Payload(number, new.codec, new.payload))
+    task = Task(task_id, 0, state, 1, 0, left.due_us(at_us), new.expires_us, body)
+    return TaskView(shard, live=task, payload=Payload(task_id, new.codec, new.payload))

@@ -140,7 +140,7 @@ class PostgresLookups:
     @answer.register
     async def _(self, query: ResultsOf) -> Answer:
         payloads = records.payloads_of(await self._session.rows("results_of", ids=query.ids))
-        return Answer(results=[payloads[number] for number in sorted(payloads)])
+        return Answer(results=[payloads[task_id] for task_id in sorted(payloads)])
 
     @answer.register
     async def _(self, query: DefinitionOf) -> Answer:

@@ -74,7 +74,7 @@ async def make_for(session: Session, ids: Iterable[int], now_us: int, known: set
     `known` holds the days that were already tried, and is updated.
     """
     today = day_of(now_us)
-    for day in sorted({number // _DAY_IDS for number in ids} - known):
+    for day in sorted({task_id // _DAY_IDS for task_id in ids} - known):
         known.add(day)
         if today - _BACK_DAYS <= day <= today + 1:
             await session.value("day_make", day=day)

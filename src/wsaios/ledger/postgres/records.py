@@ -76,7 +76,7 @@ def runs_of(rows: Rows) -> list[Run]:
 
 def steps_of(rows: Rows, ends: Rows) -> list[StepRow]:
     """Decode step rows, adding each task's final state and result size from the (id, state, size) rows in `ends`."""
-    known = {number: (state, size) for number, state, size in ends}
+    known = {task_id: (state, size) for task_id, state, size in ends}
     steps = [StepRow(*row[:7]) for row in rows]
     for step, row in zip(steps, rows, strict=True):
         step.failure = _failure(row[7])

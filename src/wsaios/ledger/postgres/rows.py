@@ -150,7 +150,7 @@ def _ended(batch: Commit) -> list[Write]:
         "codecs": _array([outcome.codec for outcome in outcomes]),
         "failures": _array([_failed(outcome.failure) for outcome in outcomes]),
         "bodies": _array([as_json(outcome.body) for outcome in outcomes]),
-        "results": [results.get(number) for number in ids],
+        "results": [results.get(task_id) for task_id in ids],
     }
     return [
         Write("outcomes_add", columns, len(outcomes), "the stored fence of a finished task"),

@@ -128,7 +128,7 @@ class SqliteReads:
         with self._snapshot() as connection, suppress(apsw.TooBigError):
             texts, data = connection.execute(self._sql["outcomes_between"], parameters).get
             return _with_results(_OUTCOMES.decode(texts), data)
-        ended, _ = self.ends([number for number, _ in self.ended_ids(first, last, limit)])
+        ended, _ = self.ends([task_id for task_id, _ in self.ended_ids(first, last, limit)])
         return [(outcome, result) for outcome, result, _ in ended]
 
     def ends(self, ids: Sequence[int]) -> Ends:

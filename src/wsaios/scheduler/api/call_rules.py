@@ -42,18 +42,20 @@ class Caller:
             raise Forbidden("the rows of this call belong to several tenants; pass one of context.tenants as tenant")
         return named or own
 
-    async def check(self, kind: Kind, number: int) -> None:
+    async def check(self, kind: Kind, work_id: int) -> None:
         """Check that a task, batch or run belongs to the call's tenant.
 
         If it belongs to another tenant, raise the same error as for an unknown id.
         """
-        if self.confined and await self._tenant_of(kind, number) not in self._tenants:
-            raise _UNKNOWN[kind](encode(number, kind))
+        if self.confined and await self._tenant_of(kind, work_id) not in self._tenants:
+            raise _UNKNOWN[kind](encode(work_id, kind))
 
-    async def _tenant_of(self, kind: Kind, number: int) -> str:
+    async def _tenant_of(self, kind: Kind, work_id: int) -> str:
         if kind == "task":
-            return (await self._service.inspector.status(number)).tenant
-        return (await (self._service.batch(number) if kind == "batch" else self._service.workflows.view(number))).tenant
+            return (await self._service.inspector.status(work_id)).tenant
+        return (
+            await (self._service.batch(work_id) if kind == "batch" else self._service.workflows.view(work_id))
+        ).tenant
 
 
 Rule = Callable[[Caller, Any], Awaitable[Request[Any]]]
@@ -85,10 +87,10 @@ async def _submitted(caller: Caller, request: Any) -> Any:
         return request
     for parent in request.options.get("depends_on") or ():
         try:
-            number = decode(parent)
+            task_id = decode(parent)
         except ValueError as error:
             raise InvalidInput("depends_on", str(error)) from None
-        await caller.check("task", number)
+        await caller.check("task", task_id)
     return replace(request, options={**request.options, "tenant": caller.tenant(request.options.get("tenant"))})
 
 
@@ -117,8 +119,8 @@ async def _followed(caller: Caller, request: requests.FollowOpen) -> requests.Fo
     # A range is one task or a part of one batch.
     if caller.confined:
         for first, length in request.ranges:
-            for number in {first, first + length - 1}:
-                await caller.check("task", number)
+            for task_id in {first, first + length - 1}:
+                await caller.check("task", task_id)
     return request
 
 

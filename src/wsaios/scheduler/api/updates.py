@@ -40,7 +40,7 @@ class Update(msgspec.Struct, frozen=True):
 
 
 async def updates(
-    responder: Responder, feed: FeedSource, kind: Kind, number: int, idle_s: float | None = None
+    responder: Responder, feed: FeedSource, kind: Kind, work_id: int, idle_s: float | None = None
 ) -> AsyncGenerator[Update | None, None]:
     """Yield the current state, then each different one until the work has finished; None after `idle_s` without any.
 
@@ -53,21 +53,21 @@ async def updates(
     changed = asyncio.Event()
     clock = asyncio.get_running_loop().time
     subscribed: ChangeFeed | None = None
-    numbers: set[int] = set()
-    wanted = {number}
+    work_ids: set[int] = set()
+    wanted = {work_id}
     last = None
     poll_s = _FIRST_POLL_S
     yielded_s = clock()
     try:
         while True:
             if subscribed is not None:
-                subscribed.unsubscribe(numbers, changed.set)
+                subscribed.unsubscribe(work_ids, changed.set)
             subscribed = feed()
-            numbers = wanted
+            work_ids = wanted
             if subscribed is not None:
-                subscribed.subscribe(numbers, changed.set)
+                subscribed.subscribe(work_ids, changed.set)
             changed.clear()
-            update, wanted = await _read(responder, kind, number)
+            update, wanted = await _read(responder, kind, work_id)
             if update != last:
                 yield update
                 if update.ended:
@@ -84,11 +84,11 @@ async def updates(
                 continue
             await asyncio.sleep(_PAUSE_S)
             # A step's task that was not subscribed to may have changed since the read.
-            while wanted <= numbers and not await _is_set(changed, idle_s):
+            while wanted <= work_ids and not await _is_set(changed, idle_s):
                 yield None
     finally:
         if subscribed is not None:
-            subscribed.unsubscribe(numbers, changed.set)
+            subscribed.unsubscribe(work_ids, changed.set)
 
 
 async def _is_set(event: asyncio.Event, timeout_s: float | None) -> bool:
@@ -98,25 +98,25 @@ async def _is_set(event: asyncio.Event, timeout_s: float | None) -> bool:
     return event.is_set()
 
 
-async def _read(responder: Responder, kind: Kind, number: int) -> tuple[Update, set[int]]:
+async def _read(responder: Responder, kind: Kind, work_id: int) -> tuple[Update, set[int]]:
     """Return the current state, and the ids whose changes can change it."""
     if kind == "task":
-        task = await responder.ask(requests.StatusOf(number))
+        task = await responder.ask(requests.StatusOf(work_id))
         progress = 1.0 if task.state == "succeeded" else task.progress
-        return Update(task.id, task.state, task.ended_at is not None, progress, task.note), {number}
+        return Update(task.id, task.state, task.ended_at is not None, progress, task.note), {work_id}
     if kind == "batch":
-        batch = await responder.ask(requests.BatchStatusOf(number))
+        batch = await responder.ask(requests.BatchStatusOf(work_id))
         state = "paused" if batch.paused else batch.state
         if batch.finished:
             state = "finished"
         share = batch.done / batch.rows if batch.rows else float(batch.finished)
         ended = state in {"finished", "aborted"}
-        return Update(batch.id, "running" if state == "sealed" else state, ended, share, counts=batch.ended), {number}
-    run = await responder.ask(requests.RunStatus(number))
-    steps = await responder.ask(requests.RunSteps(number))
+        return Update(batch.id, "running" if state == "sealed" else state, ended, share, counts=batch.ended), {work_id}
+    run = await responder.ask(requests.RunStatus(work_id))
+    steps = await responder.ask(requests.RunSteps(work_id))
     counts: dict[str, int] = {}
     done = 0.0
-    numbers = {number}
+    work_ids = {work_id}
     for step in steps:
         counts[step.state] = counts.get(step.state, 0) + 1
         if step.state in _STEP_ENDED:
@@ -124,5 +124,5 @@ async def _read(responder: Responder, kind: Kind, number: int) -> tuple[Update, 
         elif step.items:
             done += step.done / step.items
         elif step.task:
-            numbers.add(decode(step.task))
-    return Update(run.id, run.state, run.ended, done / max(1, len(steps)), counts=counts), numbers
+            work_ids.add(decode(step.task))
+    return Update(run.id, run.state, run.ended, done / max(1, len(steps)), counts=counts), work_ids

@@ -19,25 +19,25 @@ class ChangeFeed:
     def __init__(self) -> None:
         self.subscribers: dict[int, set[Wake]] = {}
 
-    def subscribe(self, numbers: Iterable[int], wake: Wake) -> None:
+    def subscribe(self, work_ids: Iterable[int], wake: Wake) -> None:
         """Call `wake` whenever one of these tasks, batches or runs changes."""
-        for number in numbers:
-            self.subscribers.setdefault(number, set()).add(wake)
+        for work_id in work_ids:
+            self.subscribers.setdefault(work_id, set()).add(wake)
 
-    def unsubscribe(self, numbers: Iterable[int], wake: Wake) -> None:
+    def unsubscribe(self, work_ids: Iterable[int], wake: Wake) -> None:
         """Undo `subscribe`."""
-        for number in numbers:
-            wakes = self.subscribers[number]
+        for work_id in work_ids:
+            wakes = self.subscribers[work_id]
             wakes.discard(wake)
             if not wakes:
-                del self.subscribers[number]
+                del self.subscribers[work_id]
 
     def committed(self, commit: Commit, events: Sequence[Event]) -> None:
         """Wake the subscribers of what a commit wrote, and of the tasks whose progress its events reported."""
         if not self.subscribers:
             return
-        for number in self.subscribers.keys() & _changed(commit, events):
-            for wake in self.subscribers[number]:
+        for work_id in self.subscribers.keys() & _changed(commit, events):
+            for wake in self.subscribers[work_id]:
                 wake()
 
     def missed(self) -> None:

@@ -94,9 +94,9 @@ class CommitPipeline:
         """Return whether no commit is in flight."""
         return not self._pending_commits
 
-    def has_outcome(self, number: int) -> bool:
+    def has_outcome(self, task_id: int) -> bool:
         """Return whether a commit in flight holds the outcome of this task."""
-        return any(number in pending.effects.ended for pending in self._pending_commits)
+        return any(task_id in pending.effects.ended for pending in self._pending_commits)
 
     def exclusive(self) -> bool:
         """Return whether a commit in flight must be answered before the core takes any more events."""

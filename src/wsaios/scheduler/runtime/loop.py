@@ -164,12 +164,12 @@ class Loop:
         """Make the next step take the posted events, so that they share a commit with the components' changes."""
         self._skipped_inbox = True
 
-    def will_end(self, number: int) -> bool:
+    def will_end(self, task_id: int) -> bool:
         """Return whether this task's outcome has yet to be delivered to `waiters`: it is unfinished or uncommitted."""
         core = self.core
         if core is None:
             return False
-        return number in core.table.tasks or number in core.table.ended_now or self._pipeline.has_outcome(number)
+        return task_id in core.table.tasks or task_id in core.table.ended_now or self._pipeline.has_outcome(task_id)
 
     def wake(self) -> None:
         """Request a step soon. Safe to call from any thread."""
@@ -654,14 +654,14 @@ def _fill(works: list[Work], committed: Committed) -> None:
     for work in works:
         for attempt in work.attempts:
             if attempt.codec == _FETCH:
-                number = attempt.cleans or attempt.task
-                if attempt.cleans and number not in payloads:
+                task_id = attempt.cleans or attempt.task
+                if attempt.cleans and task_id not in payloads:
                     # The cancelled task has been deleted, so its clean-up fails for lack of arguments.
                     continue
-                payload = payloads[number]
+                payload = payloads[task_id]
                 attempt.codec = payload.codec
                 attempt.payload = payload.data
-                if saved and (kept := saved.get(number)) is not None:
+                if saved and (kept := saved.get(task_id)) is not None:
                     attempt.saved = kept.data
 
 

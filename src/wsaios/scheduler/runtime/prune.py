@@ -81,12 +81,12 @@ class Pruning:
         now_us = self._clock.now_us()
         return await self._round(now_us - self._retention_us, now_us - max(self._retention_us, _UPLOAD_US), pause_s)
 
-    async def delete_batch(self, number: int) -> bool:
+    async def delete_batch(self, batch_id: int) -> bool:
         """Delete a batch with its rows and the blobs that only they use. Return False if it is unfinished or unknown.
 
         One transaction deletes the batch's record. If the rest is interrupted, the next round of pruning completes it.
         """
-        if not await self._loop.run_between_steps(self._ledger.delete_batch, number):
+        if not await self._loop.run_between_steps(self._ledger.delete_batch, batch_id):
             return False
         try:
             await self._round(0, 0, 0.0)

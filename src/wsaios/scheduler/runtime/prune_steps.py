@@ -114,7 +114,7 @@ class StepSweep:
         runs -= {run.id for run in self._ask(RunsById(tuple(runs))).runs}
         batches = [name for name in names if accounts.kind_of(name) == "batch"]
         gone = {name for name in batches if not self._ask(BatchById(decode(name, "batch"))).batches}
-        return gone | set(map(encode, self._gone(tasks))) | {encode(number, "run") for number in runs}
+        return gone | set(map(encode, self._gone(tasks))) | {encode(run_id, "run") for run_id in runs}
 
     def _delete_functions(self, tasks: list[int]) -> None:
         changes = [

@@ -35,38 +35,38 @@ class Waiters:
         self.completed: Callable[[], None] = _nothing
         self.begun: Callable[[Sequence[str]], None] = lambda _: None
 
-    def waits_for(self, numbers: Iterable[int]) -> bool:
+    def waits_for(self, task_ids: Iterable[int]) -> bool:
         """Return whether a caller is waiting for one of these tasks."""
-        return any(self._listeners.values()) or any(number in self._tasks for number in numbers)
+        return any(self._listeners.values()) or any(task_id in self._tasks for task_id in task_ids)
 
-    def task(self, number: int) -> "asyncio.Future[Closed | None]":
+    def task(self, task_id: int) -> "asyncio.Future[Closed | None]":
         """Return a future that resolves if the task finishes after this call. `drop` it when it is not needed."""
         future: asyncio.Future[Closed | None] = asyncio.get_running_loop().create_future()
-        self._tasks.setdefault(number, []).append(future)
+        self._tasks.setdefault(task_id, []).append(future)
         self.on_wait()
         return future
 
-    def drop(self, number: int, future: "asyncio.Future[Closed | None]") -> None:
+    def drop(self, task_id: int, future: "asyncio.Future[Closed | None]") -> None:
         """Unregister a future that `task` returned."""
-        waiting = self._tasks.get(number)
+        waiting = self._tasks.get(task_id)
         if waiting is not None and future in waiting:
             waiting.remove(future)
             if not waiting:
-                del self._tasks[number]
+                del self._tasks[task_id]
 
-    def batch(self, number: int) -> "asyncio.Future[BatchOrRun | None]":
+    def batch(self, batch_id: int) -> "asyncio.Future[BatchOrRun | None]":
         """Return a future that resolves when the batch or run finishes."""
         future: asyncio.Future[BatchOrRun | None] = asyncio.get_running_loop().create_future()
-        self._batches.setdefault(number, []).append(future)
+        self._batches.setdefault(batch_id, []).append(future)
         return future
 
-    def drop_batch(self, number: int, future: "asyncio.Future[BatchOrRun | None]") -> None:
+    def drop_batch(self, batch_id: int, future: "asyncio.Future[BatchOrRun | None]") -> None:
         """Unregister a future that `batch` returned."""
-        waiting = self._batches.get(number)
+        waiting = self._batches.get(batch_id)
         if waiting is not None and future in waiting:
             waiting.remove(future)
             if not waiting:
-                del self._batches[number]
+                del self._batches[batch_id]
 
     def listen(self, listener: Listener, *, waits: bool = True) -> Callable[[], None]:
         """Pass every finished task to `listener`, and return a function that unregisters it.
@@ -109,8 +109,8 @@ class Waiters:
 
     def wake_batches(self, batches: list[int]) -> None:
         """Make the callers that wait for these batches or runs query the ledger."""
-        for number in batches:
-            for future in self._batches.pop(number, ()):
+        for batch_id in batches:
+            for future in self._batches.pop(batch_id, ()):
                 if not future.done():
                     future.set_result(None)
 

@@ -42,7 +42,7 @@ class AccountReader:
         call = options.get(LINEAGE)
         if not isinstance(call, CallOf):
             return options
-        lineages = [await self._below(number) for number in call.tasks]
+        lineages = [await self._below(task_id) for task_id in call.tasks]
         accounts = tuple(dict.fromkeys(name for lineage in lineages for name in lineage.accounts))
         if len(lineages[0].accounts) >= MAX_CAPS and options.get("max_cost") is not None:
             raise InvalidInput("max_cost", f"{MAX_CAPS} caps already bound the work that submits this; omit it")
@@ -51,16 +51,16 @@ class AccountReader:
         common = Lineage(above, accounts, lineages[0].micro_batched, spared_from)
         return {**options, LINEAGE: common if len(lineages) == 1 else common.below_micro_batch(map(encode, call.tasks))}
 
-    async def _below(self, number: int) -> Lineage:
+    async def _below(self, task_id: int) -> Lineage:
         core = self._core()
-        if core is not None and (task := core.table.tasks.get(number)) is not None:
+        if core is not None and (task := core.table.tasks.get(task_id)) is not None:
             return core.table.lineages.below(task)
-        view = await self._read(self._reads.task_view, number)
+        view = await self._read(self._reads.task_view, task_id)
         if view is None:
-            raise UnknownTask(encode(number))
+            raise UnknownTask(encode(task_id))
         batch = await self._read(self._reads.batch, view.shard.batch) if view.shard.batch else None
         lineage = lineage_of(view.row.body, view.shard.batch, {} if batch is None else batch.meta)
         if view.row.state == State.CANCELLED:
             # The clean-up that a cancelled handler submits may call models.
             lineage = lineage.marked("")
-        return lineage.below(encode(number), capped=is_capped(view.row.body))
+        return lineage.below(encode(task_id), capped=is_capped(view.row.body))

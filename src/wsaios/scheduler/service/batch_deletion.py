@@ -26,7 +26,7 @@ class BatchDeletion:
         self._inspector = inspector
         self._records = records
 
-    async def delete(self, number: int) -> BatchView:
+    async def delete(self, batch_id: int) -> BatchView:
         """Delete a batch, and return its last status, with `NOT_ERASED` if its text may remain.
 
         Raises:
@@ -35,10 +35,10 @@ class BatchDeletion:
                 waits for the answers that a provider owes to it.
         """
         assert self._pruning is not None
-        view = await self._inspector.batch(number)
+        view = await self._inspector.batch(batch_id)
         if view.parent is not None and kind_of(view.parent) == "run":
             raise NotPossible("delete", view.id, f"a step of {view.parent}", "it is pruned together with that run")
-        for record in await self._records.scan(KEPT, prefix_of(number), "", _MAX_PARENTS, descending=False):
+        for record in await self._records.scan(KEPT, prefix_of(batch_id), "", _MAX_PARENTS, descending=False):
             parent = int(record.key.partition("/")[2])
             if await self._is_unfinished(parent):
                 state = f"a step of the durable function {encode(parent)}, which is unfinished"
@@ -48,18 +48,18 @@ class BatchDeletion:
             raise NotPossible("delete", view.id, state, "try again when the provider has returned them")
         if view.finished:
             # First, because after a crash nothing would come back to the entries of a batch that is gone.
-            await self._delete_cached_answers(number)
-        if await self._pruning.delete_batch(number):
+            await self._delete_cached_answers(batch_id)
+        if await self._pruning.delete_batch(batch_id):
             reason = self._pruning.not_erased
             return replace(view, meta={**view.meta, NOT_ERASED: reason}) if reason else view
-        view = await self._inspector.batch(number)
+        view = await self._inspector.batch(batch_id)
         if view.state != "sealed":
             raise NotPossible("delete", view.id, "not completely uploaded", "try again later")
         state = f"unfinished ({view.done:,} of {view.rows:,} rows have finished)"
         raise NotPossible("delete", view.id, state, "wait for it or cancel it first")
 
-    async def _delete_cached_answers(self, number: int) -> None:
-        prefix = f"{number}/"
+    async def _delete_cached_answers(self, batch_id: int) -> None:
+        prefix = f"{batch_id}/"
         while page := await self._records.scan(CACHED_BY_BATCH, prefix, "", _PAGE, descending=False):
             answers = [RecordChange(MODEL_CACHE, record.key.removeprefix(prefix), None) for record in page]
             await self._records.write([*answers, *(RecordChange(CACHED_BY_BATCH, record.key, None) for record in page)])

@@ -47,7 +47,9 @@ _decode_ids: Final = msgspec.json.Decoder(list[str | int | None]).decode
 async def results_page(waits: WaitService, batch: Batch, after: int, limit: int) -> list[RowResult]:
     """Return up to `limit` rows that follow the first `after`; fewer once their results exceed 8 MiB."""
     window = list(_window(batch, after, limit))
-    rows = {number: row for row, number in enumerate(chain(*(part.span(0, part.length) for part in window)), after + 1)}
+    rows = {
+        task_id: row for row, task_id in enumerate(chain(*(part.span(0, part.length) for part in window)), after + 1)
+    }
     finished: dict[int, RowResult] = {}
     size_bytes = 0
     stages = handlers_of(batch)
@@ -59,7 +61,9 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
             rows = dict(islice(rows.items(), rows[outcome.id] - after))
             break
     absent = "pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished"
-    return [finished.get(number) or RowResult(row, encode(number), absent, b"", None) for number, row in rows.items()]
+    return [
+        finished.get(task_id) or RowResult(row, encode(task_id), absent, b"", None) for task_id, row in rows.items()
+    ]
 
 
 def _row_result(
@@ -121,10 +125,10 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
     for first in range(0, len(page), _ARGUMENTS_PER_QUERY):
         part = {decode(row.id): row for row in page[first : first + _ARGUMENTS_PER_QUERY]}
         payloads = await inspector.payloads(list(part))
-        for number, row in part.items():
-            payload = payloads.get(number)
+        for task_id, row in part.items():
+            payload = payloads.get(task_id)
             if payload is None and row.state == "unfinished" and batch.state != BatchState.ABORTED:
-                payload = await _payload_in_intake(inspector, number)
+                payload = await _payload_in_intake(inspector, task_id)
             completed = await _with_payload(inspector, batch, definition, row, payload, columns=columns)
             rows.append(completed)
             size_bytes += len(completed.arguments)
@@ -133,10 +137,10 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
     return rows
 
 
-async def _payload_in_intake(inspector: Inspector, number: int) -> Payload | None:
+async def _payload_in_intake(inspector: Inspector, task_id: int) -> Payload | None:
     """Return the payload of a row that the scheduler has not admitted yet."""
     with suppress(UnknownTask):
-        return (await inspector.view(number)).payload
+        return (await inspector.view(task_id)).payload
     return None
 
 

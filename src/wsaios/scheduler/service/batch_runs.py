@@ -125,22 +125,22 @@ class BatchRunService:
             await self._records.write([RecordChange(_PAUSED, str(batch.id), None)])
         return await self._newest(key) or batch
 
-    async def progress(self, number: int, *, explain: bool) -> BatchProgress:
+    async def progress(self, batch_id: int, *, explain: bool) -> BatchProgress:
         """Return how far a batch has got; with `explain`, also what its rows wait for. Raises `UnknownBatch`."""
-        view = await self._inspector.batch(number)
+        view = await self._inspector.batch(batch_id)
         below = (await self._inspector.accounts.statement(view.id)).below
-        spent = below + await batch_spend(self._records, number)
+        spent = below + await batch_spend(self._records, batch_id)
         core = self._loop.core
         if core is None:
             return BatchProgress(view, spent)
-        fault = core.cycle.breakers.holding(number)
+        fault = core.cycle.breakers.holding(batch_id)
         outage = str(fault.failure) if fault is not None and fault.cause == Cause.OUTAGE else None
         if not explain:
-            waits = self._loop.provider_lane.waits(number)
-            awaits_others = number in core.reuse.awaited.batches
+            waits = self._loop.provider_lane.waits(batch_id)
+            awaits_others = batch_id in core.reuse.awaited.batches
             return BatchProgress(view, spent, outage, waits_for_provider=waits, awaits_others=awaits_others)
         shards = core.table.shards
-        rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == number]
+        rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == batch_id]
         # When many rows await a retry, only those that are due soonest are in memory.
         if retrying := [task for task in rows if task.state == State.RETRYING]:
             soonest = min(retrying, key=lambda task: task.due_us or 0)
@@ -148,8 +148,8 @@ class BatchRunService:
         if any(task.state == State.RUNNING for task in rows):
             return BatchProgress(view, spent, outage)
         # Prefer a ready row: in a batch with a cheap model, the pending rows are only waiting for the ready ones.
-        waiting = await self._inspector.tasks(TaskFilter((State.READY,), batch=number), 0, 1)
-        waiting = waiting or await self._inspector.tasks(TaskFilter(_WAITING, batch=number), 0, 1)
+        waiting = await self._inspector.tasks(TaskFilter((State.READY,), batch=batch_id), 0, 1)
+        waiting = waiting or await self._inspector.tasks(TaskFilter(_WAITING, batch=batch_id), 0, 1)
         return BatchProgress(view, spent, outage, waiting=decode(waiting[0].id) if waiting else 0)
 
     async def _newest(self, key: str) -> Batch | None:

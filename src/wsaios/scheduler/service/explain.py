@@ -124,7 +124,7 @@ def by_batch_size(core: Core | None, *shards: Shard) -> dict[int, list[int]]:
     for shard in shards:
         spec = None if core is None else core.executor.handlers.get(shard.handler)
         shard_ids.setdefault(1 if spec is None else spec.batch_size, set()).add(shard.id)
-    return {size: sorted(numbers) for size, numbers in shard_ids.items()}
+    return {size: sorted(ids) for size, ids in shard_ids.items()}
 
 
 def describe_slots(core: Core, lane: str, priority_class: int) -> str:
@@ -294,9 +294,9 @@ def missing_handlers_and_lanes(core: Core) -> list[Blocker]:
             handler = window.shard.handler
             spec = executor.handlers.get(handler)
             absences.add(absent(core, handler, window.shard.lane or (spec.lane if spec is not None else "")))
-    first_by_reason = {reason: number for number, reason in reversed(executor.unfit.items())}
-    for reason, number in first_by_reason.items():
-        absences.add(Blocker("handler", f"{reason}; the first such task is {encode(number)}", "no_worker"))
+    first_by_reason = {reason: task_id for task_id, reason in reversed(executor.unfit.items())}
+    for reason, task_id in first_by_reason.items():
+        absences.add(Blocker("handler", f"{reason}; the first such task is {encode(task_id)}", "no_worker"))
     return sorted(filter(None, absences), key=attrgetter("detail"))
 
 
@@ -356,14 +356,14 @@ def limit(core: Core, view: TaskView, now_us: int) -> LimitBlock | None:
     return None if window is None else core.executor.arbiter.why(window, max(now_us, core.table.now_us))
 
 
-def _held_by(numbers: Sequence[int]) -> str:
+def _held_by(task_ids: Sequence[int]) -> str:
     """Return a suffix that names the first few tasks holding a limit or key."""
-    return f"; held by {_names(numbers)}" if numbers else ""
+    return f"; held by {_names(task_ids)}" if task_ids else ""
 
 
-def _names(numbers: Collection[int]) -> str:
-    more = f" and {amount(len(numbers) - _NAMED, 'other')}" if len(numbers) > _NAMED else ""
-    return ", ".join(encode(number) for number in [*numbers][:_NAMED]) + more
+def _names(task_ids: Collection[int]) -> str:
+    more = f" and {amount(len(task_ids) - _NAMED, 'other')}" if len(task_ids) > _NAMED else ""
+    return ", ".join(encode(task_id) for task_id in [*task_ids][:_NAMED]) + more
 
 
 def _overdue_calls(core: Core, lane: str) -> dict[int, int]:
@@ -371,12 +371,12 @@ def _overdue_calls(core: Core, lane: str) -> dict[int, int]:
     slots = core.executor.slots
     tasks = core.table.tasks
     overdue = {}
-    for number, fence in slots:
-        reservation = slots.reservation((number, fence))
-        task = tasks.get(number)
+    for task_id, fence in slots:
+        reservation = slots.reservation((task_id, fence))
+        task = tasks.get(task_id)
         over = task is None or task.state != State.RUNNING or task.fence != fence
         if reservation is not None and reservation.lane == lane and over and not reservation.away:
-            overdue[id(reservation)] = number
+            overdue[id(reservation)] = task_id
     return overdue
 
 

@@ -71,16 +71,16 @@ class GaugeReader:
         begun_s = time.monotonic()
         lanes = core.executor.lanes
         shards: dict[tuple[str, str], list[int]] = defaultdict(list)
-        for number, window in core.executor.windows.items():
+        for shard_id, window in core.executor.windows.items():
             if window.parked != "seal" and (len(window) or not window.complete):
                 lane = window.lane if window.lane in lanes else ""
                 model = window.shard.handler if window.shard.handler.startswith(MODEL) else ""
-                shards[lane, model].append(number)
+                shards[lane, model].append(shard_id)
         queued = dict.fromkeys(lanes, 0)
         waiting = Counter[str]()
         try:
-            for (lane, model), numbers in shards.items():
-                count = await self._read(self._reads.ahead, numbers, ID_MAX, ID_MAX, ID_MAX)
+            for (lane, model), shard_ids in shards.items():
+                count = await self._read(self._reads.ahead, shard_ids, ID_MAX, ID_MAX, ID_MAX)
                 queued[lane] = queued.get(lane, 0) + count
                 waiting[model] += count
         except WsaiosError:

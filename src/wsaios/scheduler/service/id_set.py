@@ -25,20 +25,20 @@ class IdSet:
         self._seen = bytearray((total + 7) // 8)
         self.left = total
 
-    def place_of(self, number: int) -> int | None:
+    def place_of(self, task_id: int) -> int | None:
         """Return the 0-based row of an id, or None if it is in none of the ranges."""
-        slot = _slot(number)
+        slot = _slot(task_id)
         # Within one id slot, ids sort in the same order as their rows.
-        index = bisect_right(self._firsts.get(slot, ()), number) - 1
+        index = bisect_right(self._firsts.get(slot, ()), task_id) - 1
         if index < 0:
             return None
         part, before = self._parts[slot][index]
-        row = part.place_of(number)
+        row = part.place_of(task_id)
         return None if row is None else before + row
 
-    def mark(self, number: int) -> bool:
+    def mark(self, task_id: int) -> bool:
         """Mark an id. Return True if it is in the set and was not marked before."""
-        row = self.place_of(number)
+        row = self.place_of(task_id)
         if row is None:
             return False
         byte = row >> 3
@@ -70,5 +70,5 @@ class IdSet:
         return None
 
 
-def _slot(number: int) -> int:
-    return (number >> SEQUENCE_BITS) & _SLOT
+def _slot(task_id: int) -> int:
+    return (task_id >> SEQUENCE_BITS) & _SLOT

@@ -73,24 +73,24 @@ class Inspector:
         self.blobs = BlobReader(reads, read)
         self.accounts = AccountReader(reads, read, core)
 
-    async def view(self, number: int) -> TaskView:
+    async def view(self, task_id: int) -> TaskView:
         """Return the ledger's record of a task.
 
         Raises:
             UnknownTask: no task has this id.
         """
-        view = await self._read(self._reads.task_view, number)
+        view = await self._read(self._reads.task_view, task_id)
         if view is None:
-            raise UnknownTask(encode(number))
+            raise UnknownTask(encode(task_id))
         assert isinstance(view, TaskView)
         return view
 
-    async def payloads(self, numbers: Sequence[int]) -> dict[int, Payload]:
+    async def payloads(self, task_ids: Sequence[int]) -> dict[int, Payload]:
         """Return the stored arguments of these tasks by id, apart from those that are still in the intake."""
-        payloads: dict[int, Payload] = await self._read(self._reads.payloads, numbers)
+        payloads: dict[int, Payload] = await self._read(self._reads.payloads, task_ids)
         return payloads
 
-    async def arguments(self, number: int, *, first_stage: bool = False) -> bytes:
+    async def arguments(self, task_id: int, *, first_stage: bool = False) -> bytes:
         """Return a task's arguments as a JSON object, or `NOT_KEPT` for an online call, even while it runs.
 
         A stored attachment is left as its reference, and credentials among a model's parameters are hidden.
@@ -99,7 +99,7 @@ class Inspector:
         Raises:
             UnknownTask: no task has this id.
         """
-        view = await self.view(number)
+        view = await self.view(task_id)
         if first_stage:
             return shown_arguments(await self._first_arguments(view))
         arguments = await self._arguments(view)
@@ -135,9 +135,9 @@ class Inspector:
             NOT_KEPT if batch is None else rendered_json(definition_of(batch.meta), payload.data, shard.handler, spec)
         )
 
-    async def status(self, number: int) -> Status:
+    async def status(self, task_id: int) -> Status:
         """Return the status of a task."""
-        return await self.status_of(await self.view(number))
+        return await self.status_of(await self.view(task_id))
 
     async def status_of(self, view: TaskView, name: str = "") -> Status:
         """Build a task's status from its ledger record. `name` is its name, if that has been read already."""
@@ -190,23 +190,23 @@ class Inspector:
             names.append(task_name(view.shard.handler, b"" if payload is None else payload.data))
         return names
 
-    async def _usage(self, number: int, body: Body) -> Usage | None:
+    async def _usage(self, task_id: int, body: Body) -> Usage | None:
         """Return a task's usage, with that of all the work that it started."""
         spend = body.spend
         if body.flags & (Flag.STARTED_WORK | Flag.OUTLIVED) or body.durable is not None:
-            below = (await self.accounts.statement(encode(number))).below
+            below = (await self.accounts.statement(encode(task_id))).below
             spend = spend if below == NOTHING else (spend or NOTHING) + below
         if body.durable is not None and body.durable.has_waited:
-            prefix = prefix_of(number)
+            prefix = prefix_of(task_id)
             query = RecordsBetween(LATE, prefix, end_of(prefix), _ALL_RECORDS, descending=False, now_us=0)
             for record in (await self._read(self._reads.asked, query)).records:
                 if (late := decode_late(record.value).spend) != NOTHING:
                     spend = (spend or NOTHING) + late
         return None if spend is None else spend.view()
 
-    async def history(self, number: int) -> list[Transition]:
+    async def history(self, task_id: int) -> list[Transition]:
         """Return all state transitions of a task, oldest first."""
-        view = await self.view(number)
+        view = await self.view(task_id)
         record = view.row
         entries: list[Entry] = []
         for part in view.spilled:
@@ -219,9 +219,9 @@ class Inspector:
             was = State(state)
         return lines
 
-    async def why(self, number: int) -> Why:
+    async def why(self, task_id: int) -> Why:
         """Explain what a task is waiting for, or how it finished."""
-        view = await self.view(number)
+        view = await self.view(task_id)
         if view.outcome is not None:
             return _ended(view.outcome)
         task = view.live
@@ -300,19 +300,19 @@ class Inspector:
         # A task that waits although there is capacity is yielding to a more urgent one, for an unknown time.
         return ahead, max(known) if len(known) == len(waits_s) and any(known) else None
 
-    async def batch(self, number: int) -> BatchView:
+    async def batch(self, batch_id: int) -> BatchView:
         """Return a batch as of the last commit, because the core's own counts may not be durable yet.
 
         Raises:
             UnknownBatch: no batch has this id.
         """
-        batch = await self._read(self._reads.batch, number)
+        batch = await self._read(self._reads.batch, batch_id)
         if batch is None:
-            raise UnknownBatch(encode(number, "batch"))
+            raise UnknownBatch(encode(batch_id, "batch"))
         paused = await self._paused()
-        if f"batch:{number}" in paused:
+        if f"batch:{batch_id}" in paused:
             # A stop may have paused the batch between the two reads. The view must then have its reason.
-            batch = await self._read(self._reads.batch, number) or batch
+            batch = await self._read(self._reads.batch, batch_id) or batch
         return batch_view(batch, paused)
 
     def batches_waiting_for(self, view: BatchView) -> list[str]:
@@ -375,8 +375,8 @@ class Inspector:
         core = self._core()
         views = await self._read(self._reads.task_list, (State.RUNNING,), 0, AHEAD_COUNTED)
         if core is not None:
-            for number in list(core.executor.suspects):
-                view = await self._read(self._reads.task_view, number)
+            for task_id in list(core.executor.suspects):
+                view = await self._read(self._reads.task_view, task_id)
                 views.extend([view] if view is not None else [])
         return msgspec.structs.replace(
             self._counts(totals),
@@ -391,12 +391,12 @@ class Inspector:
 
     def _counts(self, totals: Totals) -> Overview:
         return Overview(
-            live={State(number).word: count for number, count in sorted(totals.live.items()) if count},
-            ended={State(number).word: count for number, count in sorted(totals.ended.items()) if count},
+            live={State(state).word: count for state, count in sorted(totals.live.items()) if count},
+            ended={State(state).word: count for state, count in sorted(totals.ended.items()) if count},
             size_bytes=totals.size_bytes,
             owned=self._core() is not None,
             suspects=[],
-            runs={RunState(number).word: count for number, count in sorted(totals.runs.items())},
+            runs={RunState(state).word: count for state, count in sorted(totals.runs.items())},
         )
 
     async def _paused(self) -> frozenset[str]:
@@ -488,7 +488,7 @@ class Inspector:
         batch = known or await self._read(self._reads.batch, view.shard.batch)
         return batch is not None and batch.state == BatchState.STAGING
 
-    async def _row_of(self, number: int, batch_number: int) -> int | None:
+    async def _row_of(self, task_id: int, batch_number: int) -> int | None:
         """Return the 1-based row number of a task in its batch."""
         batch = self._sealed
         core = self._core()
@@ -501,7 +501,7 @@ class Inspector:
             self._sealed = batch if batch.state == BatchState.SEALED else None
         before = 0
         for part in (IdRange(*bounds) for bounds in batch.ranges):
-            row = part.place_of(number)
+            row = part.place_of(task_id)
             if row is not None:
                 return before + row + 1
             before += part.length
@@ -544,7 +544,7 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         handler=batch.handler,
         tenant=batch.tenant,
         rows=batch.rows,
-        ended={State(number).word: count for number, count in sorted(batch.ended.items()) if count},
+        ended={State(state).word: count for state, count in sorted(batch.ended.items()) if count},
         created_at=moment(batch.created_us),
         keep=batch.keep,
         meta=meta if definition.id_column is None else meta | {ID_COLUMN: definition.id_column},

@@ -26,7 +26,7 @@ class ResultLoader:
         self._wanted: defaultdict[int, list[asyncio.Future[Closed | None]]] = defaultdict(list)
         self._loading: asyncio.Task[None] | None = None
 
-    def of(self, number: int) -> "asyncio.Future[Closed | None]":
+    def of(self, task_id: int) -> "asyncio.Future[Closed | None]":
         """Return a future for a task's outcome and result. It resolves to None if the task has not finished.
 
         Raises:
@@ -35,7 +35,7 @@ class ResultLoader:
         """
         loop = asyncio.get_running_loop()
         future: asyncio.Future[Closed | None] = loop.create_future()
-        self._wanted[number].append(future)
+        self._wanted[task_id].append(future)
         if self._loading is None:
             self._loading = loop.create_task(self._load(), name="wsaios-ends")
         return future
@@ -43,12 +43,12 @@ class ResultLoader:
     async def _load(self) -> None:
         try:
             while self._wanted:
-                numbers = list(self._wanted)[:_MAX_IDS_PER_QUERY]
-                waiting = {number: self._wanted.pop(number) for number in numbers}
+                task_ids = list(self._wanted)[:_MAX_IDS_PER_QUERY]
+                waiting = {task_id: self._wanted.pop(task_id) for task_id in task_ids}
                 try:
-                    ends = await self._found(numbers)
+                    ends = await self._found(task_ids)
                 except BaseException as error:
-                    self._resolve(waiting, dict.fromkeys(numbers, error))
+                    self._resolve(waiting, dict.fromkeys(task_ids, error))
                     if not isinstance(error, Exception):
                         raise
                 else:
@@ -61,8 +61,8 @@ class ResultLoader:
         waiting: "dict[int, list[asyncio.Future[Closed | None]]]",
         ends: "dict[int, Closed] | dict[int, Closed | BaseException] | dict[int, BaseException]",
     ) -> None:
-        for number, futures in waiting.items():
-            end = ends.get(number)
+        for task_id, futures in waiting.items():
+            end = ends.get(task_id)
             for future in futures:
                 if future.done():
                     continue
@@ -73,9 +73,9 @@ class ResultLoader:
                 else:
                     future.set_result(end)
 
-    async def _found(self, numbers: list[int]) -> "dict[int, Closed | BaseException]":
-        rows, unknown = await self._read(self._reads.ends, numbers)
-        ends: dict[int, Closed | BaseException] = {number: UnknownTask(encode(number)) for number in unknown}
+    async def _found(self, task_ids: list[int]) -> "dict[int, Closed | BaseException]":
+        rows, unknown = await self._read(self._reads.ends, task_ids)
+        ends: dict[int, Closed | BaseException] = {task_id: UnknownTask(encode(task_id)) for task_id in unknown}
         for outcome, result, handler in rows:
             whole = await self._blobs.result(result) if result.startswith(STORED_RESULT) else result
             ends[outcome.id] = Closed(outcome, whole, handler)

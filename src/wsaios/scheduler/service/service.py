@@ -128,15 +128,15 @@ class Service:
         check = self.workflows.versions.check_start
         self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get, importers.for_trigger)
 
-    async def batch(self, number: int) -> Batch:
+    async def batch(self, batch_id: int) -> Batch:
         """Return the stored record of a batch.
 
         Raises:
             UnknownBatch: no batch has this id.
         """
-        batch = await self._read(self._reads.batch, number)
+        batch = await self._read(self._reads.batch, batch_id)
         if not isinstance(batch, Batch):
-            raise UnknownBatch(encode(number, "batch"))
+            raise UnknownBatch(encode(batch_id, "batch"))
         return batch
 
     async def batch_by_key(self, key: str) -> Batch | None:

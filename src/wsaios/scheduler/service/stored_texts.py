@@ -59,10 +59,10 @@ class TextService:
         entries = [_Entry(work, stored, stored.row and _task_of(batch, stored.row)) for stored in texts]
         await self._write(batch.tenant, entries)
 
-    async def store_with_run(self, number: int, input_name: str, texts: Sequence[StoredText]) -> None:
+    async def store_with_run(self, run_id: int, input_name: str, texts: Sequence[StoredText]) -> None:
         """Store texts that an input of a run has, until the run is pruned. Raises `UnknownRun` or `InvalidInput`."""
-        work = encode(number, "run")
-        answer = await self._read(self._reads.asked, RunsById((number,)))
+        work = encode(run_id, "run")
+        answer = await self._read(self._reads.asked, RunsById((run_id,)))
         if not answer.runs:
             raise UnknownRun(work)
         await self._write(answer.runs[0].tenant, [_Entry(work, stored, input_name=input_name) for stored in texts])

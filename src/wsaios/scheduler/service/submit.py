@@ -240,7 +240,7 @@ class SubmitService:
                 raise InvalidInput(f"action {position}, {error.field}", error.reason) from error
         size = sum(len(task.payload) for task in tasks)
         ids = await self._post(lambda token: Submit(token, tasks), len(tasks), size)
-        return [int(number) for number in ids]
+        return [int(task_id) for task_id in ids]
 
     async def submit_many(
         self,
@@ -313,8 +313,8 @@ class SubmitService:
         submitted: Batch | None = await self._staged(self._post(lambda token: FindKeyedBatch(token, tenant, key)), 0)
         if submitted is None:
 
-            def seal(token: Token, number: int) -> Event:
-                return SealKeyedBatch(token, number, tenant, key, gathered.digest, window_us)
+            def seal(token: Token, batch_id: int) -> Event:
+                return SealKeyedBatch(token, batch_id, tenant, key, gathered.digest, window_us)
 
             submitted = await self._upload(batch, template, rows, gathered, seal)
             assert submitted is not None
@@ -342,7 +342,7 @@ class SubmitService:
         self, batch: Batch, template: NewTask, rows: Rows, gathered: RowBuffer, seal: Callable[[Token, int], Event]
     ) -> Any:
         """Open a batch, write its rows in chunks as they are read, and return the reply to the event from `seal`."""
-        number = int(await self._staged(self._post(lambda token: OpenBatch(token, batch)), 0))
+        batch_id = int(await self._staged(self._post(lambda token: OpenBatch(token, batch)), 0))
         sent: deque[asyncio.Future[Any]] = deque()
         try:
             async with aclosing(gathered.chunks(rows)) as chunks:
@@ -350,16 +350,16 @@ class SubmitService:
                     if template.handler.startswith(MODEL):
                         storing = self._large.stored_rows(template.tenant, chunk, gathered.count - len(chunk) + 1)
                         small = await self._staged(storing, gathered.count)
-                        await self._send(number, template, gathered.count, small, sum(map(len, small)), sent)
+                        await self._send(batch_id, template, gathered.count, small, sum(map(len, small)), sent)
                     else:
-                        await self._send(number, template, gathered.count, chunk, size, sent)
+                        await self._send(batch_id, template, gathered.count, chunk, size, sent)
             for posted in sent:
                 await self._staged(posted, gathered.count)
-            return await self._staged(self._post(lambda token: seal(token, number)), gathered.count, _GIVEN_UP)
+            return await self._staged(self._post(lambda token: seal(token, batch_id)), gathered.count, _GIVEN_UP)
         except BaseException:
             if self._loop.running():
                 await asyncio.shield(
-                    asyncio.gather(self._post(lambda token: AbortBatch(token, number)), return_exceptions=True)
+                    asyncio.gather(self._post(lambda token: AbortBatch(token, batch_id)), return_exceptions=True)
                 )
             raise
 
@@ -373,7 +373,7 @@ class SubmitService:
 
     async def _send(
         self,
-        number: int,
+        batch_id: int,
         template: NewTask,
         rows: int,
         chunk: list[bytes],
@@ -389,7 +389,7 @@ class SubmitService:
             loop.pending_rows + len(chunk) > limits.pending_rows or loop.pending_bytes + size > limits.pending_bytes
         ):
             await loop.room()
-        future = self._post(lambda token: StageRows(token, number, template, chunk), len(chunk), size)
+        future = self._post(lambda token: StageRows(token, batch_id, template, chunk), len(chunk), size)
         # Mark the exception as retrieved: this future is never awaited if a later row is rejected.
         future.add_done_callback(lambda done: done.cancelled() or done.exception())
         sent.append(future)

@@ -53,7 +53,7 @@ class WaitService:
         self._ends = ResultLoader(reads, read)
         self._blobs = BlobReader(reads, read)
 
-    async def result(self, number: int, timeout_s: float | None = None) -> Any:
+    async def result(self, task_id: int, timeout_s: float | None = None) -> Any:
         """Wait for a task to finish and return its result.
 
         Raises:
@@ -61,34 +61,34 @@ class WaitService:
             TimeoutError: the task has not finished in time; it is not cancelled.
             UnknownTask: no task has this id.
         """
-        closed = await (self._end_of(number) if timeout_s is None else self.ended(number, timeout_s))
+        closed = await (self._end_of(task_id) if timeout_s is None else self.ended(task_id, timeout_s))
         if closed is None:
-            closed = await self.ended(number)
+            closed = await self.ended(task_id)
         return unpack(closed.outcome, closed.result)
 
-    async def ended(self, number: int, timeout_s: float | None = None) -> Closed:
+    async def ended(self, task_id: int, timeout_s: float | None = None) -> Closed:
         """Wait for a task to finish and return its outcome."""
         if timeout_s is not None:
             return await wait_with_timeout(
-                timeout_s, lambda: self.ended(number), lambda: self._ends.of(number), encode(number)
+                timeout_s, lambda: self.ended(task_id), lambda: self._ends.of(task_id), encode(task_id)
             )
-        while (end := await self._end_of(number)) is None:
+        while (end := await self._end_of(task_id)) is None:
             pass
         return end
 
-    def end_soon(self, number: int) -> "asyncio.Future[Closed | None]":
+    def end_soon(self, task_id: int) -> "asyncio.Future[Closed | None]":
         """Return a future for a task's outcome, without the cost of a coroutine.
 
         If it resolves to None, call `ended`, which waits. Cancel the future when it is no longer needed.
         """
         waiters = self._loop.waiters
-        if not self._loop.running() or not (self._loop.will_end(number) or self._loop.rebuilding()):
-            return self._ends.of(number)
-        future = waiters.task(number)
-        future.add_done_callback(lambda done: waiters.drop(number, done) if done.cancelled() else None)
+        if not self._loop.running() or not (self._loop.will_end(task_id) or self._loop.rebuilding()):
+            return self._ends.of(task_id)
+        future = waiters.task(task_id)
+        future.add_done_callback(lambda done: waiters.drop(task_id, done) if done.cancelled() else None)
         return future
 
-    async def batch_end(self, number: int, timeout_s: float | None = None) -> BatchView:
+    async def batch_end(self, batch_id: int, timeout_s: float | None = None) -> BatchView:
         """Wait for all rows of a batch to finish, and return the batch.
 
         Raises:
@@ -98,20 +98,22 @@ class WaitService:
         if timeout_s is not None:
 
             async def check() -> BatchView | None:
-                view = await self._inspector.batch(number)
+                view = await self._inspector.batch(batch_id)
                 return view if view.finished else None
 
-            return await wait_with_timeout(timeout_s, lambda: self.batch_end(number), check, encode(number, "batch"))
-        while (end := await self._finish_of(number)) is None:
+            return await wait_with_timeout(
+                timeout_s, lambda: self.batch_end(batch_id), check, encode(batch_id, "batch")
+            )
+        while (end := await self._finish_of(batch_id)) is None:
             pass
         return end
 
-    async def _end_of(self, number: int) -> Closed | None:
-        future = self._loop.waiters.task(number)
+    async def _end_of(self, task_id: int) -> Closed | None:
+        future = self._loop.waiters.task(task_id)
         try:
-            if not self._loop.will_end(number) and not self._loop.rebuilding():
+            if not self._loop.will_end(task_id) and not self._loop.rebuilding():
                 try:
-                    closed = await self._ends.of(number)
+                    closed = await self._ends.of(task_id)
                 except LedgerUnavailable as error:
                     return await self._wait_during_outage(future, error)
                 if closed is not None and not future.done():
@@ -119,14 +121,14 @@ class WaitService:
             self._check_running(future)
             return await future
         finally:
-            self._loop.waiters.drop(number, future)
+            self._loop.waiters.drop(task_id, future)
 
-    async def _finish_of(self, number: int) -> BatchView | None:
-        future = self._loop.waiters.batch(number)
+    async def _finish_of(self, batch_id: int) -> BatchView | None:
+        future = self._loop.waiters.batch(batch_id)
         try:
             if not self._loop.rebuilding():
                 try:
-                    view = await self._inspector.batch(number)
+                    view = await self._inspector.batch(batch_id)
                 except LedgerUnavailable as error:
                     late: BatchOrRun | None = await self._wait_during_outage(future, error)
                     return batch_view(late) if isinstance(late, Batch) else None
@@ -136,7 +138,7 @@ class WaitService:
             batch = await future
             return batch_view(batch) if isinstance(batch, Batch) else None
         finally:
-            self._loop.waiters.drop_batch(number, future)
+            self._loop.waiters.drop_batch(batch_id, future)
 
     async def _wait_during_outage(self, future: "asyncio.Future[T | None]", error: LedgerUnavailable) -> T | None:
         """Wait briefly for `future` while the ledger cannot be read. Return None if it has not resolved by then.
@@ -173,14 +175,14 @@ class WaitService:
                 if buffer.must_read_ledger():
                     if has_read and not self._loop.running():
                         raise self._loop.not_running()
-                    async for number, state in self._ended_pages(parts):
-                        if ids.mark(number):
-                            yield number, state
+                    async for task_id, state in self._ended_pages(parts):
+                        if ids.mark(task_id):
+                            yield task_id, state
                     if not has_read:
                         await self._refuse_missing(ids)
                     has_read = True
-                for number, state in buffer.take():
-                    yield number, state
+                for task_id, state in buffer.take():
+                    yield task_id, state
                 if ids.left and not buffer.more():
                     await self._signalled(buffer.signal)
         finally:
@@ -192,7 +194,7 @@ class WaitService:
         for start in range(0, len(asked), _PAGE):
             core = self._loop.core
             tasks = {} if core is None else core.table.tasks
-            not_in_memory = [number for number in asked[start : start + _PAGE] if number not in tasks]
+            not_in_memory = [task_id for task_id in asked[start : start + _PAGE] if task_id not in tasks]
             _, missing = (
                 await read_with_retry(self._loop, self._read, self._reads.ends, not_in_memory)
                 if not_in_memory

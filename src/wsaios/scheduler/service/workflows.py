@@ -146,12 +146,12 @@ class WorkflowService:
         return int(await self._post(lambda token: StartRun(token, new, sent.token, again=sent.again), 1, size))
 
     async def _rows_kept(self, earlier: Sequence[int], new: NewRun) -> list[StepRow]:
-        for number in earlier:
+        for run_id in earlier:
             with suppress(UnknownRun):
                 # If its parent was cancelled a moment ago, it is still being cancelled.
-                await self.ended(number)
-                run = await self._run(number)
-                rows = [row async for row in self._rows(number)]
+                await self.ended(run_id)
+                run = await self._run(run_id)
+                rows = [row async for row in self._rows(run_id)]
                 before = NewRun(await self.plan(run.version), run.input)
                 if run.name != new.plan.name:
                     return []
@@ -201,7 +201,7 @@ class WorkflowService:
             return await start()
         return await start()
 
-    async def prepare_replay(self, number: int, *, latest: bool) -> NewRun | None:
+    async def prepare_replay(self, run_id: int, *, latest: bool) -> NewRun | None:
         """Register the handlers that a run calls, before it is replayed.
 
         With `latest`, return the newest version that gets new runs, and the run's input as that version takes it.
@@ -210,7 +210,7 @@ class WorkflowService:
             UnknownRun, UnknownHandler: the run cannot be replayed.
             UnknownWorkflow, InvalidInput: its workflow is not published, or that version does not take the input.
         """
-        run = await self._run(number)
+        run = await self._run(run_id)
         if not latest:
             self._prepare(await self.plan(run.version))
             return None
@@ -265,7 +265,7 @@ class WorkflowService:
         text = msgspec.json.encode(checked(data, "data")).decode()
         return int(await self._post(lambda token: Signal(token, event, text, run, step, *sent, tenant)))
 
-    async def ended(self, number: int, timeout_s: float | None = None) -> RunView:
+    async def ended(self, run_id: int, timeout_s: float | None = None) -> RunView:
         """Wait for a run to finish and return its view.
 
         Raises:
@@ -274,49 +274,49 @@ class WorkflowService:
         """
 
         async def wait() -> RunView:
-            while (end := await self._end_of(number)) is None:
+            while (end := await self._end_of(run_id)) is None:
                 pass
             return end
 
         async def check() -> RunView | None:
-            view = await self.view(number)
+            view = await self.view(run_id)
             return view if view.ended else None
 
-        return await wait_with_timeout(timeout_s, wait, check, encode(number, "run"))
+        return await wait_with_timeout(timeout_s, wait, check, encode(run_id, "run"))
 
-    async def result(self, number: int, timeout_s: float | None = None) -> JsonValue:
+    async def result(self, run_id: int, timeout_s: float | None = None) -> JsonValue:
         """Wait for a run and return its `output` or, if it defines none, its final steps' results by step id.
 
         Raises:
             RunFailed: the run did not succeed; the error names the step and the cause.
         """
         began_s = time.monotonic()
-        view = await self.ended(number, timeout_s)
+        view = await self.ended(run_id, timeout_s)
         if view.state != RunState.SUCCEEDED.word:
             failure = view.failure or Failure("", "")
             raise RunFailed(view.id, view.state, failure.kind, failure.message)
         until_s = math.inf if timeout_s is None else began_s + timeout_s
-        return await read_with_retry(self._loop, self._output, number, until_s=until_s)
+        return await read_with_retry(self._loop, self._output, run_id, until_s=until_s)
 
-    async def _output(self, number: int) -> JsonValue:
-        run = await self._run(number)
+    async def _output(self, run_id: int) -> JsonValue:
+        run = await self._run(run_id)
         if run.output is not None:
             output: JsonValue = msgspec.json.decode(run.output)
             return output
         plan = await self.plan(run.version)
         wanted = set(plan.ends)
-        rows = [row async for row in self._rows(number) if row.number in wanted]
+        rows = [row async for row in self._rows(run_id) if row.number in wanted]
         return {plan.steps[end].id: value for end, value in (await self._values(plan, rows)).items()}
 
-    async def view(self, number: int) -> RunView:
+    async def view(self, run_id: int) -> RunView:
         """Return the current view of a run.
 
         Raises:
             UnknownRun: no run has this id.
         """
-        return await self._view(await self._run(number))
+        return await self._view(await self._run(run_id))
 
-    async def change_cap(self, number: int, max_cost: float) -> None:
+    async def change_cap(self, run_id: int, max_cost: float) -> None:
         """Change a run's `max_cost`. If it has paused at that cap and now has room, it continues.
 
         Raises:
@@ -324,11 +324,11 @@ class WorkflowService:
             InvalidInput: the amount is invalid, or the run was started without a cap, and not by a command.
         """
         checked_cost = check_max_cost(max_cost)
-        run = await self._run(number)
-        terms = (await self._accounts.statement(encode(number, "run"))).terms
+        run = await self._run(run_id)
+        terms = (await self._accounts.statement(encode(run_id, "run"))).terms
         if terms is not None and terms.takes_cap and terms.max_cost is None:
             self._check_prices(await self.plan(run.version))
-        await self._post(lambda token: CapRun(token, number, checked_cost))
+        await self._post(lambda token: CapRun(token, run_id, checked_cost))
         # The account is loaded again with that commit, so the run resumes in the next.
         await self._post(Barrier)
 
@@ -357,16 +357,16 @@ class WorkflowService:
         asked = RunsBefore(before or _MAX_ID, tuple(known[word] for word in states), limit, tenant, workflow)
         return [await self._view(run) for run in (await self._read(self._reads.asked, asked)).runs]
 
-    async def steps(self, number: int) -> list[StepView]:
+    async def steps(self, run_id: int) -> list[StepView]:
         """Return all steps of a run, in the plan's order.
 
         Raises:
             UnknownRun: no run has this id.
         """
-        run = await self._run(number)
+        run = await self._run(run_id)
         plan = await self.plan(run.version)
         rows: dict[int, list[StepRow]] = {}
-        async for row in self._rows(number):
+        async for row in self._rows(run_id):
             rows.setdefault(row.number, []).append(row)
         by_number = await self._step_reader.views(run, plan, rows)
         early = [msgspec.json.decode(row.data or "", type=BufferedEvent) for row in rows.get(EARLY, ())]
@@ -380,26 +380,26 @@ class WorkflowService:
             views[step.id] = with_event(step, view, kept)
         return list(views.values())
 
-    async def items(self, number: int, step_id: str, first: int, limit: int) -> list[StepItem]:
+    async def items(self, run_id: int, step_id: str, first: int, limit: int) -> list[StepItem]:
         """Return the items of a `foreach` step that have started or finished, from the index `first` on.
 
         Raises:
             UnknownRun: no run has this id.
             InvalidInput: the run has no such step.
         """
-        plan = await self.plan((await self._run(number)).version)
+        plan = await self.plan((await self._run(run_id)).version)
         position = next((at for at, step in enumerate(plan.steps) if step.id == step_id and step.foreach), None)
         if position is None:
             raise InvalidInput("step", f"the run has no foreach step {step_id!r:.200}")
         after = min(first, MAX_ITEMS) - 1  # PostgreSQL stores an index in 32 bits
-        page = await self._read(self._reads.asked, StepsOf(number, position, after, min(limit, _PAGE)))
+        page = await self._read(self._reads.asked, StepsOf(run_id, position, after, min(limit, _PAGE)))
         rows = [row for row in page.steps if row.number == position]
         tasks = await self._tasks([row.task for row in rows if row.task])
         return [item_view(row, tasks) for row in rows]
 
-    async def run_of_task(self, number: int) -> Run | None:
+    async def run_of_task(self, task_id: int) -> Run | None:
         """Return the run of which a task is a step, or None. For the id of a child run, that is its parent."""
-        task = (await self._tasks([number])).get(number)
+        task = (await self._tasks([task_id])).get(task_id)
         return None if task is None or task.body.step is None else await self._run(task.body.step[0])
 
     async def _children(self, rows: list[StepRow]) -> tuple[str, ...]:
@@ -408,7 +408,7 @@ class WorkflowService:
         for cursor in range(0, len(ids), _PAGE):
             answer = await self._read(self._reads.asked, RunsById(tuple(ids[cursor : cursor + _PAGE])))
             started.update(run.id for run in answer.runs)
-        return tuple(encode(number, "run") for number in ids if number in started)
+        return tuple(encode(run_id, "run") for run_id in ids if run_id in started)
 
     async def plan(self, version: str) -> WorkflowPlan:
         """Load the plan of a stored definition version.
@@ -425,20 +425,20 @@ class WorkflowService:
             reason = f"the definition of version {version} cannot be read: {type(error).__name__}: {error}"
             raise InvalidInput("version", reason) from error
 
-    async def _run(self, number: int) -> Run:
-        runs = (await self._read(self._reads.asked, RunsById((number,)))).runs
+    async def _run(self, run_id: int) -> Run:
+        runs = (await self._read(self._reads.asked, RunsById((run_id,)))).runs
         if not runs:
-            raise UnknownRun(encode(number, "run"))
+            raise UnknownRun(encode(run_id, "run"))
         run: Run = runs[0]
         return run
 
-    async def _end_of(self, number: int) -> RunView | None:
+    async def _end_of(self, run_id: int) -> RunView | None:
         waiters = self._loop.waiters
-        future = waiters.batch(number)
+        future = waiters.batch(run_id)
         try:
             if not self._loop.rebuilding():
                 try:
-                    view = await self.view(number)
+                    view = await self.view(run_id)
                 except LedgerUnavailable:
                     # While the loop is running it keeps reconnecting, so wait briefly and let the caller retry.
                     if not self._loop.running():
@@ -454,12 +454,12 @@ class WorkflowService:
                 await read_with_retry(self._loop, self._view, run, until_s=math.inf) if isinstance(run, Run) else None
             )
         finally:
-            waiters.drop_batch(number, future)
+            waiters.drop_batch(run_id, future)
 
-    async def _rows(self, number: int) -> AsyncIterator[StepRow]:
+    async def _rows(self, run_id: int) -> AsyncIterator[StepRow]:
         cursor = (-1, WHOLE)
         while True:
-            page = (await self._read(self._reads.asked, StepsOf(number, *cursor, _PAGE))).steps
+            page = (await self._read(self._reads.asked, StepsOf(run_id, *cursor, _PAGE))).steps
             for row in page:
                 yield row
             if len(page) < _PAGE:

@@ -162,7 +162,7 @@ class Rounds:
         return results_by_candidate
 
     def _costs(self) -> list[float]:
-        # A candidate without a price must not pass for the cheapest.
+        # A candidate whose cost is unknown must not pass for the cheapest.
         return [inf if answers.cost is None else answers.cost for answers in self.answers]
 
     def _add(self, at: int, rows: Sequence[int], results: Results) -> None:

@@ -510,11 +510,11 @@ class Scheduler(
             Unacknowledged: the outcome is unknown; submit again with the same `idempotency_key`.
         """
         options = self._subtasks.options(options, arguments)
-        number = await self._service.submissions.submit(handler, arguments, continued(options))
+        task_id = await self._service.submissions.submit(handler, arguments, continued(options))
         if "idempotency_key" in options:
             await self._keep_with_caller("task", options)
-            await self._service.subtask_replay.after_submit(number, options)
-        return Task(self, number)
+            await self._service.subtask_replay.after_submit(task_id, options)
+        return Task(self, task_id)
 
     def _submit_call(
         self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]
@@ -546,7 +546,7 @@ class Scheduler(
                 "submit actions to", "this scheduler", "on standby", "submit tasks, or wait until it owns the ledger"
             )
         options = self._subtasks.options({}, calls)
-        return [encode(number) for number in await self._service.submissions.submit_each(calls, options)]
+        return [encode(task_id) for task_id in await self._service.submissions.submit_each(calls, options)]
 
     @on_scheduler_loop
     @forward_on_standby
@@ -647,8 +647,8 @@ class Scheduler(
         ends = self._finished_of(named)
         if self.standby is not None:
             ends = follow_on_standby(self.standby, named, ends)
-        async for number in ends if loop is None else iterate_on_loop(ends, loop):
-            yield Task(self, number)
+        async for task_id in ends if loop is None else iterate_on_loop(ends, loop):
+            yield Task(self, task_id)
 
     async def _finished_of(self, tasks: Batch | list[Task]) -> AsyncIterator[int]:
         ends = self._service.waits.ended_of(ranges_of(tasks))
@@ -697,11 +697,11 @@ class Scheduler(
         workflows = self._service.workflows
         options = self._subtasks.options(options, input)
         if called:
-            number = await workflows.start_named(called, input, continued(options))
+            run_id = await workflows.start_named(called, input, continued(options))
         else:
-            number = await workflows.start(await plan_from(definition), input, continued(options))
+            run_id = await workflows.start(await plan_from(definition), input, continued(options))
         await self._keep_with_caller("run", options)
-        return Run(self, number)
+        return Run(self, run_id)
 
     @on_scheduler_loop
     @forward_on_standby

@@ -309,13 +309,13 @@ def forward_on_standby(
 async def follow_on_standby(
     standby: Standby, tasks: Batch | list[Task], ends: AsyncIterator[int]
 ) -> AsyncIterator[int]:
-    """Yield finished task numbers from `ends` and, once on standby, the remaining ones through the client."""
+    """Yield the ids of finished tasks from `ends` and, once on standby, the remaining ones through the client."""
     yielded = IdSet(ranges_of(tasks))
     if not standby.waiting:
         try:
-            async for number in ends:
-                yielded.mark(number)
-                yield number
+            async for task_id in ends:
+                yielded.mark(task_id)
+                yield task_id
         except (Fenced, NotRunning):
             # Ownership may have just been lost; let the standby task update `waiting`.
             await asyncio.sleep(0)

@@ -296,7 +296,7 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
         """Yield finished tasks as `as_completed` does, but in lists of several at a time."""
         async with aclosing(self._transport.follow(ranges_of(tasks))) as pages:
             async for page in pages:
-                yield [Task(self, number) for number, _ in page]
+                yield [Task(self, task_id) for task_id, _ in page]
 
     async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
         """Wait for a task and return its result. With `timeout_s`, also wait for a scheduler to start.

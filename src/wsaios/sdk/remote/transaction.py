@@ -137,15 +137,15 @@ async def _submit(
     driver = await driver_connection(connection)
     _check_transaction(driver)
     if (reserve := redirected_intake()) is not None:
-        number, store = reserve(left)
+        task_id, store = reserve(left)
         await on_commit(driver, store)
-        return encode(number)
+        return encode(task_id)
     return await _write_to_intake(driver, schema, task, given)
 
 
 async def _write_to_intake(connection: Any, schema: str, task: NewTask, given: Sequence[object]) -> str:
     try:
-        version, number, known, missing = await _one_row(connection, schema, given)
+        version, task_id, known, missing = await _one_row(connection, schema, given)
     except Exception as error:
         state = getattr(error, "sqlstate", None)
         if state == _UNFINISHED_COPY:
@@ -159,15 +159,15 @@ async def _write_to_intake(connection: Any, schema: str, task: NewTask, given: S
         raise LedgerTooNew(_LEDGER, version, _version())
     if version < oldest_usable("postgres", _version()):
         raise LedgerUnavailable.older(_LEDGER, version, _version())
-    if number is None and missing is None:
+    if task_id is None and missing is None:
         raise LedgerUnavailable.renamed(_LEDGER, schema)
     if missing is not None:
         hint = "under REPEATABLE READ or SERIALIZABLE it must have been submitted before this transaction began"
         raise InvalidInput("depends_on", f"{UnknownTask(encode(missing))}; {hint}")
     # psycopg returns bytes when it does not know the encoding.
     if known is not None and (known.decode() if isinstance(known, bytes) else known) != task.digest:
-        raise IdempotencyConflict(task.idempotency_key, encode(number))
-    return encode(number)
+        raise IdempotencyConflict(task.idempotency_key, encode(task_id))
+    return encode(task_id)
 
 
 @cache

@@ -106,38 +106,38 @@ class Caller:
         highest = self.quotas.of(tenant).max_priority
         return max(highest, INTERACTIVE_FROM) if self.online and highest is not None else highest
 
-    async def check_task(self, number: int) -> None:
+    async def check_task(self, task_id: int) -> None:
         """Raise `UnknownTask` if the task belongs to another tenant."""
-        await self.check("task", number)
+        await self.check("task", task_id)
 
-    async def check_batch(self, number: int) -> None:
+    async def check_batch(self, batch_id: int) -> None:
         """Raise `UnknownBatch` if the batch belongs to another tenant."""
-        await self.check("batch", number)
+        await self.check("batch", batch_id)
 
-    async def check_run(self, number: int) -> None:
+    async def check_run(self, run_id: int) -> None:
         """Raise `UnknownRun` if the run belongs to another tenant."""
-        await self.check("run", number)
+        await self.check("run", run_id)
 
-    async def check(self, kind: Kind, number: int) -> None:
+    async def check(self, kind: Kind, work_id: int) -> None:
         """Raise the same error for another tenant's work as for work that does not exist."""
-        if not self.is_global and self._owners.get((kind, number)) != self.identity.tenant:
-            await self.status(kind, number)
+        if not self.is_global and self._owners.get((kind, work_id)) != self.identity.tenant:
+            await self.status(kind, work_id)
 
-    async def status(self, kind: Kind, number: int) -> Any:
+    async def status(self, kind: Kind, work_id: int) -> Any:
         """Return the status of a task, batch or run, unless it belongs to another tenant."""
-        request: Request[Any] = _STATUS[kind](number)
+        request: Request[Any] = _STATUS[kind](work_id)
         view = await self.forward(request)
         if not self.is_global and view.tenant != self.identity.tenant:
-            raise _UNKNOWN[kind](encode(number, kind))
-        self.remember(kind, number)
+            raise _UNKNOWN[kind](encode(work_id, kind))
+        self.remember(kind, work_id)
         return view
 
-    def remember(self, kind: Kind, number: int) -> None:
+    def remember(self, kind: Kind, work_id: int) -> None:
         """Note that the work is this tenant's, which saves a ledger query when its result is requested."""
         if not self.is_global:
             if len(self._owners) >= _OWNERS_KEPT:
                 self._owners.clear()
-            self._owners[kind, number] = self.identity.tenant
+            self._owners[kind, work_id] = self.identity.tenant
 
     def tenant_filter(self, asked: str) -> str:
         """Return the tenant to which a query is limited; empty for all tenants.

@@ -50,9 +50,9 @@ async def submit(caller: Caller, request: requests.SubmitOne) -> int:
     checked = requests.SubmitOne(
         request.handler, request.arguments, options, caller.token(request.token), request.again
     )
-    number = await caller.quotas.charge(options["tenant"], 1, len(request.arguments), caller.forward, checked)
-    caller.remember("task", number)
-    return number
+    task_id = await caller.quotas.charge(options["tenant"], 1, len(request.arguments), caller.forward, checked)
+    caller.remember("task", task_id)
+    return task_id
 
 
 async def _check_dependencies(caller: Caller, given: object) -> None:
@@ -230,8 +230,8 @@ async def open_stream(caller: Caller, request: requests.FollowOpen) -> int:
             left -= length
             if left < 0:
                 raise InvalidInput("ranges", f"at most {_MAX_CHECKED} tasks outside batches can be followed at once")
-            for number in ids.span(0, length):
-                await caller.check_task(number)
+            for task_id in ids.span(0, length):
+                await caller.check_task(task_id)
     handle = await caller.forward(request)
     caller.streams.add(handle)
     return handle

@@ -37,9 +37,9 @@ async def start(caller: Caller, request: requests.RunStart) -> int:
     size_bytes = len(request.input) + len(request.definition)
     # The scheduler checks a definition in one of the threads that all tenants share.
     async with turn("definition", caller.identity.tenant) if len(request.definition) > _SMALL_BYTES else nullcontext():
-        number = await caller.quotas.charge(options["tenant"], 1, size_bytes, caller.forward, checked, runs=1)
-    caller.remember("run", number)
-    return number
+        run_id = await caller.quotas.charge(options["tenant"], 1, size_bytes, caller.forward, checked, runs=1)
+    caller.remember("run", run_id)
+    return run_id
 
 
 async def publish(caller: Caller, request: requests.PublishOn) -> int:

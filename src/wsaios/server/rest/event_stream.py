@@ -22,9 +22,9 @@ KEEP_ALIVE: Final = b": keep-alive\n\n"
 HEADERS: Final = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
 
 
-async def follow(call: Call, kind: Kind, number: int) -> Response:
+async def follow(call: Call, kind: Kind, work_id: int) -> Response:
     """Return a stream of updates. The first is read here, so that an unknown id gets a 404 rather than a stream."""
-    rest = updates(call.guard, call.gateway.feed, kind, number, KEEP_ALIVE_S)
+    rest = updates(call.guard, call.gateway.feed, kind, work_id, KEEP_ALIVE_S)
     return _EventStream(call, await anext(rest), rest)
 
 

@@ -77,10 +77,10 @@ class OnlineCalls:
                     await asyncio.shield(running)
                 while (chunks := await queue.take()) is not None:
                     yield chunks
-                number, result = running.result()
+                task_id, result = running.result()
                 if result != b"%d" % queue.received:
                     reason = queue.broken.result() if queue.broken.done() else "the end of the answer was lost"
-                    raise TaskFailed(encode(number), "failed", LOST, reason)
+                    raise TaskFailed(encode(task_id), "failed", LOST, reason)
         finally:
             left.set_result(None)
 
@@ -103,42 +103,42 @@ class OnlineCalls:
             "expires_at": time.time() + call.wait_s,
             "transient": True,
         }
-        number = await caller.ask(SubmitOne(call.handler, msgspec.json.encode(arguments), options, ""))
-        result = asyncio.ensure_future(self._result(number))
+        task_id = await caller.ask(SubmitOne(call.handler, msgspec.json.encode(arguments), options, ""))
+        result = asyncio.ensure_future(self._result(task_id))
         self._keep(result)
         await asyncio.wait([result, left, *([queue.broken] if queue else [])], return_when=asyncio.FIRST_COMPLETED)
         if result.done():
-            return number, result.result()
+            return task_id, result.result()
         result.cancel()
         with suppress(WsaiosError):
-            await self._own.ask(ActOn("cancel", Scope("task", number), "its caller left or read too slowly"))
-        return number, b""
+            await self._own.ask(ActOn("cancel", Scope("task", task_id), "its caller left or read too slowly"))
+        return task_id, b""
 
-    async def _result(self, number: int) -> bytes:
+    async def _result(self, task_id: int) -> bytes:
         """Wait for a task's result. Its `TaskFailed` has the server's text, which the task itself does not keep."""
         try:
-            return await self._own.ask(ResultOf(number))
+            return await self._own.ask(ResultOf(task_id))
         except TaskFailed as error:
-            whole = await self._take_failure(number) if error.state == "failed" else None
+            whole = await self._take_failure(task_id) if error.state == "failed" else None
             if whole is None:
                 raise
             raise TaskFailed(error.task_id, error.state, whole.kind, whole.message, whole.traceback) from None
 
-    async def _take_failure(self, number: int) -> Failure | None:
+    async def _take_failure(self, task_id: int) -> Failure | None:
         """Take a call's whole failure out of the ledger. If that fails, the record expires by itself."""
         stored = None
         with suppress(WsaiosError):
-            stored = await self._results.get(failure_key(number))
+            stored = await self._results.get(failure_key(task_id))
             if stored is not None:
-                await self._results.write(delete=[failure_key(number)])
+                await self._results.write(delete=[failure_key(task_id)])
         return None if stored is None else msgspec.json.decode(stored, type=Failure)
 
-    async def _stored(self, number: int, call: OnlineCall) -> list[bytes]:
+    async def _stored(self, task_id: int, call: OnlineCall) -> list[bytes]:
         """Take a response out of the ledger."""
-        response = await self._results.get(str(number))
+        response = await self._results.get(str(task_id))
         if response is None:
-            raise TaskFailed(encode(number), "failed", LOST, "the answer was deleted before it could be read")
-        self._keep(asyncio.ensure_future(self._results.write(delete=[str(number)])))
+            raise TaskFailed(encode(task_id), "failed", LOST, "the answer was deleted before it could be read")
+        self._keep(asyncio.ensure_future(self._results.write(delete=[str(task_id)])))
         if not call.streamed:
             return [response]
         result = msgspec.json.decode(response)

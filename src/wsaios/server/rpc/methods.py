@@ -25,8 +25,8 @@ async def start(call: Call, request: pb.StartWorkflowRequest) -> pb.StartWorkflo
     """Start a run of a published workflow."""
     name = check_name("workflow_id", request.workflow_id)
     values = await _input(call, name, request.context)
-    number = await call.guard.ask(requests.RunStart(b"", values, _keyed(call, {}), "", name=name))
-    run = await call.guard.ask(requests.RunStatus(number))
+    run_id = await call.guard.ask(requests.RunStart(b"", values, _keyed(call, {}), "", name=name))
+    run = await call.guard.ask(requests.RunStatus(run_id))
     return pb.StartWorkflowResponse(instance_id=run.id, started_at=int(run.created_at.timestamp()))
 
 
@@ -74,23 +74,23 @@ def _keyed(call: Call, options: dict[str, Any]) -> dict[str, Any]:
 
 async def get(call: Call, request: pb.GetRequest) -> pb.GetResponse:
     """Return the state of some work, and its result or failure once it has finished."""
-    kind, number = work = work_of(request.task_id)
+    kind, work_id = work = work_of(request.task_id)
     if not 0 <= request.wait_s <= _MAX_WAIT_S:
         raise InvalidInput("wait_s", f"must be from 0 to {_MAX_WAIT_S}")
     if request.wait_s:
         async with call.backend.at_most(request.wait_s):
             with suppress(TaskFailed, RunFailed):
-                await call.guard.ask(_END[kind](number))
+                await call.guard.ask(_END[kind](work_id))
         await call.authenticate_again()
     update = await call.current(work)
     answer = pb.GetResponse(**fields_of(update))
     if kind == "batch" or not update.ended:
         return answer
     if update.state == "succeeded":
-        result = requests.ResultOf(number) if kind == "task" else requests.RunResult(number)
+        result = requests.ResultOf(work_id) if kind == "task" else requests.RunResult(work_id)
         answer.result_json = (await call.guard.ask(result)).decode()
         return answer
-    view: Status | RunView = await call.guard.status(kind, number)
+    view: Status | RunView = await call.guard.status(kind, work_id)
     if view.failure is not None:
         for name in ("kind", "message", "traceback"):
             setattr(answer.failure, name, valid_text(getattr(view.failure, name)))

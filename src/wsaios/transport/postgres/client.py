@@ -386,16 +386,18 @@ class PostgresClient:
 
     async def _exchange(self, request: Request[A], within_s: float, *, no_deadline: bool) -> A:
         """Insert the request and await the reply. If the caller is cancelled, withdraw it, even during the insert."""
-        number = (await self._writer.lease(1)).first
-        insert = asyncio.ensure_future(self._link.change("ask", question=number, body=encode_request(request)))
+        question_id = (await self._writer.lease(1)).first
+        insert = asyncio.ensure_future(self._link.change("ask", question=question_id, body=encode_request(request)))
         try:
             await asyncio.shield(insert)
-            reply = self._replies.decode(await self._await_reply(number, within_s, no_deadline=no_deadline))
+            reply = self._replies.decode(await self._await_reply(question_id, within_s, no_deadline=no_deadline))
         except LedgerUnavailable as error:
-            await self._retract(number)
+            await self._retract(question_id)
             raise ConnectionLost(str(error)) from error
         except BaseException:
-            withdrawing = asyncio.get_running_loop().create_task(self._withdraw(number, insert), name="wsaios-withdraw")
+            withdrawing = asyncio.get_running_loop().create_task(
+                self._withdraw(question_id, insert), name="wsaios-withdraw"
+            )
             self._withdrawing.add(withdrawing)
             withdrawing.add_done_callback(self._withdrawing.discard)
             raise
@@ -404,10 +406,10 @@ class PostgresClient:
         answer: A = msgspec.msgpack.decode(reply.value, type=answer_type(type(request)))
         return answer
 
-    async def _await_reply(self, number: int, within_s: float, *, no_deadline: bool) -> bytes:
+    async def _await_reply(self, question_id: int, within_s: float, *, no_deadline: bool) -> bytes:
         answers = self._completions.answers
         reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        answers[number] = reply
+        answers[question_id] = reply
         if not self._remote_loop.running():
             self._completions.fail_replies()
         self._notifier.notify()
@@ -418,8 +420,8 @@ class PostgresClient:
                 owner = await self._completions.owner()
                 if owner is not None and time.monotonic() < until_s:
                     continue
-                if not await self._link.change("withdraw", question=number):
-                    if no_deadline and owner is not None and await self._link.rows("in_hand", question=number):
+                if not await self._link.change("withdraw", question=question_id):
+                    if no_deadline and owner is not None and await self._link.rows("in_hand", question=question_id):
                         continue
                     polls += 1
                     if no_deadline and polls < _FINAL_POLLS:
@@ -430,21 +432,21 @@ class PostgresClient:
                     raise NotRunning
                 raise LedgerOwned(self.name, owner.described(), "it is not responding; check whether it is hung")
         finally:
-            answers.pop(number, None)
+            answers.pop(question_id, None)
         return reply.result()
 
-    async def _withdraw(self, number: int, insert: "asyncio.Future[int]") -> None:
+    async def _withdraw(self, question_id: int, insert: "asyncio.Future[int]") -> None:
         with suppress(WsaiosError):
             await insert
-            await self._link.change("withdraw", question=number)
+            await self._link.change("withdraw", question=question_id)
 
-    async def _retract(self, number: int) -> None:
+    async def _retract(self, question_id: int) -> None:
         """Withdraw a request whose insert may still reach the database over a lost connection."""
 
         async def withdraw(*, again: bool) -> None:
             del again
             await self._link.settle()
-            await self._link.change("withdraw", question=number)
+            await self._link.change("withdraw", question=question_id)
 
         with suppress(WsaiosError):
             await self._writer.retry(withdraw, writes=False)

@@ -130,8 +130,8 @@ class CompletionListener:
 
     async def _poll(self) -> None:
         if self.answers:
-            for number, body in await self.link.rows("answers_to", questions=list(self.answers)):
-                future = self.answers.pop(number, None)
+            for question_id, body in await self.link.rows("answers_to", questions=list(self.answers)):
+                future = self.answers.pop(question_id, None)
                 if future is not None and not future.done():
                     future.set_result(body)
         tasks, batches, everything = self._waiters.waited()
@@ -144,7 +144,7 @@ class CompletionListener:
             self._cursor = (positions[0][0], 0) if positions else (0, 0)
         if batches:
             finished = await self.link.rows("batches_over", ids=batches)
-            self._waiters.wake_batches([number for (number,) in finished])
+            self._waiters.wake_batches([batch_id for (batch_id,) in finished])
         if self._owner_waits and await self.owner() is None and self._gone_for_s() > self._retry_s:
             for no_owner, since_s in self._owner_waits.items():
                 # Give each waiter the full `retry_s`: owners may have come and gone while nothing was polling.
@@ -153,8 +153,8 @@ class CompletionListener:
 
     async def _scan(self) -> None:
         while True:
-            us, number = self._cursor
-            page = await self.link.rows("ends_after", ended_us=us, id=number, limit=_PAGE)
+            us, task_id = self._cursor
+            page = await self.link.rows("ends_after", ended_us=us, id=task_id, limit=_PAGE)
             if page:
                 await self._report_page(page)
                 self._cursor = (page[-1][0], page[-1][1])
@@ -168,13 +168,13 @@ class CompletionListener:
 
     async def _report_page(self, page: list[Any]) -> None:
         tasks, _, everything = self._waiters.waited()
-        waited = set(tasks).intersection(number for _, number, _ in page)
+        waited = set(tasks).intersection(task_id for _, task_id, _ in page)
         if waited:
             await self._report_tasks(list(waited))
         if everything:
             closed = [
-                Closed(Outcome(number, 0, 0, state, 0, us, 0, None, 0, 0, None, _NOTHING), b"", "")
-                for us, number, state in page
+                Closed(Outcome(task_id, 0, 0, state, 0, us, 0, None, 0, 0, None, _NOTHING), b"", "")
+                for us, task_id, state in page
             ]
             self._waiters.closed(closed)
 

@@ -159,16 +159,16 @@ class IntakeReader:
         """Return, in order, the rows that depend on nothing that would remain in the intake after their admission."""
         parents = {row.place: _parents(row) for row in rows}
         ids = list({parent for row_parents in parents.values() for parent in row_parents})
-        left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=[])} if ids else set()
+        left = {work_id for (work_id,) in await self._link.rows("intake_left", ids=ids, unread=[])} if ids else set()
         free = []
         for row in rows:
             if left.isdisjoint(parents[row.place]):
                 free.append(row)
                 last = IdRange(row.first, row.length).last
-                left = {number for number in left if not row.first <= number <= last}
+                left = {work_id for work_id in left if not row.first <= work_id <= last}
         return free
 
-    def admitted(self, number: int) -> "asyncio.Future[None]":
+    def admitted(self, work_id: int) -> "asyncio.Future[None]":
         """Return a future that completes when this task or batch has left the intake, or the reader has stopped.
 
         The task or batch is admitted ahead of the rows that it does not depend on.
@@ -177,8 +177,8 @@ class IntakeReader:
         if self._stopped:
             future.set_result(None)
         else:
-            self._awaited.append((number, future))
-            self._urgent.append(number)
+            self._awaited.append((work_id, future))
+            self._urgent.append(work_id)
         return future
 
     def end(self) -> None:
@@ -187,18 +187,18 @@ class IntakeReader:
         self._release(set())
 
     async def _release_admitted(self) -> None:
-        ids = [number for number, _ in self._awaited]
+        ids = [work_id for work_id, _ in self._awaited]
         # The query says nothing about waiters that are added while it runs, so they keep waiting.
         asked = set(ids)
-        left = {number for (number,) in await self._link.rows("intake_left", ids=ids, unread=list(self.unread))}
-        self._release(left | {number for number, _ in self._awaited if number not in asked})
+        left = {work_id for (work_id,) in await self._link.rows("intake_left", ids=ids, unread=list(self.unread))}
+        self._release(left | {work_id for work_id, _ in self._awaited if work_id not in asked})
 
     def _release(self, left: set[int]) -> None:
         awaited = self._awaited
         self._awaited = []
-        for number, future in awaited:
-            if number in left:
-                self._awaited.append((number, future))
+        for work_id, future in awaited:
+            if work_id in left:
+                self._awaited.append((work_id, future))
             elif not future.done():
                 future.set_result(None)
 
@@ -214,7 +214,7 @@ class IntakeReader:
     async def _admit_record(self, record: IntakeRecord) -> None:
         try:
             needs = {record.batch, *_parents(record)} if self._unreadable_ids else ()
-            if any(first <= number <= last for number in needs for first, last in self._unreadable_ids):
+            if any(first <= work_id <= last for work_id in needs for first, last in self._unreadable_ids):
                 self._skip(record, "its batch or one of its dependencies cannot be decoded")
                 return
             token = self._post(record)
@@ -244,7 +244,7 @@ class IntakeReader:
         handlers, lanes = ({}, {}) if core is None else (core.executor.handlers, core.executor.kinds)
         tasks = []
         refused = {}
-        for number, left in tasks_of(record):
+        for task_id, left in tasks_of(record):
             new = left.task
             try:
                 spec = handlers.get(new.handler)
@@ -252,10 +252,10 @@ class IntakeReader:
                 if core is not None and new.lane not in core.executor.mixed:
                     check_kind(new.lane, spec, lanes)
             except InvalidInput as error:
-                refused[number] = str(error)
+                refused[task_id] = str(error)
             except msgspec.DecodeError as error:
-                refused[number] = str(InvalidInput("arguments", f"must be a JSON object: {error}"))
-            new.id = number
+                refused[task_id] = str(InvalidInput("arguments", f"must be a JSON object: {error}"))
+            new.id = task_id
             tasks.append(new)
         return tasks, refused
 
@@ -287,7 +287,7 @@ def _count_in_lane(
 
 def _by_handler(rows: list[IntakeRecord], batches: Mapping[int, Batch]) -> dict[str, list[int]]:
     """Return the positions of the rows that hold each handler's tasks. `batches` are those already admitted."""
-    of_batch = {number: {batch.handler} for number, batch in batches.items()}
+    of_batch = {batch_id: {batch.handler} for batch_id, batch in batches.items()}
     places: dict[str, list[int]] = {}
     for row in sorted(rows, key=lambda row: row.kind):
         names = {task.handler for task in template_tasks(row)}

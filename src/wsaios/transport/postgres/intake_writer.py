@@ -78,10 +78,10 @@ class IntakeWriter:
             Unacknowledged: it is unknown whether the task was written.
         """
         pause_s = _LOCKED_BACKOFF_S[0]
-        while (number := await self._enqueue(entry)) == _LOCKED:
+        while (task_id := await self._enqueue(entry)) == _LOCKED:
             await asyncio.sleep(pause_s)
             pause_s = min(pause_s * 2, _LOCKED_BACKOFF_S[1])
-        return number
+        return task_id
 
     async def ids(self, count: int) -> IdRange:
         """Allocate a range of new ids in the database.
@@ -211,21 +211,21 @@ class IntakeWriter:
         return list(ids.span(0, len(calls)))
 
     async def _write_separately(self, calls: list[PendingSubmit], ids: IdRange) -> list[int | Exception]:
-        numbers = ids.span(0, len(calls))
+        task_ids = ids.span(0, len(calls))
 
         async def write(*, again: bool) -> list[Any]:
-            existing = await self._known(numbers) if again else set()
+            existing = await self._known(task_ids) if again else set()
             fresh = [
-                (number, call.entry) for number, call in zip(numbers, calls, strict=True) if number not in existing
+                (task_id, call.entry) for task_id, call in zip(task_ids, calls, strict=True) if task_id not in existing
             ]
             rows = iter(await self.link.rows("intake_leave", **_columns(fresh, self._encode)) if fresh else ())
-            return [(number, None, None) if number in existing else next(rows) for number in numbers]
+            return [(task_id, None, None) if task_id in existing else next(rows) for task_id in task_ids]
 
         rows = await self.retry(write)
         return [_outcome(call.entry, *row) for call, row in zip(calls, rows, strict=True)]
 
     async def _known(self, ids: Sequence[int]) -> set[int]:
-        return {number for (number,) in await self.link.rows("intake_known", ids=list(ids))}
+        return {task_id for (task_id,) in await self.link.rows("intake_known", ids=list(ids))}
 
     def _next_group(self) -> list[PendingSubmit]:
         calls: list[PendingSubmit] = []
@@ -239,7 +239,7 @@ class IntakeWriter:
 def _columns(calls: Sequence[tuple[int, IntakeTask]], encode: Callable[[object], bytes]) -> dict[str, list[Any]]:
     tasks = [entry.task for _, entry in calls]
     return {
-        "ids": [number for number, _ in calls],
+        "ids": [task_id for task_id, _ in calls],
         "bodies": [encode([entry]) for _, entry in calls],
         "tenants": [task.tenant.encode() for task in tasks],
         "keys": [task.idempotency_key.encode() or None for task in tasks],
@@ -249,11 +249,11 @@ def _columns(calls: Sequence[tuple[int, IntakeTask]], encode: Callable[[object],
     }
 
 
-def _outcome(entry: IntakeTask, number: int | None, known: str | None, missing: int | None) -> int | WsaiosError:
+def _outcome(entry: IntakeTask, task_id: int | None, known: str | None, missing: int | None) -> int | WsaiosError:
     if missing is not None:
         return InvalidInput("depends_on", str(UnknownTask(encode(missing))))
-    if number is None:
+    if task_id is None:
         return _LOCKED
     if known is not None and known != entry.task.digest:
-        return IdempotencyConflict(entry.task.idempotency_key, encode(number))
-    return number
+        return IdempotencyConflict(entry.task.idempotency_key, encode(task_id))
+    return task_id

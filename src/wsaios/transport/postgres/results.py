@@ -18,16 +18,16 @@ class Results:
         self._waiters = waiters
         self._loader = ResultLoader(reads, lambda read, *given: read(*given))
 
-    async def ended(self, number: int) -> Closed | None:
+    async def ended(self, task_id: int) -> Closed | None:
         """Return the outcome of a task, or None if it has not finished.
 
         Raises:
             UnknownTask: the task does not exist.
             LedgerUnavailable: the database is unreachable.
         """
-        return await self._loader.of(number)
+        return await self._loader.of(task_id)
 
-    async def awaited(self, number: int) -> bytes:
+    async def awaited(self, task_id: int) -> bytes:
         """Wait for a task to finish and return its result as JSON. A `CompletionListener` must be listening.
 
         Raises:
@@ -36,10 +36,10 @@ class Results:
             LedgerUnavailable: the database is unreachable.
         """
         while True:
-            future = self._waiters.task(number)
+            future = self._waiters.task(task_id)
             try:
-                closed = await self.ended(number) or await future
+                closed = await self.ended(task_id) or await future
             finally:
-                self._waiters.drop(number, future)
+                self._waiters.drop(task_id, future)
             if closed is not None:
                 return result_of(closed)

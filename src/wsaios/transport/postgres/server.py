@@ -119,15 +119,15 @@ class IntakeServer:
         if not self._loop.running():
             raise NotRunning
         try:
-            number = await self._writer.submit(intake_from_task(new))
+            task_id = await self._writer.submit(intake_from_task(new))
         except LedgerUnavailable as error:
             if self._loop.running():
                 raise
             raise NotRunning from error
-        admitted = self._reader.admitted(number)
+        admitted = self._reader.admitted(task_id)
         self._wakeup.wake()
         await admitted
-        return [number]
+        return [task_id]
 
     def _ended(self, closed: list[Closed]) -> None:
         if closed:
@@ -206,21 +206,21 @@ class IntakeServer:
 
     async def _start_answers(self) -> None:
         """Start a task to answer each new request."""
-        for number, body in await self._link.rows("asked", in_hand=list(self._in_progress)):
-            self._in_progress.add(number)
-            task = asyncio.get_running_loop().create_task(self._answer(number, body), name="wsaios-answer")
+        for question_id, body in await self._link.rows("asked", in_hand=list(self._in_progress)):
+            self._in_progress.add(question_id)
+            task = asyncio.get_running_loop().create_task(self._answer(question_id, body), name="wsaios-answer")
             self._answering.add(task)
             task.add_done_callback(self._answering.discard)
 
-    async def _answer(self, number: int, body: bytes) -> None:
+    async def _answer(self, question_id: int, body: bytes) -> None:
         try:
             request = self._decoder.decode(body)
             if task := request.inspects():
                 await self._admit_first(task)
-            answer = self._encode(Done(number, msgspec.Raw(self._encode(await self._dispatcher.ask(request)))))
+            answer = self._encode(Done(question_id, msgspec.Raw(self._encode(await self._dispatcher.ask(request)))))
         except Exception as error:  # noqa: BLE001  # any error is sent to this client and must not affect the others
-            answer = self._encode(Failed(number, encode_error(self._client_error(error))))
-        await self._write_reply(number, answer)
+            answer = self._encode(Failed(question_id, encode_error(self._client_error(error))))
+        await self._write_reply(question_id, answer)
 
     def _client_error(self, error: Exception) -> Exception:
         """Return the error to send to the client, and log it if it is unexpected."""
@@ -233,19 +233,19 @@ class IntakeServer:
             self._log.error("a client's request failed", reason=f"{type(error).__name__}: {error}")
         return error
 
-    async def _write_reply(self, number: int, body: bytes) -> None:
+    async def _write_reply(self, question_id: int, body: bytes) -> None:
         """Write a reply, retrying until the server stops, because the client waits as long as this scheduler runs."""
         pause_s = _BACKOFF_S[0]
         while True:
             try:
-                await self._link.change("answered", question=number, body=body)
+                await self._link.change("answered", question=question_id, body=body)
             except WsaiosError:
                 if not self._open:
                     return
                 await asyncio.sleep(pause_s)
                 pause_s = min(pause_s * 2, _BACKOFF_S[1])
             else:
-                self._in_progress.discard(number)
+                self._in_progress.discard(question_id)
                 self._notifier.notify()
                 return
 
@@ -276,16 +276,16 @@ class IntakeServer:
             raise NotPossible(verb, name, State.PENDING.word, hint)
         return await self._writer.retry(note, writes=False) if (verb, scope.kind) == ("cancel", "batch") else 0
 
-    async def _admit_first(self, number: int) -> bool:
+    async def _admit_first(self, work_id: int) -> bool:
         """Admit a task or batch ahead of others if it is in the intake. Return False if that times out."""
 
         async def in_intake(*, again: bool) -> bool:
             del again
-            return bool(await self._write_link.rows("intake_of", id=number))
+            return bool(await self._write_link.rows("intake_of", id=work_id))
 
         if not await self._writer.retry(in_intake, writes=False):
             return True
-        admitted = self._reader.admitted(number)
+        admitted = self._reader.admitted(work_id)
         self._wakeup.wake()
         await asyncio.wait((admitted,), timeout=_ADMIT_TIMEOUT_S)
         return not await self._writer.retry(in_intake, writes=False)

@@ -58,7 +58,7 @@ class Connection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._welcome: asyncio.Future[None] = self._loop.create_future()
         self._pending: dict[int, asyncio.Future[msgspec.Raw]] = {}
-        self._numbers = count(1)
+        self._request_ids = count(1)
         self._waits = asyncio.Semaphore(_MAX_WAITS)
         self._reason = "the connection to the scheduler broke"
         self._gone: asyncio.Future[None] = self._loop.create_future()
@@ -205,8 +205,8 @@ class Connection(asyncio.Protocol):
             probe.close()
 
     async def _ask(self, request: Request[A]) -> A:
-        number = next(self._numbers)
-        body = encode_request(RequestFrame(number, cast("AnyRequest", request)))
+        request_id = next(self._request_ids)
+        body = encode_request(RequestFrame(request_id, cast("AnyRequest", request)))
         if self._out.paused and not isinstance(request, _End):
             await self._out.room()
         if self._gone.done() or self._transport.is_closing():
@@ -216,7 +216,7 @@ class Connection(asyncio.Protocol):
             self._out.put(body)
         except BadFrame as error:
             raise InvalidInput("arguments", str(error)) from error
-        self._pending[number] = future
+        self._pending[request_id] = future
         end = _ENDED_BY.get(type(request))
         try:
             if end is not None:
@@ -226,8 +226,8 @@ class Connection(asyncio.Protocol):
         except asyncio.CancelledError:
             if end is not None:
                 future.add_done_callback(lambda done: self._end(end, done))
-            elif self._pending.pop(number, None) is not None and self.alive and not isinstance(request, _End):
-                self._out.put(self._encode(Drop(number)))
+            elif self._pending.pop(request_id, None) is not None and self.alive and not isinstance(request, _End):
+                self._out.put(self._encode(Drop(request_id)))
             raise
         answer: A = self._decoder(type(request)).decode(value)
         return answer
@@ -236,7 +236,7 @@ class Connection(asyncio.Protocol):
         """Close a stream whose caller was cancelled while it was being opened."""
         if future.exception() is None and self.alive:
             handle = msgspec.msgpack.decode(future.result(), type=int)
-            self._out.put(self._encode(RequestFrame(next(self._numbers), end(handle))))
+            self._out.put(self._encode(RequestFrame(next(self._request_ids), end(handle))))
 
     def _decoder(self, kind: type[Request[Any]]) -> "msgspec.msgpack.Decoder[Any]":
         decoder = self._decoders.get(kind)

@@ -234,15 +234,15 @@ class ClientSession(asyncio.Protocol):
             body = self._encode(Failed(frame.id, self._encode_error(frame, error)))
         await self._send_answer(frame.id, body)
 
-    async def _send_answer(self, number: int, body: bytes) -> None:
+    async def _send_answer(self, request_id: int, body: bytes) -> None:
         await self._out.room()
         # Mark it as answered before sending: the client may send its next request as soon as it has the answer.
-        if self._mark_answered(number):
+        if self._mark_answered(request_id):
             self._out.put(body)
 
-    def _answer(self, number: int, value: object) -> bytes:
+    def _answer(self, request_id: int, value: object) -> bytes:
         # The client decodes the value as `Raw`. Passing the value itself here encodes the frame in one pass.
-        body = self._encode(Done(number, cast("msgspec.Raw", value)))
+        body = self._encode(Done(request_id, cast("msgspec.Raw", value)))
         if len(body) > MAX_ANSWER_BYTES:
             raise InvalidInput("answer", f"a message of {len(body)} bytes exceeds the limit of {MAX_ANSWER_BYTES}")
         return body
@@ -260,9 +260,9 @@ class ClientSession(asyncio.Protocol):
         if not self._reading:
             self._handle_frames()
 
-    def _mark_answered(self, number: int) -> bool:
+    def _mark_answered(self, request_id: int) -> bool:
         """Mark a request as answered, and return whether it was still unanswered."""
-        waits = self._unanswered.pop(number, None)
+        waits = self._unanswered.pop(request_id, None)
         self._waits -= bool(waits)
         return waits is not None
 

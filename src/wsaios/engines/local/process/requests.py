@@ -36,15 +36,15 @@ class PipeOwner:
         if os.getpid() != self._pid:
             raise refuse_fork("this call's context")
         data = encoded_request(request)
-        number = next(self._ids)
+        request_id = next(self._ids)
         future = Future[Any]()
-        self._open[number] = future, type(request)
-        future.add_done_callback(partial(self._done, number))
+        self._open[request_id] = future, type(request)
+        future.add_done_callback(partial(self._done, request_id))
         rows = [
             JobRow(attempt.task, attempt.fence, attempt.number, 0, b"", attempt.tenant, attempt.batch)
             for attempt in attempts
         ]
-        self._send(CallRequest(number, rows, data))
+        self._send(CallRequest(request_id, rows, data))
         return future
 
     def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
@@ -60,9 +60,9 @@ class PipeOwner:
         if (waiting := self._open.pop(answer.id, None)) is not None:
             answer.settle(*waiting)
 
-    def _done(self, number: int, _: object) -> None:
-        if self._open.pop(number, None) is not None:
-            self._send(DropRequest(number))
+    def _done(self, request_id: int, _: object) -> None:
+        if self._open.pop(request_id, None) is not None:
+            self._send(DropRequest(request_id))
 
 
 class ForwardedRequests:
@@ -91,9 +91,11 @@ class ForwardedRequests:
         for future in self._open.values():
             future.cancel()
 
-    def _answer(self, number: int, future: "asyncio.Future[Any]") -> None:
-        del self._open[number]
+    def _answer(self, request_id: int, future: "asyncio.Future[Any]") -> None:
+        del self._open[request_id]
         if future.cancelled():
             return
         error = future.exception()
-        self._send(Answer.failed(number, error) if error else Answer(number, msgspec.msgpack.encode(future.result())))
+        self._send(
+            Answer.failed(request_id, error) if error else Answer(request_id, msgspec.msgpack.encode(future.result()))
+        )

@@ -154,8 +154,8 @@ class RolloutService:
             try:
                 if rollout.test_run is None:
                     key: dict[str, Any] = {"idempotency_key": f"rollout:{version}:{rollout.started_at.timestamp()}"}
-                    number = await self._workflows.start(await self._workflows.plan(version), options.test_input, key)
-                    return replace(rollout, test_run=encode(number, "run"))
+                    run_id = await self._workflows.start(await self._workflows.plan(version), options.test_input, key)
+                    return replace(rollout, test_run=encode(run_id, "run"))
                 run = await self._workflows.view(decode(rollout.test_run, "run"))
             except (InvalidInput, UnknownHandler, UnknownRun) as error:
                 return self._ended(rollout, "rejected", f"no test run: {error}")

@@ -89,7 +89,7 @@ class EarlierAnswers:
         for entry in reads.asked(EntriesOfRows(batch.id, part.handler, part.ids)).entries:
             rows.pop(entry.task, None)
         payloads = reads.payloads(list(rows))
-        entries = (self._entry(part, payloads[number], *rows[number]) for number in sorted(payloads))
+        entries = (self._entry(part, payloads[task_id], *rows[task_id]) for task_id in sorted(payloads))
         return [entry for entry in entries if entry is not None]
 
     def _periods(self, batch: Batch, handler: str) -> list[tuple[int, int]]:

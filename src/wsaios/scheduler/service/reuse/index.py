@@ -147,8 +147,8 @@ def _from_sources(reads: Reads, offers: list[list[IndexEntry]], sources: Sources
     offering = {offer.batch for offered in offers for offer in offered}
     allowed = {
         batch.id
-        for number in offering
-        for batch in reads.asked(BatchById(number)).batches
+        for batch_id in offering
+        for batch in reads.asked(BatchById(batch_id)).batches
         if any(name in sources.runs for name in lineage_in(batch.meta).above)
         and batch.meta.get("name") not in sources.other_steps
     }
@@ -202,8 +202,8 @@ def _take_roles(reads: Reads, rows: Sequence[FoundRow]) -> None:
     sources = [(row, row.source) for row in rows if row.cascade_key and row.source is not None]
     if not sources:
         return
-    numbers = {source.batch for _, source in sources}
-    cascades = {batch.id: cascade_of(batch.meta) for n in numbers for batch in reads.asked(BatchById(n)).batches}
+    batch_ids = {source.batch for _, source in sources}
+    cascades = {batch.id: cascade_of(batch.meta) for n in batch_ids for batch in reads.asked(BatchById(n)).batches}
     source_rows = reads.asked(ById(tuple(source.task for _, source in sources)))
     earlier = {task.id: task.body.cascade for task in source_rows.tasks}
     earlier |= {outcome.id: outcome.body.cascade for outcome in source_rows.outcomes}

@@ -124,11 +124,15 @@ async def get_batch(call: Call, batch_id: str, wait: WaitSeconds = 0) -> Batch:
     When `wait` runs out, the answer is the current state. The template, system text, schema and parameters in
     `definition` are given only to a submitter, like a task's arguments.
     """
-    number = number_in_path(batch_id, "batch")
-    view = await wait_for(call, requests.BatchEnd(number), wait) or await call.guard.ask(requests.BatchStatusOf(number))
+    internal_id = number_in_path(batch_id, "batch")
+    view = await wait_for(call, requests.BatchEnd(internal_id), wait) or await call.guard.ask(
+        requests.BatchStatusOf(internal_id)
+    )
     if view.stores_columns and call.identity.role >= Role.SUBMITTER:
         with suppress(WrongVersion):  # the owner is of an earlier release
-            view = msgspec.structs.replace(view, definition=await call.guard.ask(requests.BatchDefinitionOf(number)))
+            view = msgspec.structs.replace(
+                view, definition=await call.guard.ask(requests.BatchDefinitionOf(internal_id))
+            )
     return _batch(view)
 
 
@@ -145,10 +149,10 @@ async def explain_batch(call: Call, batch_id: str) -> Hold:
 @routes.add("GET", "/batches/{batch_id}/fields", Role.VIEWER)
 async def get_batch_fields(call: Call, batch_id: str) -> ResultFields:
     """Name the fields of a batch's results, from its own schema or that of its last model."""
-    number = number_in_path(batch_id, "batch")
-    fields = await call.guard.ask(requests.BatchFields(number))
+    internal_id = number_in_path(batch_id, "batch")
+    fields = await call.guard.ask(requests.BatchFields(internal_id))
     if fields is None:
-        batch = await call.guard.ask(requests.BatchStatusOf(number))
+        batch = await call.guard.ask(requests.BatchStatusOf(internal_id))
         last = call.guard.specs.get(batch.then[-1].handler if batch.then else batch.handler)
         fields = [] if last is None or last.model is None else list(schema_fields(last.model.schema))
     return ResultFields(fields)
@@ -157,9 +161,9 @@ async def get_batch_fields(call: Call, batch_id: str) -> ResultFields:
 @routes.add("PATCH", "/batches/{batch_id}", Role.OPERATOR)
 async def update_batch(call: Call, batch_id: str, body: BatchChanges) -> Batch:
     """Change a batch's caps, or how it holds and stops. A paused batch stays paused until it is resumed."""
-    number = number_in_path(batch_id, "batch")
-    await call.guard.ask(requests.BatchDefine(number, body.given()))
-    return _batch(await call.guard.ask(requests.BatchStatusOf(number)))
+    internal_id = number_in_path(batch_id, "batch")
+    await call.guard.ask(requests.BatchDefine(internal_id, body.given()))
+    return _batch(await call.guard.ask(requests.BatchStatusOf(internal_id)))
 
 
 @routes.add("DELETE", "/batches/{batch_id}", Role.OPERATOR)
@@ -185,9 +189,9 @@ async def list_batch_results(
     """
     if keep_columns:
         call.guard.require(Role.SUBMITTER)
-    number = number_in_path(batch_id, "batch")
+    internal_id = number_in_path(batch_id, "batch")
     after = row_cursor(cursor)
-    batch = await call.guard.ask(requests.BatchStatusOf(number))
+    batch = await call.guard.ask(requests.BatchStatusOf(internal_id))
     results, examined = await rows_page(call.guard, batch, only, after, limit, inputs=keep_columns)
     rows = [_row(row, has_ids=ID_COLUMN in batch.meta) for row in results]
     return Page(rows, str(examined) if examined < batch.rows else None)

@@ -64,10 +64,10 @@ async def list_task_steps(call: Call, task_id: str) -> Page[TaskStep]:
 async def signal_task(call: Call, task_id: str, body: TaskSignal) -> Delivered:
     """Send an event, such as an approval, to a task. Without `since`, it is kept until the task waits for it."""
     token = token_of(call, "signal", task_id, body)
-    number = number_in_path(task_id, "task")
+    internal_id = number_in_path(task_id, "task")
     data = checked(body.data, "data")
     receipt = await call.guard.ask(
-        requests.SignalTask(number, body.event, data, token, bool(token), body.since, key=token, receipt=True)
+        requests.SignalTask(internal_id, body.event, data, token, bool(token), body.since, key=token, receipt=True)
     )
     # A leader of release 0.3.0 gives no receipt.
     receipt = receipt or SignalReceipt(awaited=True, waits_for=[])

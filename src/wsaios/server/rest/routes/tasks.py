@@ -68,8 +68,10 @@ async def submit_task(call: Call, body: NewTask) -> Accepted:
     """Submit a task, which is on disk when this answers."""
     call.gateway.catalog.check(body.handler, body.arguments)
     options = keyed(call, body.given("handler", "arguments"))
-    number = await call.guard.ask(requests.SubmitOne(body.handler, msgspec.json.encode(body.arguments), options, ""))
-    task_id = encode(number)
+    internal_id = await call.guard.ask(
+        requests.SubmitOne(body.handler, msgspec.json.encode(body.arguments), options, "")
+    )
+    task_id = encode(internal_id)
     return Accepted(task_id, call.locate(f"/tasks/{task_id}"))
 
 
@@ -79,11 +81,11 @@ async def get_task(call: Call, task_id: str, wait: WaitSeconds = 0) -> Task:
 
     When `wait` runs out, the answer is the current state.
     """
-    number = number_in_path(task_id, "task")
-    result = await wait_for(call, requests.ResultOf(number), wait)
-    status = await call.guard.ask(requests.StatusOf(number))
+    internal_id = number_in_path(task_id, "task")
+    result = await wait_for(call, requests.ResultOf(internal_id), wait)
+    status = await call.guard.ask(requests.StatusOf(internal_id))
     if result is None and status.state == "succeeded":
-        result = await call.guard.ask(requests.ResultOf(number))
+        result = await call.guard.ask(requests.ResultOf(internal_id))
     return task_of(status, result)
 
 

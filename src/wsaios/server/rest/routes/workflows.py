@@ -156,20 +156,22 @@ async def get_run(call: Call, run_id: str, wait: WaitSeconds = 0) -> Run:
 
     When `wait` runs out, the answer is the current state.
     """
-    number = number_in_path(run_id, "run")
-    view = await wait_for(call, requests.RunEnd(number), wait) or await call.guard.ask(requests.RunStatus(number))
+    internal_id = number_in_path(run_id, "run")
+    view = await wait_for(call, requests.RunEnd(internal_id), wait) or await call.guard.ask(
+        requests.RunStatus(internal_id)
+    )
     if view.state != "succeeded":
         return run_of(view)
-    result = await call.guard.ask(requests.RunResult(number))
+    result = await call.guard.ask(requests.RunResult(internal_id))
     return run_of(view, result)
 
 
 @routes.add("PATCH", "/runs/{run_id}", Role.OPERATOR)
 async def update_run(call: Call, run_id: str, body: RunChanges) -> Run:
     """Change the cap of a run that has one. If the run has paused at that cap and now has room, it continues."""
-    number = number_in_path(run_id, "run")
-    await call.guard.ask(requests.RunCap(number, body.max_cost))
-    return run_of(await call.guard.ask(requests.RunStatus(number)))
+    internal_id = number_in_path(run_id, "run")
+    await call.guard.ask(requests.RunCap(internal_id, body.max_cost))
+    return run_of(await call.guard.ask(requests.RunStatus(internal_id)))
 
 
 @routes.add("GET", "/runs/{run_id}/steps", Role.VIEWER)
