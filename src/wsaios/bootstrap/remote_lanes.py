@@ -89,16 +89,26 @@ class RemoteLanes:
             transport = transports_of(config)[0](name, config, log.warning)
             if isinstance(transport, WorkerPool):
                 self.pools[name] = transport
-            self._add_engine(name, config, transport).on_supply = partial(self._supplied, name)
+            self._add_engine(name, config, transport, partial(self._supplied, name))
             for handler in config.handlers:
                 specs.setdefault(handler, HandlerSpec(handler, name))
         self.engine = Router(local, dict(self._engines), self._describe, self._started)
 
-    def _add_engine(self, lane: str, config: RemoteLane, transport: SchedulerTransport) -> RemoteEngine:
+    def _add_engine(
+        self, lane: str, config: RemoteLane, transport: SchedulerTransport, on_supply: Callable[[Supply], None]
+    ) -> RemoteEngine:
+        def on_joined(worker: str, registration: Registration) -> None:
+            self.on_joined(engine, worker, registration)
+
         engine = self._engines[lane] = RemoteEngine(
-            lane, config, transport, warn=self._log.warning, block_other_tasks=self._block_other_tasks
+            lane,
+            config,
+            transport,
+            on_supply=on_supply,
+            on_joined=on_joined,
+            warn=self._log.warning,
+            block_other_tasks=self._block_other_tasks,
         )
-        engine.on_joined = lambda worker, registration: self.on_joined(engine, worker, registration)
         return engine
 
     def share(self, lanes: Mapping[str, LaneSpec], application: Iterable[str], transport: CopyTransport) -> None:
@@ -106,10 +116,10 @@ class RemoteLanes:
         self.shared = SharedLanes(lanes, application, self._registered)
         multiplexer = Multiplexer(transport)
         for name in lanes:
-            engine = self._add_engine(name, COPY_LANE, multiplexer.lane(name))
+            on_supply = partial(self._shared_supplied, name, transport)
+            engine = self._add_engine(name, COPY_LANE, multiplexer.lane(name), on_supply)
             engine.listen_s = LISTEN_S
             engine.prefetches = True
-            engine.on_supply = partial(self._shared_supplied, name, transport)
             self._lanes[name] = self.shared.registration(name)
         self.engine.share({name: self._engines[name] for name in lanes}, self.shared.on_workers)
 

@@ -25,12 +25,14 @@ from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.owner import LocalOwner
 from wsaios.engines.local.process.function_ref import refuse_while_loading
+from wsaios.kernel.classifier import Fit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
 from wsaios.kernel.ports.events import HandlerRegistered
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.quotas import TenantQuotas
+from wsaios.kernel.reuse import LookUp
 from wsaios.kernel.task import MODEL, HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
 from wsaios.kernel.usage import Cap
@@ -57,6 +59,7 @@ from wsaios.scheduler.search.background import BackgroundSamplers
 from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
 from wsaios.scheduler.service.service import NO_IMPORTS, Importers, Service
+from wsaios.scheduler.service.submit import CheckParams
 
 if TYPE_CHECKING:
     from wsaios.bootstrap.remote_lanes import RemoteLanes
@@ -99,10 +102,12 @@ class Wiring:
         remote: Mapping[str, RemoteLane] | None = None,
         importers: Importers = NO_IMPORTS,
         *,
+        check_params: CheckParams | None,
         for_run: bool = False,
     ) -> None:
         """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`.
 
+        `check_params` is passed to `Service`.
         `for_run` says that the scheduler belongs to a ``batch run`` or a `map`.
         """
         check_settings(settings)
@@ -141,6 +146,8 @@ class Wiring:
             self.clock,
             self._build_core,
             log=self.log,
+            start_look_ups=self._start_look_ups,
+            start_fits=self._start_fits,
             failpoint=failpoint,
             state_watchers=self.state_watchers,
         )
@@ -157,6 +164,7 @@ class Wiring:
             read,
             self.clock,
             settings.limits,
+            check_params=check_params,
             pruning=self.pruning,
             specs=specs,
             parsers=TRIGGER_PARSERS,
@@ -184,12 +192,16 @@ class Wiring:
     def _connect_service(self) -> None:
         service = self.service
         self.loop.recorders.add(StoredFailures(self.engine.failures, service.inspector.payloads))
-        self.loop.start_look_ups = service.reuse.start
-        self.loop.start_fits = service.fits.start
         self.loop.references = References(service.blobs.get, self.settings.limits.bytes_for(MODEL))
         service.component_calls.components = self.components
         service.rollouts.log = self.log
         service.goals.queue = self.components.goals
+
+    def _start_look_ups(self, look_ups: list[LookUp]) -> None:
+        self.service.reuse.start(look_ups)
+
+    def _start_fits(self, fits: list[Fit]) -> None:
+        self.service.fits.start(fits)
 
     def _connect_remote(self, remote: "RemoteLanes") -> None:
         remote.loop = self.loop

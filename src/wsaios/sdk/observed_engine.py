@@ -23,7 +23,7 @@ class ObservedEngine(LocalEngine):
         emit: Takes the spans; None if tracing is off.
         attributes: Those of every span.
 
-    Attributes:
+    Args:
         price_of: Returns the price of a model's handler. Only a scheduler of release 0.2.0 uses the worker's costs.
     """
 
@@ -35,9 +35,11 @@ class ObservedEngine(LocalEngine):
         emit: Emit | None,
         attributes: Attributes,
         max_model_bytes: int = MODEL_BYTES,
+        *,
+        price_of: Callable[[str], PriceList | None],
     ) -> None:
         super().__init__(handlers, lanes, max_model_bytes=max_model_bytes, warn=warn)
-        self.price_of: Callable[[str], PriceList | None] = lambda _: None
+        self._price_of = price_of
         self._emit = emit
         self._attributes = attributes
         self._verdicts = Counter[Verdict]()
@@ -83,7 +85,7 @@ class ObservedEngine(LocalEngine):
             if isinstance(report, Ended):
                 self._verdicts[report.verdict] += 1
                 if report.charges and report.spend is not None:
-                    report.spend = priced(report.spend, report.charges, self.price_of, _now_us())
+                    report.spend = priced(report.spend, report.charges, self._price_of, _now_us())
                 error = report.failure.kind if report.failure and report.verdict != Verdict.CANCELLED else None
             elif isinstance(report, WorkerLost):
                 self._lost += len(ended_by(report))

@@ -156,6 +156,7 @@ class WorkerProgram:
             emit,
             {"wsaios.worker.id": worker, "wsaios.lane": self.lane},
             registry.models.config.payloads.model_bytes,
+            price_of=lambda name: registry.specs[name].price if name in registry.specs else None,
         )
         self.worker = Worker(
             worker,
@@ -167,9 +168,8 @@ class WorkerProgram:
             registration=self._registration,
             measure=self._measure,
             warn=warn,
+            update_models=self._config.update,
         )
-        self.worker.update_models = self._config.update
-        self._engine.price_of = lambda name: registry.specs[name].price if name in registry.specs else None
 
     async def run(self) -> None:
         """Serve until `worker` has been drained."""

@@ -70,7 +70,15 @@ class SchedulerNode:
         with patch.object(remote_lanes, "transports_of", lambda _: (lambda *_: self.end, None)):
             self.lanes = remote_lanes.RemoteLanes({LANE: CONFIG}, LocalEngine(Handlers(), {}), (), self._specs, self)
         with patch.object(loop_module, "CallThread", lambda _: self.thread):
-            self.loop = self.lanes.loop = loop_module.Loop(self.ledger, self.lanes.engine, clock, self._build, log=self)
+            self.loop = self.lanes.loop = loop_module.Loop(
+                self.ledger,
+                self.lanes.engine,
+                clock,
+                self._build,
+                log=self,
+                start_look_ups=lambda _: None,
+                start_fits=lambda _: None,
+            )
         pruning = Pruning(self.loop, self.ledger, clock, self)
         self.lifecycle = Lifecycle(self.loop, self.lanes.engine, VirtualThread(history.rng), pruning, grace_s=0.5)
 

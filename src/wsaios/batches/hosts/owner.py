@@ -54,7 +54,10 @@ class OwnerHost(Host):
         settings = replace(settings, retention_s=plan.models.config.ledger.retention_s)
         settings = replace(settings, lanes=local_lanes(plan.models.config.lanes, settings.lanes))
         settings = replace(settings, limits=configured_limits(settings.limits, plan.models.config))
-        self.wiring = Wiring(url, settings, plan.registry.handlers, plan.registry.specs, plan.remote, for_run=True)
+        # The plan has checked its parameters.
+        self.wiring = Wiring(
+            url, settings, plan.registry.handlers, plan.registry.specs, plan.remote, check_params=None, for_run=True
+        )
         self._dispatcher = Dispatcher(self.wiring.service)
         self.wiring.follow_workers(self._take_offer)
         self._joined_models = JoinedModels(plan, self.wiring, self._dispatcher)

@@ -62,14 +62,14 @@ class RemoteEngine:
     """Sends each call to a worker that has room for it. A call waits here while its suitable workers are busy.
 
     Args:
+        on_supply: Called whenever what the workers offer has changed.
+        on_joined: Called with the id and registration of each worker that joins.
         block_other_tasks: Returns whether a task in the scheduler waits for something that these attempts hold.
 
     Attributes:
         ownership: Set it before `start`.
         adopted: After `start`, the attempts in `ownership.running` that workers hold, by call.
         dispatcher: Answers the requests of calls; set it before `start`.
-        on_supply: Called whenever what the workers offer has changed.
-        on_joined: Called with the id and registration of each worker that joins.
         prefetches: Whether workers get short calls beyond their slots, as local lanes do.
         listen_s: How long a start listens for workers if attempts are running or during a deploy; see `Roster.open`.
     """
@@ -82,6 +82,8 @@ class RemoteEngine:
         config: RemoteLane,
         transport: SchedulerTransport,
         *,
+        on_supply: Callable[[Supply], None] = lambda _: None,
+        on_joined: Callable[[str, Registration], None] = lambda *_: None,
         now_us: Callable[[], int] = utc_us,
         warn: Warn = silent,
         block_other_tasks: Callable[[list[Key]], bool] = lambda _: False,
@@ -89,8 +91,8 @@ class RemoteEngine:
         self.lane = lane
         self.ownership = Ownership(secrets.token_hex(8))
         self.adopted: list[list[Key]] = []
-        self.on_supply: Callable[[Supply], None] = lambda _: None
-        self.on_joined: Callable[[str, Registration], None] = lambda *_: None
+        self._on_supply = on_supply
+        self._on_joined = on_joined
         self.listen_s = 0.0
         self.prefetches = False
         self._prefetch: Counter[str] = Counter()
@@ -118,7 +120,7 @@ class RemoteEngine:
         self._waiting = Waiting()
         self.adopted = []
         self._adoptable = set(self.ownership.running)
-        self.on_supply(self._supply)
+        self._on_supply(self._supply)
         # During a deploy, a new task must not be refused because the worker that it fits has not been heard yet.
         listen_s = self.listen_s if self._adoptable or self.ownership.in_deploy else 0.0
         await self._roster.open(self.ownership.ledger, self.ownership.epoch, listen_s, self.ownership.workers)
@@ -243,7 +245,7 @@ class RemoteEngine:
             self._roster.tell(member, Control(models=self._models))
         if obsolete:
             self._roster.tell(member, Control(cancel=obsolete))
-        self.on_joined(member.id, member.capacity.registration)
+        self._on_joined(member.id, member.capacity.registration)
         # Summing up takes a pass over all workers, so those that join together share one.
         if self._publishing is None:
             self._publishing = asyncio.get_running_loop().call_soon(self.changed)
@@ -258,7 +260,7 @@ class RemoteEngine:
         if supply != self._supply:
             self._supply = supply
             self._offered.update(supply.handlers)
-            self.on_supply(supply)
+            self._on_supply(supply)
         self._report(self._prefetch_changes())
         self._place()
 

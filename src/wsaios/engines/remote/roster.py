@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from itertools import count
@@ -50,7 +50,9 @@ class Member:
         requests: What its calls have asked.
     """
 
-    def __init__(self, worker: str, session: Session, heartbeat: Heartbeat) -> None:
+    def __init__(
+        self, worker: str, session: Session, heartbeat: Heartbeat, on_answers_due: Callable[["Member"], None]
+    ) -> None:
         self.id = worker
         self.session = session
         self.heartbeat = heartbeat
@@ -60,7 +62,7 @@ class Member:
         self.joined = self.draining = self.uncertain = False
         self.committed = self.missed = 0
         self.outgoing: list[Run | Control] = []
-        self.requests = ServedRequests()
+        self.requests = ServedRequests(partial(on_answers_due, self))
         self.committing: deque[tuple[int, asyncio.Future[None]]] = deque()
 
     def view(self, lane: str) -> WorkerView:
@@ -279,8 +281,9 @@ class Roster:
             if member is not None:
                 self._remove(member, f"worker {member.id} stopped")
         elif member is None:
-            member = Member(notice.worker, (self._epoch, next(self._sessions)), heartbeat)
-            member.requests.on_due = partial(self.tell, member, None)
+            member = Member(
+                notice.worker, (self._epoch, next(self._sessions)), heartbeat, partial(self.tell, command=None)
+            )
             self.members[member.id] = member
             self.tell(member, None)
         elif member.missed and heartbeat.hears and notice.ledger != self._ledger and member.id not in self._foreign:

@@ -18,12 +18,12 @@ Execute = Callable[[CallRequest, Request[Any]], Awaitable[Any]]
 class ServedRequests:
     """Executes each request once, however often it arrives, and keeps its answer until the worker has it.
 
-    Attributes:
+    Args:
         on_due: Called when `take` has something new.
     """
 
-    def __init__(self) -> None:
-        self.on_due: Callable[[], None] = lambda: None
+    def __init__(self, on_due: Callable[[], None]) -> None:
+        self._on_due = on_due
         self._tasks: dict[int, asyncio.Task[Answer | None]] = {}
         self._last = 0
         self._open: set[int] = set()
@@ -62,7 +62,7 @@ class ServedRequests:
         for request_id in sorted(self._open):
             if (task := self._tasks.get(request_id)) is None:
                 self._due.missing.append(request_id)
-                self.on_due()
+                self._on_due()
             elif task.done():
                 self._finished(request_id, task)
 
@@ -74,7 +74,7 @@ class ServedRequests:
             del self._tasks[request_id]
         else:
             self._due.answers.append(answer)
-            self.on_due()
+            self._on_due()
 
 
 async def _answer(message: CallRequest, execute: Execute) -> Answer | None:

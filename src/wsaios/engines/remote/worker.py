@@ -75,8 +75,6 @@ class Worker:
         measure: Returns the machine's load.
         replacement: None if nothing can replace this process.
         on_same_loop: All workers of this event loop, if there are several. A coroutine that blocks it blocks them all.
-
-    Attributes:
         update_models: Takes the scheduler's settings for models, before any call that was sent after them.
     """
 
@@ -94,9 +92,10 @@ class Worker:
         warn: Warn = silent,
         replacement: Replacement | None = None,
         on_same_loop: Sequence["Worker"] = (),
+        update_models: Callable[[ModelUpdate], None] = lambda _: None,
     ) -> None:
         self.id = name
-        self.update_models: Callable[[ModelUpdate], None] = lambda _: None
+        self._update_models = update_models
         self._config = config
         self._transport = transport
         self._engine = engine
@@ -372,7 +371,7 @@ class Worker:
         self._engine.resume(control.resume)
         self._engine.preempt(control.preempt)
         if control.models is not None:
-            self.update_models(control.models)
+            self._update_models(control.models)
             self.send_heartbeat()
         for advice in control.advice:
             self._warn(advice.event, **advice.fields)

@@ -61,6 +61,8 @@ class Loop:
         build: CoreFactory,
         *,
         log: Log,
+        start_look_ups: Callable[[list[LookUp]], None],
+        start_fits: Callable[[list[Fit]], None],
         failpoint: Failpoint = nothing,
         state_watchers: StateWatchers | None = None,
     ) -> None:
@@ -83,8 +85,8 @@ class Loop:
         self._room: list[asyncio.Future[None]] = []
         self.core: Core | None = None
         self.waiters = Waiters()
-        self.start_look_ups: Callable[[list[LookUp]], None] = lambda _: None
-        self.start_fits: Callable[[list[Fit]], None] = lambda _: None
+        self._start_look_ups = start_look_ups
+        self._start_fits = start_fits
         self.chunks = ChunkQueues()
         self.provider_lane = ProviderLane()
         self.references: References | None = None
@@ -461,8 +463,8 @@ class Loop:
         for message, fields in effects.warnings:
             self._log.warning(message, **fields)
         self._cancel_and_resume(effects)
-        self.start_look_ups(effects.look_ups)
-        self.start_fits(effects.fits)
+        self._start_look_ups(effects.look_ups)
+        self._start_fits(effects.fits)
         if effects.works:
             self.recorders.dispatching(effects.works)
             self._failpoint("driver.before_dispatch")

@@ -33,7 +33,7 @@ from wsaios.scheduler.service.releases.rollouts import RolloutService
 from wsaios.scheduler.service.reuse.service import ReuseService
 from wsaios.scheduler.service.settings import SettingsService
 from wsaios.scheduler.service.stored_texts import TextService
-from wsaios.scheduler.service.submit import Limits, SubmitService
+from wsaios.scheduler.service.submit import CheckParams, Limits, SubmitService
 from wsaios.scheduler.service.subtask_replay import SubtaskReplay
 from wsaios.scheduler.service.triggers import TriggerService
 from wsaios.scheduler.service.wait import WaitService
@@ -63,6 +63,7 @@ class Service:
         clock: Clock,
         limits: Limits,
         *,
+        check_params: CheckParams | None,
         pruning: Pruning | None = None,
         specs: Mapping[str, HandlerSpec] | None = None,
         parsers: TriggerParsers | None = None,
@@ -78,6 +79,7 @@ class Service:
             read: runs a method of `reads` off the event loop.
             clock: the current time.
             limits: bounds on uncommitted work and on payload size.
+            check_params: validates a batch's parameters for its model. None if this process does not check them.
             pruning: deletes batches. None in a client that sends all writes to the owner.
             specs: the registered handlers; later additions to the mapping are seen.
             parsers: validate triggers when they are declared; without them a trigger is validated when it is loaded.
@@ -95,7 +97,14 @@ class Service:
         self.texts = TextService(reads, read, self.records)
         self.blobs = BlobService(reads, read, self.records.write, clock, limits.bytes_for(MODEL))
         self.submissions = SubmitService(
-            loop, clock, limits, specs, self.blobs.store, accounts, signs_callbacks=signs_callbacks
+            loop,
+            clock,
+            limits,
+            specs,
+            self.blobs.store,
+            accounts,
+            signs_callbacks=signs_callbacks,
+            check_params=check_params,
         )
         self.waits = WaitService(loop, reads, read, self.inspector)
         self.workflows = WorkflowService(

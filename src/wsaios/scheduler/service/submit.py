@@ -69,6 +69,9 @@ _CHUNKS_SENT: Final = 2
 _GIVEN_UP: Final = (UnknownBatch, NotPossible)
 _LOST: Final = (*_GIVEN_UP, Unacknowledged)
 
+CheckParams = Callable[[str, Mapping[str, Any]], None]
+"""Raises `InvalidInput` if the model of a handler cannot take these parameters."""
+
 
 class Limits(msgspec.Struct, frozen=True):
     """Limits on the size of a task's arguments, and on the submitted work that is not yet written to the ledger.
@@ -109,6 +112,7 @@ class SubmitService:
         accounts: AccountReader,
         *,
         signs_callbacks: bool,
+        check_params: CheckParams | None,
     ) -> None:
         self._loop = loop
         self._post = partial(post, loop)
@@ -122,7 +126,7 @@ class SubmitService:
         self._signs = signs_callbacks
         self._accounts = accounts
         self.keyed: Keyed | None = None
-        self.check_params: Callable[[str, Mapping[str, Any]], None] = lambda _handler, _params: None
+        self._check_params = check_params
         self._keyed_rows = self._keyed_bytes = 0
 
     async def submit(
@@ -282,8 +286,9 @@ class SubmitService:
         kept = with_definition(move_callback_to_batch(template, kept), own, template, self._spec)
         for name in cheap_handlers(own):
             require_classifier(self._spec(name))
-        if params := own.get("params"):
-            self.check_params(template.handler, params)
+        params = own.get("params")
+        if params and self._check_params is not None:
+            self._check_params(template.handler, params)
         batch = Batch(0, 0, template.handler, template.tenant, 0, keep=keep, key=key, meta=kept)
         definition = definition_of(kept)
         check = None

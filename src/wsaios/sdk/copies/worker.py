@@ -140,6 +140,7 @@ class CopyWorker:
             warn,
             None if registry.traces is None else registry.traces.emit,
             {"wsaios.worker.id": self._setup.worker, "wsaios.lane": lane},
+            price_of=lambda _: None,  # the leader prices the calls
         )
         return Worker(
             self._setup.worker,

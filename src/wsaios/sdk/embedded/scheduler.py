@@ -152,6 +152,7 @@ class Scheduler(
             registry.specs,
             registry.remote,
             Importers(self._prepare_workflow, lambda name: registry.require((name,))),
+            check_params=registry.check_params,
         )
         self._service = wiring.service
         self._service.batch_runs.describe = lambda name: describe(registry, name, wiring.offer_of(name))
@@ -189,7 +190,6 @@ class Scheduler(
         wiring = self._wiring
         registry.connect(wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
         wiring.follow_workers(registry.take_offer)
-        wiring.service.submissions.check_params = registry.check_params
         connect_provider_batches(wiring, registry.handlers, registry.models.served)
         if registry.traces is not None:
             trace_loop(wiring.loop, registry.traces)

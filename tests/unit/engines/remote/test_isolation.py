@@ -27,7 +27,7 @@ def call(number, deaths=0):
 
 def member(slots):
     offer = Registration(slots, {"h": Offer(HandlerSpec("h", ""))})
-    return Member("w", (1, 1), Heartbeat(offer, Load(), "active", 0, 0, 0, hears=True))
+    return Member("w", (1, 1), Heartbeat(offer, Load(), "active", 0, 0, 0, hears=True), lambda _: None)
 
 
 @pytest.mark.parametrize("slots, deaths, most", [(4, 1, 4), (4, 2, 1), (100, 2, 12), (100, 3, 1), (1000, 3, 15)])
