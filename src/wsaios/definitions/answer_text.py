@@ -7,6 +7,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.kernel.codec.json_nesting import is_too_deep
+
 _MAX_OPENINGS: Final = 1000
 _FENCED: Final = re.compile(r"```(?:json)?(.*?)```", re.DOTALL | re.IGNORECASE)
 _OPENING: Final = re.compile(r"[{\[]")
@@ -74,5 +76,7 @@ def _closing(text: str, start: int) -> int | None:
 
 
 def _decoded(text: str) -> Iterator[Any]:
+    if is_too_deep(text):
+        return
     with suppress(msgspec.MsgspecError, ValueError, RecursionError):
         yield msgspec.json.decode(text)

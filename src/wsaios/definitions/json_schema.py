@@ -200,7 +200,12 @@ def _fault(value: Any, validator: Any, expected: ValueType, names: tuple[str, ..
         return f"an object has none of its fields, which are {listed(missed.fields)}"
     if not explain:
         return "a part of it does not fit the schema"
-    return "; ".join(map(_describe, islice(validator.iter_errors(value), _SHOWN_ERRORS)))
+    try:
+        errors = list(islice(validator.iter_errors(value), _SHOWN_ERRORS))
+    except ValueError:
+        # The validator copies the wrong part into its error, and has a limit of its own for the depth of that copy.
+        return "a part of it does not fit the schema, and is nested too deeply to be shown"
+    return "; ".join(map(_describe, errors))
 
 
 def _candidates(text: str, schema: dict[str, Any], *, cut_off: bool) -> Iterator[Found]:

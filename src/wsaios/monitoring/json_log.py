@@ -88,5 +88,12 @@ def _plain(value: object) -> object:
     try:
         json.dumps(value, default=repr, allow_nan=False)
     except (TypeError, ValueError, RecursionError):
-        return repr(value)
+        return _described(value)
     return value
+
+
+def _described(value: object) -> str:
+    try:
+        return repr(value)
+    except RecursionError:
+        return f"<{type(value).__name__} nested too deeply>"

@@ -151,3 +151,18 @@ def test_a_wrapped_schema_keeps_the_meaning_of_its_references():
     answer = {WRAPPER_KEY: [1, [2]]}
     assert (wrapped.is_valid(answer), wrapped.is_valid({WRAPPER_KEY: [["x"]]})) == (True, False)
     assert parse_answer(json.dumps(answer), schema, cut_off=False) == [1, [2]]
+
+
+def test_deeply_nested_answer_of_the_wrong_type_is_a_mismatch():
+    with pytest.raises(Mismatch, match="nested too deeply"):
+        parse_answer("[" * 300 + "]" * 300, SCHEMA, cut_off=False)
+
+
+def test_answer_beyond_the_nesting_limit_is_a_mismatch_on_every_python():
+    with pytest.raises(Mismatch, match="no complete JSON value"):
+        parse_answer("[" * 1001 + "]" * 1001, {"type": "array"}, cut_off=False)
+
+
+def test_brackets_in_strings_do_not_count_as_nesting():
+    answer = {"a": "[" * 2000}
+    assert parse_answer(json.dumps(answer), SCHEMA, cut_off=False) == answer

@@ -3,8 +3,19 @@
 from itertools import accumulate
 from typing import Final
 
+MAX_DECODED_DEPTH: Final = 1000
+"""The deepest nesting that is decoded. The decoders' own limit is lower on Python 3.11, and far higher on 3.14."""
+
 _NOT_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _DEPTH_CHANGE: Final = dict(zip(b"[{]}", (1, 1, -1, -1), strict=True))
+
+
+def is_too_deep(text: str) -> bool:
+    """Return whether a JSON text nests more than `MAX_DECODED_DEPTH` levels."""
+    # Few texts have that many brackets, and counting them is much faster than following them.
+    if text.count("[") + text.count("{") <= MAX_DECODED_DEPTH:
+        return False
+    return is_deeper_than(without_strings(text.encode(errors="replace")), MAX_DECODED_DEPTH)
 
 
 def without_strings(data: bytes) -> bytes:

@@ -10,12 +10,9 @@ import msgspec
 
 from wsaios.definitions.workflow.finding import Finding, Findings, Path, TextSpan
 from wsaios.kernel.codec.json_errors import fault_of
-from wsaios.kernel.codec.json_nesting import is_deeper_than, without_strings
+from wsaios.kernel.codec.json_nesting import is_too_deep
 from wsaios.kernel.flaw import FlawKind
 
-# How deep the decoder goes depends on the version of Python, and locating an element takes memory that grows with the
-# square of its depth. No valid definition comes near this limit.
-_MAX_DEPTH: Final = 1000
 _TOKEN: Final = re.compile(r'[ \t\r\n]*(?:("(?:[^"\\]|\\.)*")|([{}\[\],:])|([^ \t\r\n{}\[\],:"]+))')
 # Likely causes of errors that come without a position: surrogate escapes and huge numbers.
 _SUSPICIOUS: Final = re.compile(r"\\u[dD][89a-fA-F]|[eE]\+?\d{3}|\d{300}")
@@ -23,7 +20,8 @@ _SUSPICIOUS: Final = re.compile(r"\\u[dD][89a-fA-F]|[eE]\+?\d{3}|\d{300}")
 
 def read_json(text: str, findings: Findings) -> Any:
     """Parse JSON and add any problems to `findings`. Return None if the text cannot be parsed."""
-    if is_deeper_than(without_strings(text.encode(errors="replace")), _MAX_DEPTH):
+    # Locating an element takes memory that grows with the square of its depth. No valid definition is near the limit.
+    if is_too_deep(text):
         findings.append(Finding((), "limit", "invalid JSON: nested too deeply", offset=0))
         return None
     repeated = False
