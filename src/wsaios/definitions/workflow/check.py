@@ -14,7 +14,7 @@ from wsaios.definitions.workflow.formats.yaml_text import locate_yaml, read_yaml
 from wsaios.definitions.workflow.pause import gc_paused
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.definitions.workflow.rules import check_rules
-from wsaios.definitions.workflow.shape import check_shape
+from wsaios.definitions.workflow.shape import TooDeep, check_shape
 from wsaios.definitions.workflow.usable import usable
 from wsaios.kernel.codec.encodings import encoding_fault, encoding_of
 from wsaios.kernel.errors import InputError, InvalidDefinition
@@ -90,7 +90,12 @@ def check_value(
     find: Find | None = None,
 ) -> WorkflowPlan | None:
     """Validate a decoded definition and return its plan, or None if there are any findings."""
-    if not check_shape(value, findings):
+    try:
+        has_shape = check_shape(value, findings)
+    except TooDeep:
+        findings.append(Finding((), "limit", "a field is invalid, and nested too deeply to say more"))
+        return None
+    if not has_shape:
         value = usable(value, findings)
     try:
         # Not strict, because JSON Schema accepts 2.0 as an integer.

@@ -65,6 +65,10 @@ class Validator(Protocol):
         """Yield every violation of the schema."""
 
 
+class TooDeep(Exception):
+    """`check_shape` has found an invalid field that is nested too deeply to be described."""
+
+
 def check_shape(value: Any, findings: Findings) -> bool:
     """Return whether `value` matches the schema, and add each violation to `findings`."""
     schema = validator(SCHEMA)
@@ -73,7 +77,11 @@ def check_shape(value: Any, findings: Findings) -> bool:
     if not isinstance(value, dict):
         findings.append(Finding((), "type", f"a definition must be a mapping, not {_type_name(value)}"))
         return False
-    errors = iter(schema.iter_errors(value))
+    try:
+        errors = iter(schema.iter_errors(value))
+    except ValueError as too_deep:
+        # The validator copies the wrong part into its error, and has a limit of its own for the depth of that copy.
+        raise TooDeep from too_deep
     for error in islice(errors, MAX_FINDINGS):
         findings.extend(_findings_for(error, value, findings))
     if next(errors, None) is not None:

@@ -134,6 +134,11 @@ def test_a_deep_json_is_refused() -> None:
         assert "nested too deeply" in str(flaws(deep % ("[" * depth, "]" * depth), "json")[0])
 
 
+def test_a_deeply_nested_field_of_the_wrong_type_is_a_flaw() -> None:
+    definition = '{"name": %s, "steps": [{"id": "a", "handler": "f"}]}' % ("[" * 300 + "]" * 300)
+    assert "nested too deeply" in str(flaws(definition, "json")[0])
+
+
 def test_a_pyyaml_without_libyaml_is_reported_with_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(yaml, "CSafeLoader")
     with pytest.raises(MissingExtra) as caught:
