@@ -4,7 +4,7 @@
 
 from wsaios.kernel import intake, limit, provider_batch
 from wsaios.kernel.ports import model
-from wsaios.scheduler.core.dispatch import cycle
+from wsaios.scheduler.core.dispatch import starter
 from wsaios.scheduler.core.state import task_table
 from wsaios.scheduler.core.tasks import reports, stages
 from wsaios.scheduler.core.workflows import risky_steps
@@ -16,7 +16,7 @@ def test_texts_that_are_read_back_from_a_ledger_keep_their_wording():
     assert limit.TOO_MUCH == "raise the limit and resume it, or cancel it"
     assert provider_batch.AT_PROVIDER == "runs in a provider's batch"
     assert model.RESPONSE_LABEL == "Response: "
-    assert cycle.GAVE_WAY == "gave its slot to work of a higher class"
+    assert starter.GAVE_WAY == "gave its slot to work of a higher class"
     assert task_table.PASSED_ON == " succeeded; goes on with "
     assert reports.GIVEN_BACK == "given back before it began"
     assert reports._INTERRUPTED == "its program was interrupted"

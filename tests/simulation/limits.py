@@ -15,6 +15,7 @@ from wsaios.kernel.limit import REQUESTS, TASKS, Learn, Limit, Rate, amounts, mi
 from wsaios.kernel.ports.engine import AttemptRef, Report, Returned, Work
 from wsaios.kernel.task import NO_OPTIONS, Effective, HandlerSpec, Options, Shard, Task, effective
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 
 NAMES: Final = (
@@ -289,7 +290,7 @@ def excused(after: After, task: Task, shard: Shard, lane: str) -> bool:
     Or it waits under the same concurrency key, for a process that ends for it.
     """
     core = after.core
-    _, promised = core.cycle.promised.get(shard.concurrency_key, ((), 0))
+    _, promised = core.cycle.parking.promised.get(shard.concurrency_key, ((), 0))
     for number in (promised, *(number for limiter in _limiters(after).of(shard, lane) for number in limiter.queue)):
         window = core.executor.windows.get(number)
         place = None if window is None else window.place()
@@ -301,7 +302,11 @@ def excused(after: After, task: Task, shard: Shard, lane: str) -> bool:
 def gated(after: After, shard: Shard, lane: str) -> bool:
     """Whether a shard waits for a limit."""
     window = after.core.executor.windows.get(shard.id)
-    return window is not None and window.parked == "limit" and bool(after.core.executor.slots.limiters.of(shard, lane))
+    return (
+        window is not None
+        and window.parked is Parked.LIMIT
+        and bool(after.core.executor.slots.limiters.of(shard, lane))
+    )
 
 
 def cost_of(options: Effective, unit: str) -> int:

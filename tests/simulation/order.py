@@ -19,8 +19,8 @@ from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Flag, Shard, Task
 from wsaios.scheduler.components.executor.suspended import SuspendedCalls
 from wsaios.scheduler.components.executor.values import Ref
-from wsaios.scheduler.core.dispatch.cycle import GAVE_WAY
 from wsaios.scheduler.core.dispatch.reorder import ORDER
+from wsaios.scheduler.core.dispatch.starter import GAVE_WAY
 from wsaios.scheduler.core.tasks.control import Sweep
 
 _SPAN_US: Final = 200 * US_PER_POINT

@@ -34,6 +34,8 @@ from wsaios.scheduler.components.executor.slots import Slots
 from wsaios.scheduler.components.executor.values import Span
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.filters import Filters
+from wsaios.scheduler.core.dispatch.parking import Parking
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine
 from wsaios.scheduler.core.dispatch.shard_cleanup import ShardCleanup
 from wsaios.scheduler.core.goal_loop import GoalLoop
@@ -162,7 +164,7 @@ def _whole_after_a_trim() -> Iterator[None]:
 
 
 def _wakes_though_held(self: Any) -> int | None:
-    return min(self._fills.values(), default=None)
+    return min(self.parking.fills.values(), default=None)
 
 
 @contextmanager
@@ -288,9 +290,9 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         "calm",
         _patched(Slots, "key_taken", lambda self, key: self._keys.get(key, 0) - 1),
     ),
-    "a freed key wakes nobody": ({Check.IDLE}, "calm", _patched(Cycle, "wake_key", lambda *_: None)),
+    "a freed key wakes nobody": ({Check.IDLE}, "calm", _patched(Parking, "wake_key", lambda *_: None)),
     "timers are late": ({Check.TIMERS}, "calm", _late_timers),
-    "a paused batch starts": ({Check.PAUSES}, "batches", _patched(Cycle, "_blocked", lambda *_: False)),
+    "a paused batch starts": ({Check.PAUSES}, "batches", _patched(Filters, "_check_pauses", lambda *_: None)),
     "at most once is forgotten at a death": (
         {Check.ONCE},
         "deadly",

@@ -16,6 +16,7 @@ from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Effects, Event, Reported, Submit
 from wsaios.kernel.task import NO_OPTIONS, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.simulation.lean import NEVER_US, LeanEngine, LeanLedger
@@ -164,7 +165,8 @@ class Replay:
         """
         executor = self._core.executor
         return len(executor.suspended) > 0 or any(
-            window.parked not in {"limit", "key"} and window.place() is not None for window in executor.windows.values()
+            window.parked not in {Parked.LIMIT, Parked.CONCURRENCY_KEY} and window.place() is not None
+            for window in executor.windows.values()
         )
 
     def _task(self, job: TraceJob) -> NewTask:

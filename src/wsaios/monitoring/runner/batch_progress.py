@@ -1,6 +1,7 @@
 """Tell the batches that make progress from those that have stalled."""
 
 from wsaios.kernel.task import lane_of
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.core import Core
 
 
@@ -26,7 +27,7 @@ class BatchProgress:
             before = self._seen.get(batch.id)
             # A batch that is paused, or still being uploaded, is not expected to finish rows.
             window = executor.windows.get(shard.id)
-            excused = not core.cycle.allows(shard, lane) or (window is not None and window.parked == "seal")
+            excused = not core.cycle.allows(shard, lane) or (window is not None and window.parked is Parked.UPLOADING)
             seen[batch.id] = (ended, now_s) if before is None or before[0] != ended or excused else before
             if not excused:
                 places.setdefault(batch.id, set()).add(("handler", shard.handler))

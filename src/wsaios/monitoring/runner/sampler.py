@@ -15,6 +15,7 @@ from wsaios.kernel.task import Shard, lane_of
 from wsaios.monitoring.alerts.canaries import Canaries
 from wsaios.monitoring.alerts.source import LaneSample, RunningTask, Sample, Source
 from wsaios.monitoring.runner.batch_progress import BatchProgress
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.core import Core
 
 _CALLS_PER_COMMIT: Final = 8
@@ -130,7 +131,7 @@ class Sampler:
         for number, window in executor.windows.items():
             # A remote lane without workers has not been assigned to its windows.
             lane = window.lane or lane_of(window.shard, executor.handlers)
-            if window.parked == "seal" or not core.cycle.allows(window.shard, lane):
+            if window.parked is Parked.UPLOADING or not core.cycle.allows(window.shard, lane):
                 self._blocked_us[number] = now_us
             elif window.complete:
                 queued[self._queue(lane, window.shard)] += window.ready(len(window))

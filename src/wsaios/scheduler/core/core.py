@@ -19,15 +19,16 @@ from wsaios.kernel.trigger import TriggerSpec
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.accounts.cancellation import Cancellations
 from wsaios.scheduler.core.accounts.spared import SparedWork
 from wsaios.scheduler.core.accounts.upgrade import Upgrade
-from wsaios.scheduler.core.cascade.cascades import STARTING, Cascades
+from wsaios.scheduler.core.cascade.cascades import Cascades
 from wsaios.scheduler.core.degraded_mode import DegradedMode
-from wsaios.scheduler.core.dispatch.cycle import LOOKING_UP, Cycle
+from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.learning import learn_limits
 from wsaios.scheduler.core.dispatch.limits import LimitSettings
-from wsaios.scheduler.core.dispatch.provider_rows import SENDING, at_provider
+from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.dispatch.shard_cleanup import ShardCleanup
 from wsaios.scheduler.core.durable.functions import Functions
@@ -51,7 +52,19 @@ from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.runs import Runs
 
 _REFILL_QUERIES: Final = (ReadyAfter, DueAfter, ExpiringAfter)
-_REFILLED: Final = frozenset({"", "fill", "key", "limit", "stopped", "cap", SENDING, STARTING, LOOKING_UP})
+_REFILLED: Final = frozenset(
+    {
+        None,
+        Parked.FILLING_MICRO_BATCH,
+        Parked.CONCURRENCY_KEY,
+        Parked.LIMIT,
+        Parked.BATCH_STOPPED,
+        Parked.CAP,
+        Parked.PROVIDER_BATCH,
+        Parked.CASCADE_STARTING,
+        Parked.LOOKING_UP_ANSWERS,
+    }
+)
 """A window that is parked for one of these reasons, or is not parked, may still load more rows from the ledger."""
 _MAX_DUE_PER_STEP: Final = 4096
 _STOPPING: Final = ("owner", "stops")
@@ -70,7 +83,7 @@ class Core:
     core and builds a new one from the ledger.
     """
 
-    def __init__(  # noqa: PLR0915  # one statement for each part
+    def __init__(  # one statement for each part
         self,
         executor: Executor,
         opening: RecoveryState,
@@ -118,14 +131,14 @@ class Core:
             self._goal_loop = GoalLoop(table, admission, control, runs, catalog, rng, components, emit=emit)
 
         # Starting tasks, and taking their results.
-        self.cycle = cycle = Cycle(table, control, runs, self._goal_loop, self._look_up_kept_answers)
+        self.cycle = cycle = Cycle(
+            table, control, runs, self._goal_loop, self._look_up_kept_answers, earlier_answers=self
+        )
         self.limit_settings = LimitSettings(table)
         self.limit_settings.recover(opening.facts)
-        self._cascades = Cascades(table, cycle, control.is_sweeping)
-        self.reuse = Reuse(table, cycle, self._cascades)
-        self.cycle.awaits_cascade = self._cascades.holds
-        self.cycle.looked_up_rows = self.reuse.rows_allowed
-        self._reports = Reports(table, rng, cycle, self.reuse, self._cascades.rows)
+        self.cascades = Cascades(table, cycle, control.is_sweeping)
+        self.reuse = Reuse(table, cycle, self.cascades)
+        self._reports = Reports(table, rng, cycle, self.reuse, self.cascades.rows)
         self.spending = self._reports.spending
         self._kept_answers = KeptAnswers(table, self._reports)
         self.provider_jobs = ProviderJobs(table, cycle, self._reports, self._kept_answers, opening, recover=recover)
@@ -167,7 +180,7 @@ class Core:
             ev.ReleaseBatch: self._batches.release,
             ev.DefineBatch: self._batches.define,
             ev.LookedUp: self.reuse.take,
-            ev.Fitted: self._cascades.fitted,
+            ev.Fitted: self.cascades.fitted,
             ev.IndexEarlier: self.reuse.index_earlier,
             ev.ActOnJob: self.provider_jobs.act,
             ev.Act: self._act,
@@ -238,7 +251,7 @@ class Core:
         self._timers()
         if self._serves:
             self._run_accounts()
-        self.cycle.emptied, self.cycle.stalled = self._control.cancel_ahead()
+        self.cycle.pauses.emptied, self.cycle.pauses.stalled = self._control.cancel_ahead()
         self._advance()
 
     def _advance(self) -> None:
@@ -382,11 +395,11 @@ class Core:
 
     def cascade_row_closing(self, task: Task, state: State, failure: Failure | None) -> bool:
         """Tell a cascade that its row is about to finish, and return whether it has put the row on hold instead."""
-        return self._cascades.rows.closing(task, state, failure)
+        return self.cascades.rows.closing(task, state, failure)
 
     def cascade_row_replayed(self, task: Task) -> None:
         """Tell a cascade that its row has been replayed."""
-        self._cascades.rows.replayed(task)
+        self.cascades.rows.replayed(task)
 
     def is_unfinished_run(self, run_id: int) -> bool:
         """Return whether a workflow run is unfinished."""
@@ -459,8 +472,8 @@ class Core:
             self._callbacks.run()
         self.cycle.run()
         self.reuse.run()
-        if self._cascades.rows.active:
-            self._cascades.run()
+        if self.cascades.rows.active:
+            self.cascades.run()
         # The cycle may have expired tasks that have callbacks.
         if self.table.callbacks_due:
             self._start()
@@ -494,7 +507,7 @@ class Core:
         self._dependencies.recover(opening.releases)
         self.reordering.recover(opening.facts)
         self.reuse.recover()
-        self._cascades.recover()
+        self.cascades.recover()
         # The previous core may have stored a pause without recalling the prefetched attempts from the engine.
         table.effects.recalls |= bool(table.paused)
         self._control.recover()
@@ -596,7 +609,7 @@ class Core:
         self.executor.handler(event.spec)
         if self.table.commands.work:
             self.table.commands.handlers_changed()
-            self.cycle.wake("only")
+            self.cycle.wake(Parked.OTHER_COMMAND)
         if self._goal_loop is not None:
             self._goal_loop.replan()
 
@@ -627,7 +640,7 @@ class Core:
             self.table.effects.recalls |= bool((before.batches or set()) - event.batches or before.runs - event.runs)
         self.table.commands.restrict(event)
         self.cycle.stops.followed = event.batches or frozenset()
-        self.cycle.wake("only")
+        self.cycle.wake(Parked.OTHER_COMMAND)
         free_keys(self.table)
 
     def _timers(self) -> None:

@@ -8,6 +8,7 @@ import msgspec
 from wsaios.kernel.alert import Degradation
 from wsaios.kernel.ports.events import Degrade, Route
 from wsaios.kernel.views import moment
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.workflows.catalog import ALL, Catalog
@@ -66,7 +67,7 @@ class DegradedMode:
                         self._routes[name] = rollback.route
         self.wanted = wanted
         self._hold(wanted if wanted is not None and table.now_us < wanted.until_us else None)
-        if self._cycle.bulk_held:
+        if self._cycle.pauses.bulk_held:
             table.effects.recalls = True
             free_keys(table)
         self._store()
@@ -84,8 +85,8 @@ class DegradedMode:
             bulk = reason if wanted.bulk else ""
             risky = reason if wanted.risky else ""
         self.until_us = None if wanted is None else wanted.until_us
-        self._cycle.bulk_held = bulk
-        self._cycle.wake("degraded")
+        self._cycle.pauses.bulk_held = bulk
+        self._cycle.wake(Parked.DEGRADED_MODE)
         self._runs.hold_risky(risky)
 
     def _routed(self, name: str) -> None:

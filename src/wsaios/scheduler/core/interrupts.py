@@ -6,6 +6,7 @@ from wsaios.kernel.batch_definition import INTERRUPTED, STOP, Stop
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Act, Interrupt, Scope
 from wsaios.kernel.run import RunState
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
@@ -51,7 +52,7 @@ class Interrupts:
         if scope.kind not in {"batch", "run"} or not table.commands.is_interrupted(_name_of(scope)):
             return False
         table.commands.set_interrupted(_name_of(scope), interrupted=False)
-        self._cycle.wake("only")
+        self._cycle.wake(Parked.OTHER_COMMAND)
         if event.verb != "pause":
             return False
         if scope.kind == "batch":

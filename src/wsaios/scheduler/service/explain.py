@@ -17,15 +17,14 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.core.dispatch.cap_account import RESERVED
-from wsaios.scheduler.core.dispatch.caps import USED_UP
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 
 SortKey = tuple[int, int]
 NO_WORKER: Final = "no worker has this handler"
 _NAMED: Final = 3
-_QUEUED_STATES: Final = frozenset({"", "fill", "limit", "key"})
+_QUEUED_STATES: Final = frozenset({None, Parked.FILLING_MICRO_BATCH, Parked.LIMIT, Parked.CONCURRENCY_KEY})
 _SCOPES: Final = {
     "lane": attrgetter("lane"),
     "leader": attrgetter("lane"),
@@ -44,15 +43,15 @@ class Blocker(NamedTuple):
     limit: str = ""
 
 
-_PARKED: Final = {
-    "pause": Blocker("pause", "its batch is paused"),
-    "seal": Blocker("seal", "its batch is still being uploaded"),
-    "provider": Blocker("pause", "its batch is held because the provider fails"),
-    "reuse": Blocker("order", "its batch is looking for answers to reuse"),
-    "cascade": Blocker("order", "its batch is about to try the cheap model"),
-    "provider batch": Blocker("limit", "it waits for room in a batch at the provider"),
-    "stopped": Blocker("pause", "its batch has stopped"),
-    "fill": Blocker("order", "its micro-batch is still filling"),
+_PARKED: Final[dict[Parked | None, Blocker]] = {
+    Parked.BATCH_PAUSED: Blocker("pause", "its batch is paused"),
+    Parked.UPLOADING: Blocker("seal", "its batch is still being uploaded"),
+    Parked.PROVIDER_FAILING: Blocker("pause", "its batch is held because the provider fails"),
+    Parked.LOOKING_UP_ANSWERS: Blocker("order", "its batch is looking for answers to reuse"),
+    Parked.CASCADE_STARTING: Blocker("order", "its batch is about to try the cheap model"),
+    Parked.PROVIDER_BATCH: Blocker("limit", "it waits for room in a batch at the provider"),
+    Parked.BATCH_STOPPED: Blocker("pause", "its batch has stopped"),
+    Parked.FILLING_MICRO_BATCH: Blocker("order", "its micro-batch is still filling"),
 }
 
 
@@ -94,7 +93,7 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     waiting = [
         window
         for window in executor.windows.values()
-        if window.parked in _QUEUED_STATES and executor.arbiter.is_eligible(window)
+        if window.parked in _QUEUED_STATES and core.cycle.pauses.allows_window(window)
     ]
     for name in names:
         scope, _, value = name.partition(":")
@@ -115,7 +114,11 @@ def competitors(core: Core, lane: str) -> tuple[list[ShardWindow], list[tuple[So
         for ref, reservation in reservations
         if reservation is not None and reservation.turn is not None and reservation.lane == lane
     ]
-    return [window for window in windows.values() if window.lane == lane and window.parked in {"", "fill"}], suspended
+    return [
+        window
+        for window in windows.values()
+        if window.lane == lane and window.parked in {None, Parked.FILLING_MICRO_BATCH}
+    ], suspended
 
 
 def by_batch_size(core: Core | None, *shards: Shard) -> dict[int, list[int]]:
@@ -205,7 +208,11 @@ def _calls_before(core: Core, lane: str, sort_key: SortKey) -> dict[str, float]:
 def fills_for_s(core: Core, view: TaskView, now_us: int) -> float:
     """Return how many more seconds a task's micro-batch may wait for more rows."""
     window = core.executor.windows.get(view.shard.id)
-    until_us = core.cycle.fills_until_us(view.shard.id) if window is not None and window.parked == "fill" else None
+    until_us = (
+        core.cycle.fills_until_us(view.shard.id)
+        if window is not None and window.parked is Parked.FILLING_MICRO_BATCH
+        else None
+    )
     return 0.0 if until_us is None else max(0.0, (until_us - now_us) / 1e6)
 
 
@@ -243,8 +250,8 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
         batch = core.table.batches.get(view.shard.batch)
         stop = None if batch is None else stop_of(batch.meta)
         return Blocker("pause", f"its batch {encode(view.shard.batch, 'batch')} is paused{f': {stop}' if stop else ''}")
-    if core.cycle.bulk_held and not view.shard.priority_class:
-        return Blocker("pause", f"bulk tasks are {core.cycle.bulk_held}")
+    if core.cycle.pauses.bulk_held and not view.shard.priority_class:
+        return Blocker("pause", f"bulk tasks are {core.cycle.pauses.bulk_held}")
     # Only the core's own shard has the accounts.
     held = core.table.commands.held(core.table.shards.get(view.shard.id, view.shard))
     return _missing_for(core, view, lane) if held is None else Blocker("pause", held.reason)
@@ -287,7 +294,7 @@ def missing_handlers_and_lanes(core: Core) -> list[Blocker]:
     executor = core.executor
     absences = set()
     for window in executor.windows.values():
-        if window.parked in {"handler", "lane"} and window.place() is not None:
+        if window.parked in {Parked.NO_HANDLER, Parked.NO_LANE} and window.place() is not None:
             # A command needs no handlers for the work of another one.
             if core.table.commands.restriction is not None and core.table.commands.held(window.shard):
                 continue
@@ -316,14 +323,14 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | Non
     window = core.executor.windows.get(view.shard.id)
     if window is None:
         return None
-    if window.parked == "key":
+    if window.parked is Parked.CONCURRENCY_KEY:
         key = window.shard.concurrency_key
         slots = core.executor.slots
         holders = [
             ref[0] for ref in slots if (reservation := slots.reservation(ref)) is not None and reservation.key == key
         ]
         return Blocker("limit", f"concurrency key {key!r} is at its limit{_held_by(holders)}", "concurrency_key", key)
-    queue = core.table.stage_counts.after(view.shard) if window.parked == "queue" else None
+    queue = core.table.stage_counts.after(view.shard) if window.parked is Parked.NEXT_STAGE_FULL else None
     if queue is not None:
         there = amount(queue.taken + queue.coming, "row")
         missing = "" if queue.handler in core.executor.handlers else " (not registered)"
@@ -335,7 +342,7 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | Non
         first = f"{encode(head.id)} is ahead of it and is waiting: " if head is not None and other else ""
         detail = f"{first}{held.detail}{_held_by(held.holders)}"
         return Blocker("limit", detail, "limit", held.on) if held.exhausted and not first else Blocker("limit", detail)
-    capped = window.parked in {RESERVED, USED_UP}
+    capped = window.parked in {Parked.CAP, Parked.QUOTA_USED_UP}
     return Blocker("limit", core.cycle.caps.explain(window), "cap") if capped else _PARKED.get(window.parked)
 
 

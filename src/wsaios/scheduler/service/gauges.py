@@ -10,6 +10,7 @@ from wsaios.kernel.ports.filters import ID_MAX
 from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.ports.telemetry import Gauges, LaneLoad, ModelLoad
 from wsaios.kernel.task import MODEL
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspect import Read
@@ -72,7 +73,7 @@ class GaugeReader:
         lanes = core.executor.lanes
         shards: dict[tuple[str, str], list[int]] = defaultdict(list)
         for shard_id, window in core.executor.windows.items():
-            if window.parked != "seal" and (len(window) or not window.complete):
+            if window.parked is not Parked.UPLOADING and (len(window) or not window.complete):
                 lane = window.lane if window.lane in lanes else ""
                 model = window.shard.handler if window.shard.handler.startswith(MODEL) else ""
                 shards[lane, model].append(shard_id)

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TASKS
-from wsaios.scheduler.components.executor.limits.wait_list import LIMIT
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.core import Core
@@ -50,9 +50,9 @@ def _blocks(core: Core, call: Reservation, window: ShardWindow) -> bool:
     task = window.head()
     if task is None:
         return False
-    if window.parked == "key":
+    if window.parked is Parked.CONCURRENCY_KEY:
         return shard.concurrency_key == call.key
-    if window.parked == LIMIT:
+    if window.parked is Parked.LIMIT:
         options = core.executor.options(task, shard.handler)
         units = {TASKS, *(unit for unit, _ in call.options.resources)}
         return any(

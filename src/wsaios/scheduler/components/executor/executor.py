@@ -12,10 +12,11 @@ from wsaios.kernel.task import Body, Effective, Flag, HandlerSpec, LaneSpec, Opt
 from wsaios.scheduler.components.executor.forecast import Forecast
 from wsaios.scheduler.components.executor.limits.arbiter import LimitArbiter
 from wsaios.scheduler.components.executor.limits.backfill import first_end_us
-from wsaios.scheduler.components.executor.limits.wait_list import LIMIT
 from wsaios.scheduler.components.executor.ordering.fair_share import TenantShares
 from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
 from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.preemption import Preemption
 from wsaios.scheduler.components.executor.prefetch import PrefetchAllowance
 from wsaios.scheduler.components.executor.ready_index import ReadyIndex
@@ -71,7 +72,7 @@ class Executor(ReadyIndex):
         if spec.name not in self.lanes:
             self._numbers[spec.name] = len(self.lanes)
             self.lanes[spec.name] = self._new_queue(spec.name)
-            self.settle(*(window for window in self.windows.values() if window.parked == "lane"))
+            self.settle(*(window for window in self.windows.values() if window.parked is Parked.NO_LANE))
         if handlers is not None:
             changed = handlers ^ self.remote.get(spec.name, frozenset())
             self.remote[spec.name] = handlers
@@ -103,8 +104,8 @@ class Executor(ReadyIndex):
         for window in windows:
             # The new spec may change what the window waits for.
             self.arbiter.started(window)
-            if window.parked in {"fill", "key", LIMIT}:
-                window.parked = ""
+            if window.parked in {Parked.FILLING_MICRO_BATCH, Parked.CONCURRENCY_KEY, Parked.LIMIT}:
+                window.parked = None
         self.settle(*windows)
 
     def limit(self, limits: Iterable[Limit]) -> None:
@@ -208,16 +209,23 @@ class Executor(ReadyIndex):
             window = self.open(shard, complete=True)
         if window.add(task, was):
             self.touch(window)
-            if window.parked == LIMIT and (was is not None or window.head() is task):
-                self.arbiter.left(shard.id)
-            if window.parked == "fill" or (window.parked == "key" and window.head() is task):
-                window.parked = ""
+            if window.parked and self._ends_wait(window, task, has_moved=was is not None):
+                window.parked = None
                 self.awake(window)
             elif window.queued is None or (task.key, task.id) < window.queued:
                 self.awake(window)
-        elif window.parked == "fill":
+        elif window.parked is Parked.FILLING_MICRO_BATCH:
             # The window was trimmed while it waited, so the rows that would fill the micro-batch are not in memory.
             self.unpark(window)
+
+    def _ends_wait(self, window: ShardWindow, task: Task, *, has_moved: bool) -> bool:
+        """Return whether a task that has entered a parked window is a reason to unpark it."""
+        if window.parked is Parked.LIMIT and (has_moved or window.head() is task):
+            # The arbiter decides when the windows that wait for a limit try again.
+            self.arbiter.left(window.shard.id)
+        if window.parked is Parked.CONCURRENCY_KEY:
+            return window.head() is task
+        return window.parked is Parked.FILLING_MICRO_BATCH
 
     def suspect(self, task: Task) -> bool:
         """Quarantine a ready task that was in flight during `SUSPECT_DEATHS` or more scheduler crashes.

@@ -5,8 +5,8 @@ from typing import NamedTuple
 from wsaios.kernel.policy import Fcfs
 from wsaios.kernel.task import Flag, Task
 from wsaios.scheduler.components.executor.executor import Executor
-from wsaios.scheduler.components.executor.limits.wait_list import LIMIT
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 
 
 class WaitingCall(NamedTuple):
@@ -26,7 +26,9 @@ def overtaken_calls(executor: Executor, window: ShardWindow, head: Task) -> list
         task = other.head()
         if task is None or not task.body.flags & Flag.TRANSIENT or other.lane != window.lane:
             continue
-        competes = not other.parked or (other.parked == LIMIT and executor.arbiter.waiting.at.get(number) in limiters)
+        competes = not other.parked or (
+            other.parked is Parked.LIMIT and executor.arbiter.waiting.at.get(number) in limiters
+        )
         if competes and task.body.priority > head.body.priority and task.key >= head.key:
             calls.append(WaitingCall(other, task))
     return calls

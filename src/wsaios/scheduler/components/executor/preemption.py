@@ -5,7 +5,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from wsaios.kernel.task import Effective, Task
-from wsaios.scheduler.components.executor.limits.arbiter import LimitArbiter
+from wsaios.scheduler.components.executor.limits.arbiter import IsEligible, LimitArbiter
 from wsaios.scheduler.components.executor.ordering.heads import Head
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.ready_index import ReadyIndex
@@ -88,9 +88,9 @@ class Preemption:
             first = head
             yield self._ready_index.windows[head[2]]
         # Only a class above that of the lowest candidate can preempt anything.
-        for other in (
-            sorted(queue.above(self._candidates[0].priority_class)) if first is not None and self._candidates else ()
-        ):
+        if first is None or not self._candidates:
+            return
+        for other in sorted(queue.above(self._candidates[0].priority_class)):
             if other != first:
                 yield self._ready_index.windows[other[2]]
 
@@ -129,7 +129,7 @@ class Preemption:
             self._again_us = min(self._again_us or self._soonest_us, self._soonest_us)
         return [candidate.ref for candidate in chosen], not claim.suspended and len(chosen) >= wanted
 
-    def displaced(self, now_us: int) -> tuple[ShardWindow, list[tuple[str, Ref]]] | None:
+    def displaced(self, now_us: int, is_eligible: IsEligible) -> tuple[ShardWindow, list[tuple[str, Ref]]] | None:
         """Find a window that waits for a limit and can start once some lower-class processes are killed.
 
         Return the window and the (lane, ref) of those calls, or None. Only the first window that waits for each limit
@@ -145,9 +145,7 @@ class Preemption:
             for limiter in arbiter.limiters.of(reservation.shard, reservation.lane)
         ):
             firsts = [
-                waiter
-                for queue in arbiter.waiting.lines(limiter)
-                for waiter in islice(filter(arbiter.is_eligible, queue), 1)
+                waiter for queue in arbiter.waiting.lines(limiter) for waiter in islice(filter(is_eligible, queue), 1)
             ]
             window = min(firsts, key=lambda waiter: waiter.place() or waiter.bound, default=None)
             if window is not None and (victims := self._blockers(window, reservations, now_us)):

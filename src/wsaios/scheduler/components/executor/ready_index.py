@@ -9,6 +9,7 @@ from wsaios.kernel.task import MODEL, HandlerSpec, LaneKind, Shard, keyed, lane_
 from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
 from wsaios.scheduler.components.executor.ordering.timings import Timings
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.slots import Slots
 from wsaios.scheduler.components.executor.suspended import SuspendedCalls
 from wsaios.scheduler.components.executor.values import Span
@@ -89,7 +90,7 @@ class ReadyIndex:
 
     def unpark(self, window: ShardWindow) -> None:
         """Make a parked window eligible to start tasks again."""
-        window.parked = ""
+        window.parked = None
         self._touched[window.shard.id] = window
         self.awake(window)
 
@@ -150,17 +151,17 @@ class ReadyIndex:
         for window in windows:
             spec = self.handlers.get(window.shard.handler)
             lane = lane_of(window.shard, self.handlers)
-            if window.parked == "seal":
+            if window.parked is Parked.UPLOADING:
                 continue
             if spec is None or not self.can_run(lane, spec.name):
-                window.parked = "handler"
+                window.parked = Parked.NO_HANDLER
             elif lane not in self.lanes:
-                window.parked = "lane"
+                window.parked = Parked.NO_LANE
             else:
                 window.shard = keyed(window.shard, spec)
                 if window.lane != lane:
                     window.lane = lane
                     window.queued = None
-                if window.parked in {"handler", "lane"}:
-                    window.parked = ""
+                if window.parked in {Parked.NO_HANDLER, Parked.NO_LANE}:
+                    window.parked = None
                 self.awake(window)

@@ -182,11 +182,12 @@ def _targets(relations: Mapping[str, object]) -> dict[str, dict[str, None]]:
     """Return the destinations of each source entity, ignoring link types and self-links."""
     targets: dict[str, dict[str, None]] = {}
     links = relations.get("links")
-    for link in links if isinstance(links, list) else ():
-        src = link["src"]
-        dst = link["dst"]
-        if src != dst:
-            targets.setdefault(src, {})[dst] = None
+    if isinstance(links, list):
+        for link in links:
+            src = link["src"]
+            dst = link["dst"]
+            if src != dst:
+                targets.setdefault(src, {})[dst] = None
     return targets
 
 

@@ -13,6 +13,7 @@ from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import Answer, ById
 from wsaios.kernel.reuse import FoundRow
 from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.cascade.answers import label_in
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
 from wsaios.scheduler.core.cascade.rows import CascadeRows
@@ -20,8 +21,6 @@ from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
 
-STARTING: Final = "cascade"
-"""The reason with which a window is parked while a new cascade puts its rows on hold."""
 _NO_ANSWER: Final = Answer()
 
 
@@ -155,10 +154,10 @@ class Cascades:
         """Hold the ready rows in memory that no look-up has held. Their windows then load the next ones."""
         table = self._table
         for window in map(table.executor.windows.get, sorted(self._starting.get(batch.id, ()))):
-            if window is not None and window.parked not in {"handler", "lane"}:
+            if window is not None and window.parked not in {Parked.NO_HANDLER, Parked.NO_LANE}:
                 while self._cycle.looked_up_rows(window) and (tasks := window.take(1, table.now_us)):
                     self.rows.hold(tasks[0], CascadeRow())
-                window.parked = STARTING
+                window.parked = Parked.CASCADE_STARTING
                 table.executor.touch(window)
 
     def _open(self, batch: Batch, cascade: Cascade) -> None:
@@ -167,7 +166,7 @@ class Cascades:
         self._table.touch_batch(batch)
         self._starting.pop(batch.id, None)
         for window in list(self._table.executor.windows.values()):
-            if window.shard.batch == batch.id and window.parked == STARTING:
+            if window.shard.batch == batch.id and window.parked is Parked.CASCADE_STARTING:
                 self._table.executor.unpark(window)
 
     def _advance(self, run: _Run, answer: Answer | None) -> None:
@@ -204,4 +203,4 @@ class Cascades:
         paused = self._table.paused
         cycle = self._cycle
         is_paused = "all:*" in paused or f"batch:{batch.id}" in paused
-        return not (is_paused or cycle.held or cycle.excludes(batch.id) or self._is_sweeping())
+        return not (is_paused or cycle.held or cycle.pauses.excludes(batch.id) or self._is_sweeping())

@@ -12,8 +12,9 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
 from wsaios.kernel.usage import NOTHING, Cap, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.account_book import Book, GoalAccounts
-from wsaios.scheduler.core.dispatch.cap_account import RESERVED, CapAccount, reached
+from wsaios.scheduler.core.dispatch.cap_account import CapAccount, reached
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -80,7 +81,7 @@ class Chain:
         self.book = Book(table, goals)
 
     def rows_allowed(self, window: ShardWindow, accounts: tuple[str, ...], most: int) -> int:
-        """Return how many of `most` rows of a window may start under these accounts. If none may, park it."""
+        """Return how many of `most` rows of a window may start under these accounts. If none may, `run` wakes it."""
         shard = window.shard
         capped = self._look_up(accounts)
         if capped is None:
@@ -91,7 +92,6 @@ class Chain:
             self._warn_if_uncounted(shard.handler, capped)
             most = min([most, *(self._rows(name, account, cap, shard.handler) for name, account, cap in capped)])
         if not most:
-            window.parked = RESERVED
             self.waiting.add(shard.id)
         return most
 
@@ -130,7 +130,7 @@ class Chain:
                 continue
             if (stop := self._reached(window.shard.handler, capped)) is not None and stop.final:
                 self._fail(window, stop)
-            if window.parked == RESERVED:
+            if window.parked is Parked.CAP:
                 table.executor.unpark(window)
         for run_id, name in self._runs.stopped():
             capped = self._look_up((name,))

@@ -13,8 +13,6 @@ from wsaios.kernel.task import MODEL
 from wsaios.kernel.usage import BILLION, Cap, Spend, format_cost
 from wsaios.kernel.views import amount
 
-RESERVED: Final = "cap"
-"""The reason with which a window is parked while running calls have reserved the remainder of its cap."""
 FIRST_CALLS: Final = 2
 """How many rows of a handler may run at once while their usage is unknown. Each measured row allows this many more."""
 _RECENT_ROWS: Final = 50

@@ -31,16 +31,15 @@ from wsaios.kernel.usage import (
 )
 from wsaios.kernel.views import moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.account_book import records_of
 from wsaios.scheduler.core.dispatch.account_chain import Chain
-from wsaios.scheduler.core.dispatch.cap_account import RESERVED, CapAccount, reached
+from wsaios.scheduler.core.dispatch.cap_account import CapAccount, reached
 from wsaios.scheduler.core.dispatch.online_sizes import OnlineSizes
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-USED_UP: Final = "quota"
-"""The reason with which a window is parked when its tenant's quota is used up for the current period."""
 SILENT_ROWS: Final = 10
 """A batch with a cap stops if this many rows succeed before any has reported the capped unit, tokens or cost."""
 _ONLINE_SHARE: Final = 0.1
@@ -70,7 +69,7 @@ class Caps:
         self._table = table
         self._stops = stops
         self._provider_rows = provider_rows
-        self._waiting: dict[str, set[int]] = {RESERVED: set(), USED_UP: set()}
+        self._waiting: dict[Parked, set[int]] = {Parked.CAP: set(), Parked.QUOTA_USED_UP: set()}
         self._period_ends_us: int | None = None
         self.quotas: Mapping[str, Cap | None] = {}
         self.accounts: dict[Owner, CapAccount] = {}
@@ -93,31 +92,36 @@ class Caps:
         batch = self._table.batches.get(shard.batch)
         return bool(self.quotas) or (batch is not None and DEFINITION in batch.meta)
 
-    def rows_allowed(self, window: ShardWindow, most: int) -> int:
-        """Return how many of `most` rows of a window may start now. If none may, park it or fail its online call."""
+    def rows_allowed(self, window: ShardWindow, most: int) -> tuple[int, Parked | None]:
+        """Return how many of `most` rows of a window may start now and, if none may, what it waits for.
+
+        An online call that cannot wait is failed instead, and no reason is returned.
+        """
         shard = window.shard
-        reason = RESERVED
+        reason = Parked.CAP
         if (quota := self._cap(shard.tenant)) is not None:
             account = self._account(shard.tenant, quota)
             if account.spent is not None and account.meters(shard.handler) and _is_online(window):
                 left = quota.minus(account.spent + (self._provider_rows.reserved(shard.tenant) or NOTHING))
                 if left.reached(NOTHING):
                     self._refuse(window)
-                    return 0
+                    return 0, None
                 most = min(most, self._online_calls(window, account, left))
             elif account.spent is None or account.meters(shard.handler):
                 most = min(most, self._rows(shard.tenant, quota, shard.handler))
-                reason = USED_UP if account.spent is not None and quota.reached(account.spent) else RESERVED
+                reason = (
+                    Parked.QUOTA_USED_UP if account.spent is not None and quota.reached(account.spent) else Parked.CAP
+                )
         if (cap := self._cap(shard.batch)) is not None:
             most = (
                 0
                 if self._account(shard.batch, cap).uncounted
                 else min(most, self._rows(shard.batch, cap, shard.handler))
             )
-        if not most:
-            window.parked = reason
-            self._waiting[reason].add(shard.id)
-        return most
+        if most:
+            return most, None
+        self._waiting[reason].add(shard.id)
+        return 0, reason
 
     def left(self, shard: Shard) -> list[Cap] | None:
         """Return the remainder of each cap that applies to a shard, for sizing a provider batch.
@@ -190,11 +194,11 @@ class Caps:
         for owner, account in list(self.accounts.items()):
             if isinstance(owner, int):
                 self._check_batch(owner, account)
-        self._wake(RESERVED)
+        self._wake(Parked.CAP)
 
     def next_us(self) -> int | None:
         """Return when a period ends, if any work waits for that."""
-        return self._period_ends_us if self._waiting[USED_UP] else None
+        return self._period_ends_us if self._waiting[Parked.QUOTA_USED_UP] else None
 
     def explain(self, window: ShardWindow) -> str:
         """Describe what a window that is parked for a cap waits for."""
@@ -203,7 +207,7 @@ class Caps:
         tenant = window.shard.tenant
         account = self.accounts.get(tenant)
         quota = self._cap(tenant)
-        if window.parked != USED_UP or account is None or account.spent is None or quota is None:
+        if window.parked is not Parked.QUOTA_USED_UP or account is None or account.spent is None or quota is None:
             return "under a cap on tokens or cost, it waits until running calls show what they use"
         unit = "tokens" if quota.tokens is not None and account.spent.tokens >= quota.tokens else "cost"
         until = f"{moment(account.until_us or 0):%Y-%m-%d %H:%M} UTC"
@@ -339,10 +343,10 @@ class Caps:
     def _forget_tenants(self) -> None:
         self.accounts = {owner: account for owner, account in self.accounts.items() if isinstance(owner, int)}
         self._period_ends_us = None
-        self._wake(USED_UP)
-        self._wake(RESERVED)
+        self._wake(Parked.QUOTA_USED_UP)
+        self._wake(Parked.CAP)
 
-    def _wake(self, reason: str) -> None:
+    def _wake(self, reason: Parked) -> None:
         executor = self._table.executor
         waiting = self._waiting[reason]
         for window in map(executor.windows.get, sorted(waiting)):

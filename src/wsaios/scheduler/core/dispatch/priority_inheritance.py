@@ -5,6 +5,7 @@ the call takes the task's sort key.
 """
 
 from wsaios.kernel.task import Shard, Task
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -54,9 +55,9 @@ class PriorityInheritance:
         ranks = dict[object, Rank]()
         for window in executor.windows.values():
             resource: object = None
-            if window.parked == "limit":
+            if window.parked is Parked.LIMIT:
                 resource = executor.arbiter.lacks(window, table.now_us)
-            elif window.parked in {"", "key"}:
+            elif window.parked in {None, Parked.CONCURRENCY_KEY}:
                 # A window that has not been offered a slot yet is not parked, but may still need its key.
                 resource = window.shard.concurrency_key or None
             head = window.head() if resource is not None else None

@@ -23,13 +23,12 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, Shard, Task
 from wsaios.kernel.usage import Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, probe_rows, store_pace, switch_us
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-SENDING: Final = "provider batch"
-"""The reason with which a window is parked while its rows go to a provider's batch API."""
 _FIRST_ROWS: Final = 16
 """How many rows are dispatched at first. After that the provider lane says how many it wants, based on their size."""
 _TRIAL_ROWS: Final = 3
@@ -125,7 +124,7 @@ class ProviderRows:
         return self._first_rows.is_judging(batch, handler)
 
     def online_rows(self, window: ShardWindow, limit: int) -> int:
-        """Return how many rows of a batch's window may start online. If none may, dispatch them and park the window.
+        """Return how many rows of a batch's window may start online. If none may, dispatch them to the provider lane.
 
         At most `limit` rows are dispatched.
         """
@@ -134,7 +133,7 @@ class ProviderRows:
         batch = table.batches.get(shard.batch)
         most = _CHECKED_ROWS if batch is not None and SHOWN in batch.meta else MANY
         if most != MANY and self._may_have_answers(window):
-            return self._park(window)
+            return self._hold_back(window)
         if batch is None or not self.sends(shard.batch, shard.handler):
             return most
         reason = why_no_batch_api(shard.handler, table.executor.handlers[shard.handler])
@@ -146,12 +145,12 @@ class ProviderRows:
         elif self.is_late(batch.id):
             return most
         elif (batch.id, shard.handler) in self.on_trial and self.is_untried(batch.id, shard.handler):
-            return self._free_of(_TRIAL_ROWS, shard) or self._park(window)
+            return self._free_of(_TRIAL_ROWS, shard) or self._hold_back(window)
         elif probes := self._probes(batch, shard):
             return probes
         else:
             self._dispatch(window, min(most, limit))
-        return self._park(window)
+        return self._hold_back(window)
 
     def watch(self, batch: Batch) -> None:
         """Check from now on whether a batch that depends on a provider's batch API is short of time."""
@@ -187,7 +186,7 @@ class ProviderRows:
             if not is_excluded(batch_id) and not {"all:*", f"batch:{batch_id}"} & table.paused:
                 self._check_time(table.batches[batch_id])
         for window in map(table.executor.windows.get, sorted(self._parked)):
-            if window is not None and window.parked == SENDING:
+            if window is not None and window.parked is Parked.PROVIDER_BATCH:
                 table.executor.unpark(window)
         self._parked.clear()
         self._awaits_job.clear()
@@ -195,8 +194,8 @@ class ProviderRows:
         if not self.used:
             self._wanted.clear()
 
-    def _park(self, window: ShardWindow) -> int:
-        window.parked = SENDING
+    def _hold_back(self, window: ShardWindow) -> int:
+        """Remember a window that the cycle will park, so that `run` wakes it. Return its number of online rows."""
         self._parked.add(window.shard.id)
         return 0
 

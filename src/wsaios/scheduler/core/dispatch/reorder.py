@@ -10,6 +10,7 @@ from wsaios.kernel.ports.engine import AttemptRef
 from wsaios.kernel.ports.events import Reorder
 from wsaios.kernel.ports.ledger import Answer, LiveAfter
 from wsaios.kernel.task import Batch
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.values import SUSPENDED
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -108,7 +109,7 @@ class Reordering:
                     table.executor.yields.renew(ref, key)
         # A window that was waiting behind an earlier task with the same concurrency key may now rank first.
         for window in list(table.executor.windows.values()):
-            if window.parked == "key":
+            if window.parked is Parked.CONCURRENCY_KEY:
                 table.executor.unpark(window)
         ids = [task.id for task in answer.tasks]
         if len(ids) < _CHUNK:

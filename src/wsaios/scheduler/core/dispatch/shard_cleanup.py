@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import shard_key
 
@@ -32,7 +33,7 @@ class ShardCleanup:
         executor = self._table.executor
         for window in list(executor.windows.values()):
             over = window.shard.batch and window.shard.batch not in batches
-            empty = window.complete and window.head() is None and window.parked != "seal"
+            empty = window.complete and window.head() is None and window.parked is not Parked.UPLOADING
             if not window.asked and (over or empty):
                 executor.drop(window)
         self._windows = max(_WINDOWS, 2 * len(executor.windows))

@@ -11,6 +11,7 @@ from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import over
 
@@ -70,7 +71,7 @@ class Stops:
         table = self._table
         for window in list(table.executor.windows.values()):
             # A window without its handler or lane has to stay parked until that is registered.
-            if self._fails(window.shard.batch) and window.parked not in {"handler", "lane"}:
+            if self._fails(window.shard.batch) and window.parked not in {Parked.NO_HANDLER, Parked.NO_LANE}:
                 self._fail_rows(window, self.failing[window.shard.batch])
         for batch_id in [batch_id for batch_id in self.failing if not self._fails(batch_id)]:
             del self.failing[batch_id]
@@ -85,13 +86,13 @@ class Stops:
         while tasks := window.take(1, table.now_us):
             table.close(tasks[0], State.FAILED, str(failure), failure=failure)
         # While it loads more rows, the window must not keep other work in its lane from starting.
-        window.parked = "stopped"
+        window.parked = Parked.BATCH_STOPPED
         table.executor.arbiter.left(window.shard.id)
         table.executor.touch(window)
 
     def _unpark(self, batch: int) -> None:
         for window in list(self._table.executor.windows.values()):
-            if window.shard.batch == batch and window.parked == "stopped":
+            if window.shard.batch == batch and window.parked is Parked.BATCH_STOPPED:
                 self._table.executor.unpark(window)
 
     def _paused(self, batch: Batch) -> bool:

@@ -34,6 +34,7 @@ from wsaios.kernel.task import (
     keyed,
 )
 from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.commands import Commands
@@ -500,5 +501,5 @@ class TaskTable(WorkingSet):
 def free_keys(table: TaskTable) -> None:
     """Wake every window that waits for a concurrency key, so that paused tasks do not block those behind them."""
     windows = table.executor.windows.values()
-    for key in {window.shard.concurrency_key for window in windows if window.parked == "key"}:
+    for key in {window.shard.concurrency_key for window in windows if window.parked is Parked.CONCURRENCY_KEY}:
         table.listener.key_freed(key)

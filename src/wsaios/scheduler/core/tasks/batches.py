@@ -30,6 +30,7 @@ from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, NewTask, Task
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make, needs_own_call
@@ -100,7 +101,7 @@ class Batches:
             self._timed.add(batch.id)
         batch.rows += len(ids)
         window = table.executor.open(table.shards[model.shard], complete=False)
-        window.parked = "seal"
+        window.parked = Parked.UPLOADING
         table.touch_batch(batch)
         return rows
 
@@ -123,7 +124,7 @@ class Batches:
                 for task in timer.reset():
                     table.forget(task)
         for window in list(table.executor.windows.values()):
-            if window.shard.batch == batch.id and window.parked == "seal":
+            if window.shard.batch == batch.id and window.parked is Parked.UPLOADING:
                 table.executor.unpark(window)
                 table.executor.settle(window)
         self._reordering.sealed(batch)

@@ -25,6 +25,7 @@ from wsaios.kernel.ports.ledger import Answer, BatchById, ById, EndedAfter, Live
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, finished
 from wsaios.scheduler.core.tasks.stages import DROPPED
@@ -158,7 +159,7 @@ class TaskControl:
             return False
         if parts and not window.parked and window.head() is None:
             whole = any(all(sweep.ahead(part.last) for part in parts) for sweep in sweeps)
-            window.parked = "cancel" if whole else ""
+            window.parked = Parked.CANCELLING if whole else None
         self._emptied.add(shard.id)
         return True
 
@@ -177,7 +178,11 @@ class TaskControl:
             window = self._table.executor.windows.get(shard_id)
             if window is None or self._changed:
                 self._emptied.discard(shard_id)
-            if window is not None and (self._changed or window.head() is not None) and window.parked in {"", "cancel"}:
+            if (
+                window is not None
+                and (self._changed or window.head() is not None)
+                and window.parked in {None, Parked.CANCELLING}
+            ):
                 self._table.executor.unpark(window)
         self._changed = False
 
@@ -384,7 +389,7 @@ class TaskControl:
             if batch is not None and any([batch.meta.pop(STOP, None), batch.meta.pop(OPERATOR_PAUSE, None)]):
                 table.touch_batch(batch)
             for window in list(table.executor.windows.values()):
-                if window.parked == "pause":
+                if window.parked is Parked.BATCH_PAUSED:
                     table.executor.unpark(window)
         table.reply(event.token, 1)
 

@@ -32,8 +32,9 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
 from wsaios.kernel.usage import NOTHING, PromptCount, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.cascade.cascades import Cascades
-from wsaios.scheduler.core.dispatch.cycle import LOOKING_UP, Cycle
+from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.awaited_jobs import AwaitedJobs
@@ -108,7 +109,11 @@ class Reuse:
     def look_ahead(self, window: ShardWindow) -> None:
         """Request a look-up for a window that has changed, even if its lane has no free slot."""
         cycle = self._cycle
-        if window.parked not in {"seal", "stopped"} and not cycle.held and cycle.allows(window.shard, window.lane):
+        if (
+            window.parked not in {Parked.UPLOADING, Parked.BATCH_STOPPED}
+            and not cycle.held
+            and cycle.allows(window.shard, window.lane)
+        ):
             self.rows_allowed(window)
 
     def is_busy(self, batch: int) -> bool:
@@ -225,7 +230,7 @@ class Reuse:
         executor = self._table.executor
         if (window := executor.windows.get(shard)) is not None:
             executor.touch(window)
-            if window.parked == LOOKING_UP:
+            if window.parked is Parked.LOOKING_UP_ANSWERS:
                 executor.unpark(window)
 
     def _has_room(self, shard: Shard) -> bool:

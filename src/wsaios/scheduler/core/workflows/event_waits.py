@@ -25,7 +25,8 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT_WINDOW_US
 from wsaios.scheduler.core.workflows.event_matching import EventMatcher, Pause, Search
 from wsaios.scheduler.core.workflows.live_run import LiveRun
-from wsaios.scheduler.core.workflows.steps import FetchedResults, StepRefused, Steps
+from wsaios.scheduler.core.workflows.step_templates import StepRefused
+from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
 
 _MAX_PER_STEP: Final = 1000
 EARLY_EVENTS: Final = 1000

@@ -102,26 +102,26 @@ class CompiledWorkflow:
     @cached_property
     def outage_steps(self) -> frozenset[int]:
         """The numbers of the steps that wait out short outages in an unattended run."""
-        return frozenset(number for number, step in enumerate(self.plan.steps) if waits_out_short_outages(step))
+        return frozenset(step_index for step_index, step in enumerate(self.plan.steps) if waits_out_short_outages(step))
 
     def steps_waiting_for(self, event: str) -> list[int]:
         """Return the numbers of the steps whose `wait_for` names this event."""
         if not self._by_event:
-            for number, step in enumerate(self.plan.steps):
+            for step_index, step in enumerate(self.plan.steps):
                 if step.wait_for is not None:
-                    self._by_event.setdefault(step.wait_for.event, []).append(number)
+                    self._by_event.setdefault(step.wait_for.event, []).append(step_index)
         return self._by_event.get(event, [])
 
-    def prepared(self, number: int, language: Expressions) -> PreparedStep:
+    def prepared(self, step_index: int, language: Expressions) -> PreparedStep:
         """Return a compiled step, compiling it on first use."""
-        prepared = self._prepared.get(number)
+        prepared = self._prepared.get(step_index)
         if prepared is None:
-            prepared = self._prepared[number] = PreparedStep(self.plan.steps[number], language)
+            prepared = self._prepared[step_index] = PreparedStep(self.plan.steps[step_index], language)
         return prepared
 
-    def plain(self, number: int) -> bool:
+    def plain(self, step_index: int) -> bool:
         """Return whether a step needs no evaluation, which is true of most steps in large workflows."""
-        step = self.plan.steps[number]
+        step = self.plan.steps[step_index]
         if (
             step.when
             or step.foreach
@@ -236,9 +236,9 @@ class LiveRun:
         """Whether the run is paused."""
         return self.run.state == RunState.PAUSED
 
-    def id_of(self, number: int) -> str:
+    def id_of(self, step_index: int) -> str:
         """Return the id that a step has in the workflow definition."""
-        return self.plan.steps[number].id
+        return self.plan.steps[step_index].id
 
     def context(self, steps: dict[str, Any]) -> dict[str, Any]:
         """Return the context for expressions: `input`, `run` and the given `steps`."""
@@ -250,7 +250,7 @@ class LiveRun:
 
     def live_tasks(self) -> list[int]:
         """Return the sorted ids of the run's unfinished tasks."""
-        alone = [task for number, task in self.tasks.items() if self.states[number] == StepState.TASK]
+        alone = [task for step_index, task in self.tasks.items() if self.states[step_index] == StepState.TASK]
         return sorted([*alone, *(task for fan_out in self.fan_outs.values() for task in fan_out.live.values())])
 
     def all_tasks(self) -> Iterator[int]:
@@ -259,13 +259,13 @@ class LiveRun:
         for fan_out in self.fan_outs.values():
             yield from fan_out.tasks.values()
 
-    def lacks_input(self, number: int, prepared: PreparedStep, context: dict[str, Any]) -> bool:
+    def lacks_input(self, step_index: int, prepared: PreparedStep, context: dict[str, Any]) -> bool:
         """Return whether a step or item would ask a model about the null in place of a failed or skipped element."""
         if prepared.step.model is None:
             return False
         missing = set()
         aligned = set()
-        own = self.fan_outs.get(number)
+        own = self.fan_outs.get(step_index)
         for name in prepared.reads:
             other = self.fan_outs.get(self.plan.index[name])
             if other is None or not (other.bad or other.skipped):
@@ -298,15 +298,15 @@ class LiveRun:
             return msgspec.json.decode(data)
 
         for name in reads:
-            number = self.plan.index[name]
-            state = self.states[number]
-            fan_out = self.fan_outs.get(number)
+            step_index = self.plan.index[name]
+            state = self.states[step_index]
+            fan_out = self.fan_outs.get(step_index)
             value = None
             if fan_out is not None:
                 indexes = range(len(fan_out.items))
                 value = [result(fan_out.tasks[item]) if fan_out.tasks.get(item, 0) > 0 else None for item in indexes]
             elif state == StepState.SUCCEEDED:
-                encoded = self.data.get(number)
-                value = result(self.tasks[number]) if encoded is None else msgspec.json.decode(encoded)
+                encoded = self.data.get(step_index)
+                value = result(self.tasks[step_index]) if encoded is None else msgspec.json.decode(encoded)
             steps[name] = {"result": value, "state": _READ_AS.get(state, "pending")}
         return steps, missing

@@ -22,12 +22,12 @@ It holds each long output by step id and element: the whole text, or None if onl
 _USE_A_FILE: Final = "let the command write a file, and pass on its path"
 
 
-def result_bytes(live_run: LiveRun, number: int) -> int:
+def result_bytes(live_run: LiveRun, step_index: int) -> int:
     """Return the size up to which a command's result should hold all its output, or 0 if no step takes that."""
-    step = live_run.plan.steps[number]
+    step = live_run.plan.steps[step_index]
     if step.then or step.id not in live_run.compiled.whole_stdouts:
         return 0
-    fan_out = live_run.fan_outs.get(number)
+    fan_out = live_run.fan_outs.get(step_index)
     if fan_out is None or step.id in live_run.compiled.required_stdouts:
         return READ_BYTES
     # The next step reads the results of all elements at once, and needs room for other results too.
@@ -61,15 +61,20 @@ class LongOutputs:
         self._table = table
 
     def insert(
-        self, live_run: LiveRun, number: int, context: dict[str, Any], arguments: dict[str, Any], language: Expressions
+        self,
+        live_run: LiveRun,
+        step_index: int,
+        context: dict[str, Any],
+        arguments: dict[str, Any],
+        language: Expressions,
     ) -> None:
         """Put the whole output into each of a task's arguments that is exactly a command's `stdout`.
 
         Raises:
             ExpressionFailed: a command would read only a part as its input, and the definition does not expect that.
         """
-        step = live_run.plan.steps[number]
-        for use in live_run.compiled.stdout_uses[number]:
+        step = live_run.plan.steps[step_index]
+        for use in live_run.compiled.stdout_uses[step_index]:
             outputs = context[LONG_OUTPUTS].get(use.step, {})
             item = context["index"] if use.item is None else use.item
             if item not in outputs:
@@ -83,11 +88,11 @@ class LongOutputs:
             else:
                 self._warn(live_run, step.id, use.step)
 
-    def check_step(self, live_run: LiveRun, number: int, prepared: PreparedStep, context: dict[str, Any]) -> None:
+    def check_step(self, live_run: LiveRun, step_index: int, prepared: PreparedStep, context: dict[str, Any]) -> None:
         """Warn if a step uses a long output in a place that gets only its end."""
         step = prepared.step
         for command in context.get(LONG_OUTPUTS, ()):
-            direct = Counter(use.source for use in live_run.compiled.stdout_uses[number])
+            direct = Counter(use.source for use in live_run.compiled.stdout_uses[step_index])
             sources = Counter(sources_reading(command, prepared.expressions, step.foreach)) - direct
             if prepared.batch is None and "stdout" not in step.foreach:
                 # What matters is how the elements are used. In a batch, their fields are also columns.
@@ -121,8 +126,8 @@ def _reads_truncated(live_run: LiveRun, command: str, language: Expressions) -> 
         return False
     compiled = live_run.compiled
     sources = sources_reading(command, compiled.output(language).expressions, "")
-    for number, step in enumerate(live_run.plan.steps):
-        sources += sources_reading(command, compiled.prepared(number, language).expressions, step.foreach)
+    for step_index, step in enumerate(live_run.plan.steps):
+        sources += sources_reading(command, compiled.prepared(step_index, language).expressions, step.foreach)
     return any("truncated" in source for source in sources)
 
 

@@ -73,9 +73,8 @@ class Runs:
         self._serves = serves
         self._live_runs: dict[int, LiveRun] = {}
         self._compiled_workflows: dict[str, CompiledWorkflow] = {}
-        self._steps = Steps(table, admission, batches, control, self._finish)
+        self._steps = Steps(table, admission, batches, control, finished=self._finish, begin_wait=self._begin_wait)
         self._waits = EventWaits(table, self._steps, self._live_runs, self._absent)
-        self._steps.waits = self._waits.begin
         self.matcher = self._waits.matcher
         self.event_listener = RunEventListener(self._waits, lambda: bool(self._deferred))
         self._touched = self._steps.touched
@@ -238,12 +237,16 @@ class Runs:
         else:
             self._pause_or_resume(event, live_run)
 
+    def _begin_wait(self, live_run: LiveRun, step_index: int) -> None:
+        self._waits.begin(live_run, step_index)
+
     def hold_risky(self, reason: str) -> None:
         """Pause the waiting and future tasks of risky steps for this reason or, if it is empty, resume them."""
         before = self._steps.risky_held
         self._steps.risky_held = reason
-        for live_run in self._live_runs.values() if bool(before) != bool(reason) else ():
-            update_risky_tasks(self._steps, self._control, live_run)
+        if bool(before) != bool(reason):
+            for live_run in self._live_runs.values():
+                update_risky_tasks(self._steps, self._control, live_run)
 
     def signal(self, event: Signal) -> None:
         """Deliver a signal, or defer it until the runs that it may concern are loaded."""

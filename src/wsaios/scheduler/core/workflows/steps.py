@@ -8,25 +8,20 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.definitions.batch_definitions import with_definition
 from wsaios.definitions.workflow.batches import MAX_BYTES, Draft, PreparedBatch
 from wsaios.definitions.workflow.budget import Budget
 from wsaios.definitions.workflow.definition import Step, handler_of
 from wsaios.definitions.workflow.limits import ARGUMENT_BYTES, MAX_BATCH_ITEMS, MAX_ITEMS, READ_BYTES
-from wsaios.definitions.workflow.order import heights
 from wsaios.definitions.workflow.prepared import PreparedStep
 from wsaios.definitions.workflow.shared_values import SHARED_VALUES
 from wsaios.definitions.workflow.stdout_uses import direct_uses
-from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra, QuotaExceeded
 from wsaios.kernel.expression import Expression, Expressions
-from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import Answer, ById, ResultsOf
 from wsaios.kernel.run import WHOLE, Run, StepRow, StepState
 from wsaios.kernel.signature import check_names
-from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, NewTask, Options, Outcome
+from wsaios.kernel.task import Failure, Outcome
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.batches import Batches
@@ -37,7 +32,7 @@ from wsaios.scheduler.core.workflows.long_outputs import LONG_OUTPUTS, LongOutpu
 from wsaios.scheduler.core.workflows.run_accounts import RunAccounts
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom, RunQuotas
 from wsaios.scheduler.core.workflows.run_traces import RunTraces
-from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse, batch_name, set_reuse
+from wsaios.scheduler.core.workflows.step_templates import StepRefused, StepTemplates
 
 _MAX_PER_STEP: Final = 4096
 """Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""
@@ -49,7 +44,6 @@ _TASK_UNITS: Final = 4000
 This limits the tasks per core step, so that a large `foreach` delays other tenants only briefly.
 """
 _CHUNK: Final = 1000
-_SHORTEST_US: Final = 1000
 _TASK: Final = int(StepState.TASK)
 _SUCCEEDED: Final = int(State.SUCCEEDED)
 _encode: Final = msgspec.json.Encoder().encode
@@ -70,10 +64,6 @@ class NoLanguage:
         raise InvalidExpression(source, "this scheduler has no expression language")
 
 
-class StepRefused(Exception):
-    """A workflow step cannot start. This error is handled inside the core and never reaches callers."""
-
-
 class Steps:
     """Advances runs: records finished tasks and starts the steps that depend on them."""
 
@@ -83,14 +73,21 @@ class Steps:
         admission: Admission,
         batches: Batches,
         control: TaskControl,
+        *,
         finished: Callable[[LiveRun], None],
+        begin_wait: Callable[[LiveRun, int], None],
     ) -> None:
-        """Create the step runner. `finished` is called with each run that has no work left."""
+        """Create the step runner.
+
+        `finished` is called with each run that has no work left, and `begin_wait` with each step that must wait for
+        an event.
+        """
         self._table = table
         self._admission = admission
         self._batches = batches
         self._control = control
         self._finished = finished
+        self._begin_wait = begin_wait
         self.language: Expressions = NoLanguage()
         self.risky_held = ""
         self.cache = ResultCache()
@@ -98,32 +95,32 @@ class Steps:
         self.long_outputs = LongOutputs(table)
         self.traces = RunTraces(table)
         self.accounts = RunAccounts(table)
-        self.waits: Callable[[LiveRun, int], None]
+        self._templates = StepTemplates(table, self.accounts, self.quotas, self.traces)
         self.rows: dict[tuple[int, int, int], StepRow] = {}
         self.gone: list[tuple[int, int, int]] = []
         self.touched: dict[int, Run] = {}
         self._ready: deque[tuple[LiveRun, int, FetchedResults]] = deque()
-        self._wanting: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
-        self._moved = 0
-        self._until = 0
+        self._awaiting_results: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
+        self._bytes_moved = 0
+        self._budget_end = 0
 
     @property
     def spent(self) -> int:
         """The cumulative cost of expressions and of the data they read and produced, in `Expressions.spent` units."""
-        return self.language.spent + self._moved // _BYTES_PER_UNIT
+        return self.language.spent + self._bytes_moved // _BYTES_PER_UNIT
 
     def budget(self, run: Run) -> Budget | None:
         """Return a new limit on the cost of evaluating one template's expressions; None if the run has no quota."""
         return Budget(self.language) if self.quotas.applies_to(run) else None
 
-    def offer(self, live_run: LiveRun, number: int) -> None:
+    def offer(self, live_run: LiveRun, step_index: int) -> None:
         """Queue a step to start as soon as its run allows."""
         if live_run.stopping:
             return
         if live_run.paused:
-            live_run.held[number] = None
+            live_run.held[step_index] = None
         else:
-            self._ready.append((live_run, number, None))
+            self._ready.append((live_run, step_index, None))
 
     def more(self) -> bool:
         """Return whether any steps are queued to start."""
@@ -134,62 +131,62 @@ class Steps:
         room = _MAX_PER_STEP
         ready = self._ready
         ready.extendleft(reversed(self.quotas.release()))
-        self._until = self.spent + STEP_BUDGET
-        while ready and room > 0 and self.spent < self._until:
-            live_run, number, fetched = ready.popleft()
+        self._budget_end = self.spent + STEP_BUDGET
+        while ready and room > 0 and self.spent < self._budget_end:
+            live_run, step_index, fetched = ready.popleft()
             if live_run.paused:
-                live_run.held[number] = None
+                live_run.held[step_index] = None
             elif not live_run.stopping and not live_run.over:
-                room -= self._advance(live_run, number, fetched, room)
-        if self._wanting:
-            self._ask()
+                room -= self._advance(live_run, step_index, fetched, room)
+        if self._awaiting_results:
+            self._fetch_results()
 
     def ended(self, live_run: LiveRun, outcome: Outcome, result: bytes) -> None:
         """Record the outcome of a step's task."""
         step = outcome.body.step
         assert step is not None  # checked by the caller
-        _, number, item = step
-        fan_out = live_run.fan_outs.get(number)
+        _, step_index, item = step
+        fan_out = live_run.fan_outs.get(step_index)
         if item == WHOLE:
-            if live_run.tasks.get(number) != outcome.id or live_run.states[number] != _TASK:
+            if live_run.tasks.get(step_index) != outcome.id or live_run.states[step_index] != _TASK:
                 return
             live_run.open -= 1
-            self._keep(live_run, number, outcome, result)
-            self.over(live_run, number, AS_ENDED[outcome.state], str(outcome.failure or outcome.body.reason or ""))
+            self._cache_result(live_run, step_index, outcome, result)
+            self.over(live_run, step_index, AS_ENDED[outcome.state], str(outcome.failure or outcome.body.reason or ""))
         elif fan_out is not None and fan_out.live.get(item) == outcome.id:
             del fan_out.live[item]
             live_run.open -= 1
             fan_out.done += 1
-            self._keep(live_run, number, outcome, result)
+            self._cache_result(live_run, step_index, outcome, result)
             if outcome.state != _SUCCEEDED:
                 fan_out.bad += 1
                 fan_out.tasks[item] = -outcome.id
-            self._item_finished(live_run, number, fan_out, outcome)
+            self._item_finished(live_run, step_index, fan_out, outcome)
 
-    def over(self, live_run: LiveRun, number: int, state: StepState, why: str = "") -> None:
+    def over(self, live_run: LiveRun, step_index: int, state: StepState, why: str = "") -> None:
         """Mark a step as finished, fail the run if required, and queue the steps that become ready."""
-        live_run.states[number] = state
+        live_run.states[step_index] = state
         live_run.ended += 1
-        if state in {StepState.FAILED, StepState.CANCELLED} and live_run.plan.steps[number].on_failure == "fail":
-            self._fail(live_run, number, state, why)
+        if state in {StepState.FAILED, StepState.CANCELLED} and live_run.plan.steps[step_index].on_failure == "fail":
+            self._fail_run(live_run, step_index, state, why)
         left = live_run.left
-        for child in live_run.plan.children[number]:
+        for child in live_run.plan.children[step_index]:
             left[child] -= 1
             if not left[child]:
                 self.offer(live_run, child)
         self.finish_if_done(live_run)
 
-    def _fail(self, live_run: LiveRun, number: int, state: StepState, why: str) -> None:
+    def _fail_run(self, live_run: LiveRun, step_index: int, state: StepState, why: str) -> None:
         """Mark the run as failed. Running tasks may finish, and the others are cancelled."""
         if live_run.stopping:
             return
-        summary = f"step {live_run.id_of(number)!r} {state.word}"
+        summary = f"step {live_run.id_of(step_index)!r} {state.word}"
         live_run.run.failure = Failure("StepFailed", f"{summary}: {why}" if why else summary)
         self.touched[live_run.run.id] = live_run.run
-        reason = f"{live_run.name} failed at step {live_run.id_of(number)!r}"
+        reason = f"{live_run.name} failed at step {live_run.id_of(step_index)!r}"
         # Cancel in-memory tasks now, or one of them would take the freed slot before the ledger answers for the rest.
         for task in filter(None, map(self._table.tasks.get, live_run.live_tasks())):
-            self._end(task, reason, running=False)
+            self._cancel_task(task, reason, running=False)
         self.stop(live_run, reason, running=False)
 
     def finish_if_done(self, live_run: LiveRun) -> None:
@@ -200,12 +197,12 @@ class Steps:
 
     def stop(self, live_run: LiveRun, reason: str, *, running: bool) -> None:
         """Cancel a run's waiting steps and unstarted tasks and, with `running`, its running tasks too."""
-        for number, state in enumerate(live_run.states):
+        for step_index, state in enumerate(live_run.states):
             if state == StepState.WAITING:
-                self.put(live_run, number, StepState.CANCELLED)
-                live_run.states[number] = StepState.CANCELLED
+                self.put(live_run, step_index, StepState.CANCELLED)
+                live_run.states[step_index] = StepState.CANCELLED
                 live_run.ended += 1
-        self.each_task(live_run.live_tasks(), lambda task: self._end(task, reason, running=running))
+        self.each_task(live_run.live_tasks(), lambda task: self._cancel_task(task, reason, running=running))
 
     def each_task(self, tasks: list[int], act: Callable[[Any], None]) -> None:
         """Load these tasks in chunks and call `act` on each one that is unfinished."""
@@ -217,9 +214,9 @@ class Steps:
         for first in range(0, len(tasks), _CHUNK):
             self._table.ask(ById(tuple(tasks[first : first + _CHUNK])), tasks_found)
 
-    def put(self, live_run: LiveRun, number: int, state: StepState, item: int = WHOLE, **fields: Any) -> None:
+    def put(self, live_run: LiveRun, step_index: int, state: StepState, item: int = WHOLE, **fields: Any) -> None:
         """Write the row of a step that has no task."""
-        row = StepRow(live_run.run.id, number, item, 0, int(state), self._table.now_us, **fields)
+        row = StepRow(live_run.run.id, step_index, item, 0, int(state), self._table.now_us, **fields)
         self.rows[row.key] = row
 
     def remove(self, key: tuple[int, int, int]) -> None:
@@ -227,13 +224,13 @@ class Steps:
         if self.rows.pop(key, None) is None:
             self.gone.append(key)
 
-    def _refuse(self, live_run: LiveRun, number: int, why: str) -> None:
+    def _refuse_step(self, live_run: LiveRun, step_index: int, why: str) -> None:
         """Fail a step that cannot start. For a `foreach` step, fail each unstarted item in its own row."""
-        fan_out = live_run.fan_outs.get(number)
+        fan_out = live_run.fan_outs.get(step_index)
         if fan_out is None:
-            event = live_run.events.get(number)
-            self.put(live_run, number, StepState.FAILED, failure=Failure("StepFailed", why), data=event)
-            self.over(live_run, number, StepState.FAILED, why)
+            event = live_run.events.get(step_index)
+            self.put(live_run, step_index, StepState.FAILED, failure=Failure("StepFailed", why), data=event)
+            self.over(live_run, step_index, StepState.FAILED, why)
             return
         fan_out.todo.extendleft(reversed(fan_out.drafted))
         fan_out.draft = None
@@ -241,10 +238,10 @@ class Steps:
         for _ in range(min(len(fan_out.todo), _MAX_PER_STEP)):
             if live_run.stopping:
                 break
-            self._refuse_item(live_run, number, fan_out, fan_out.todo.popleft(), why)
+            self._refuse_item(live_run, step_index, fan_out, fan_out.todo.popleft(), why)
         fan_out.queued = bool(fan_out.todo) and not live_run.stopping
         if fan_out.queued:
-            self._ready.append((live_run, number, None))
+            self._ready.append((live_run, step_index, None))
 
     def read(
         self, live_run: LiveRun, reads: frozenset[str], fetched: FetchedResults
@@ -258,7 +255,7 @@ class Steps:
         if size > READ_BYTES:
             most = f"the limit is {READ_BYTES >> 20} MiB"
             raise StepRefused(f"it reads {size:,} bytes of results, but {most}; pass a reference to the data instead")
-        self._moved += size
+        self._bytes_moved += size
         try:
             steps, missing = live_run.read(reads, self.cache, fetched)
             context = live_run.context(steps)
@@ -267,187 +264,208 @@ class Steps:
         cut_outputs(live_run, context)
         return context, missing
 
-    def _end(self, task: Any, reason: str, *, running: bool) -> None:
+    def _cancel_task(self, task: Any, reason: str, *, running: bool) -> None:
         if running or task.state != State.RUNNING:
             self._control.cancel(task, reason)
 
-    def _keep(self, live_run: LiveRun, number: int, outcome: Outcome, result: bytes) -> None:
+    def _cache_result(self, live_run: LiveRun, step_index: int, outcome: Outcome, result: bytes) -> None:
         if result:
-            live_run.sizes[number] = live_run.sizes.get(number, 0) + len(result)
+            live_run.sizes[step_index] = live_run.sizes.get(step_index, 0) + len(result)
             self.cache.keep(outcome.id, result)
 
-    def _item_finished(self, live_run: LiveRun, number: int, fan_out: FanOut, outcome: Outcome) -> None:
-        if outcome.state != _SUCCEEDED and live_run.plan.steps[number].on_failure == "fail":
+    def _item_finished(self, live_run: LiveRun, step_index: int, fan_out: FanOut, outcome: Outcome) -> None:
+        if outcome.state != _SUCCEEDED and live_run.plan.steps[step_index].on_failure == "fail":
             item = outcome.body.step[2] if outcome.body.step else 0
             why = str(outcome.failure or outcome.body.reason or "")
-            self._fail(live_run, number, AS_ENDED[outcome.state], f"item {item}: {why}")
+            self._fail_run(live_run, step_index, AS_ENDED[outcome.state], f"item {item}: {why}")
         if fan_out.done == len(fan_out.items):
-            self.over(live_run, number, StepState.FAILED if fan_out.bad else StepState.SUCCEEDED)
+            self.over(live_run, step_index, StepState.FAILED if fan_out.bad else StepState.SUCCEEDED)
         elif fan_out.todo and not fan_out.queued:
             fan_out.queued = True
-            self.offer(live_run, number)
+            self.offer(live_run, step_index)
         self.finish_if_done(live_run)
 
-    def _ask(self) -> None:
+    def _fetch_results(self) -> None:
         """Query the results that are not in memory, for as many steps as fit in one read."""
         wanting: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
         tasks: dict[int, None] = {}
         room = 2 * READ_BYTES
-        for live_run, number, missing, before in self._wanting:
-            reads = live_run.compiled.prepared(number, self.language).reads
+        for live_run, step_index, missing, before in self._awaiting_results:
+            reads = live_run.compiled.prepared(step_index, self.language).reads
             room -= live_run.size_of(reads)
             if wanting and room < 0:
-                self._ready.append((live_run, number, before))
+                self._ready.append((live_run, step_index, before))
             else:
-                wanting.append((live_run, number, missing, before))
+                wanting.append((live_run, step_index, missing, before))
                 tasks.update(dict.fromkeys(missing))
-        self._wanting = []
+        self._awaiting_results = []
 
         def on_loaded(answer: Answer) -> None:
             fetched = {payload.id: payload.data for payload in answer.results}
-            for live_run, number, missing, before in wanting:
+            for live_run, step_index, missing, before in wanting:
                 # Keep the results fetched earlier, which the cache may not hold.
                 mine = {task: fetched.get(task, b"null") for task in missing}
-                self._ready.appendleft((live_run, number, {**(before or {}), **mine}))
+                self._ready.appendleft((live_run, step_index, {**(before or {}), **mine}))
 
         self._table.ask(ResultsOf(tuple(sorted(tasks))), on_loaded)
 
-    def _advance(self, live_run: LiveRun, number: int, fetched: FetchedResults, room: int) -> int:
+    def _advance(self, live_run: LiveRun, step_index: int, fetched: FetchedResults, room: int) -> int:
         """Advance one step as far as possible, and return how much of `room` it used."""
-        state = live_run.states[number]
+        state = live_run.states[step_index]
         if state >= ENDED or state in {_TASK, StepState.WAITING}:
             return 1
         try:
             compiled = live_run.compiled
-            payload = compiled.payloads.get(number)
-            if payload is None and compiled.plain(number):
-                step = live_run.plan.steps[number]
-                payload = compiled.payloads[number] = self._encoded(step, step.args)
+            # A step without expressions has the same arguments in every run, so they are encoded once.
+            payload = compiled.payloads.get(step_index)
+            if payload is None and compiled.plain(step_index):
+                step = live_run.plan.steps[step_index]
+                payload = compiled.payloads[step_index] = self._encode_arguments(step, step.args)
             if payload is not None:
-                self._start_whole(live_run, number, payload, None)
+                self._start_whole(live_run, step_index, payload, None)
                 return 1
-            prepared = compiled.prepared(number, self.language)
+            prepared = compiled.prepared(step_index, self.language)
             if state == StepState.LIST:
-                return self._start_items(live_run, number, prepared, fetched, room)
-            return self._begin(live_run, number, prepared, fetched, room)
+                return self._start_items(live_run, step_index, prepared, fetched, room)
+            return self._begin(live_run, step_index, prepared, fetched, room)
         except StepRefused as refused:
-            self._refuse(live_run, number, f"{self._where(live_run, number)}{refused}")
+            self._refuse_step(live_run, step_index, f"{self._where(live_run, step_index)}{refused}")
         except NoRoom:
-            self.quotas.hold((live_run, number, fetched))
+            self.quotas.hold((live_run, step_index, fetched))
         except (InvalidExpression, MissingExtra, QuotaExceeded) as error:
-            self._refuse(live_run, number, f"{self._where(live_run, number)}{error}")
+            self._refuse_step(live_run, step_index, f"{self._where(live_run, step_index)}{error}")
         return 1
 
-    def _where(self, live_run: LiveRun, number: int) -> str:
-        return f"step {live_run.id_of(number)!r}, "
+    def _where(self, live_run: LiveRun, step_index: int) -> str:
+        return f"step {live_run.id_of(step_index)!r}, "
 
-    def _begin(self, live_run: LiveRun, number: int, prepared: PreparedStep, fetched: FetchedResults, room: int) -> int:
+    def _begin(
+        self, live_run: LiveRun, step_index: int, prepared: PreparedStep, fetched: FetchedResults, room: int
+    ) -> int:
+        """Start a step that has expressions, once the results that they read are loaded."""
         context, missing = self.read(live_run, prepared.reads, fetched)
         if missing:
-            self._wanting.append((live_run, number, missing, fetched))
+            self._awaiting_results.append((live_run, step_index, missing, fetched))
             return 1
-        step = prepared.step
-        if live_run.states[number] != StepState.TOLD:
-            self.long_outputs.check_condition(live_run, prepared, context)
-            if not _evaluate("when", partial(prepared.runs, context)):
-                self._skip(live_run, number, WHOLE)
-                return 1
-            if step.wait_for is not None:
-                self.put(live_run, number, StepState.WAITING)
-                live_run.states[number] = StepState.WAITING
-                self.waits(live_run, number)
-                return 1
-        event_json = live_run.events.get(number)
+        # A step that has received its event passed its condition before it began to wait.
+        if live_run.states[step_index] != StepState.TOLD and self._skip_or_wait(
+            live_run, step_index, prepared, context
+        ):
+            return 1
+        event_json = live_run.events.get(step_index)
         if event_json is not None:
             context["event"] = _decode_event(prepared, event_json)
-        self.long_outputs.check_step(live_run, number, prepared, context)
+        self.long_outputs.check_step(live_run, step_index, prepared, context)
         items = _evaluate("foreach", partial(prepared.items, context))
         if items is None:
-            self._start(live_run, number, WHOLE, prepared, context)
+            self._start_step_or_item(live_run, step_index, WHOLE, prepared, context)
             return 1
-        if len(items) > (most := MAX_ITEMS if prepared.batch is None else MAX_BATCH_ITEMS):
-            raise StepRefused(f"foreach: the list has {len(items):,} elements, but the limit is {most:,}")
         if not items:
-            live_run.data[number] = "[]"
-            self.put(live_run, number, StepState.SUCCEEDED, data="[]")
-            self.over(live_run, number, StepState.SUCCEEDED)
+            live_run.data[step_index] = "[]"
+            self.put(live_run, step_index, StepState.SUCCEEDED, data="[]")
+            self.over(live_run, step_index, StepState.SUCCEEDED)
             return 1
+        fan_out = self._store_items(live_run, step_index, prepared, items)
+        # The items can use this context only if their arguments read the same results as the step.
+        fan_out.context = context if prepared.argument_reads == prepared.reads else None
+        return self._start_items(live_run, step_index, prepared, fetched, room)
+
+    def _skip_or_wait(
+        self, live_run: LiveRun, step_index: int, prepared: PreparedStep, context: dict[str, Any]
+    ) -> bool:
+        """Skip a step whose condition is false, or begin its wait for an event. Return whether either happened."""
+        self.long_outputs.check_condition(live_run, prepared, context)
+        if not _evaluate("when", partial(prepared.runs, context)):
+            self._skip(live_run, step_index, WHOLE)
+            return True
+        if prepared.step.wait_for is None:
+            return False
+        self.put(live_run, step_index, StepState.WAITING)
+        live_run.states[step_index] = StepState.WAITING
+        self._begin_wait(live_run, step_index)
+        return True
+
+    def _store_items(self, live_run: LiveRun, step_index: int, prepared: PreparedStep, items: list[Any]) -> FanOut:
+        """Store the list of a `foreach` step, so that a later owner continues with the same items."""
+        most = MAX_ITEMS if prepared.batch is None else MAX_BATCH_ITEMS
+        if len(items) > most:
+            raise StepRefused(f"foreach: the list has {len(items):,} elements, but the limit is {most:,}")
+        event_json = live_run.events.get(step_index)
         data = _encode({"items": items} if event_json is None else {"items": items, "event": event_json})
         self.quotas.take(live_run.run, 0, len(data))
-        fan_out = live_run.fan_outs[number] = FanOut(items, event_json)
-        live_run.states[number] = StepState.LIST
-        self.put(live_run, number, StepState.LIST, data=data.decode())
-        fan_out.context = None if prepared.argument_reads != prepared.reads else context
-        return self._start_items(live_run, number, prepared, fetched, room)
+        fan_out = live_run.fan_outs[step_index] = FanOut(items, event_json)
+        live_run.states[step_index] = StepState.LIST
+        self.put(live_run, step_index, StepState.LIST, data=data.decode())
+        return fan_out
 
     def _start_items(
-        self, live_run: LiveRun, number: int, prepared: PreparedStep, fetched: FetchedResults, room: int
+        self, live_run: LiveRun, step_index: int, prepared: PreparedStep, fetched: FetchedResults, room: int
     ) -> int:
         """Start the next `foreach` items, once the results that their arguments read are loaded."""
-        fan_out = live_run.fan_outs[number]
+        fan_out = live_run.fan_outs[step_index]
         fan_out.queued = False
         if fan_out.context is None:
             reads = prepared.argument_reads | {use.step for use in direct_uses(prepared.step)}
             context, missing = self.read(live_run, reads, fetched)
             if missing:
                 fan_out.queued = True
-                self._wanting.append((live_run, number, missing, fetched))
+                self._awaiting_results.append((live_run, step_index, missing, fetched))
                 return 1
             if fan_out.event is not None:
                 context["event"] = _decode_event(prepared, fan_out.event)
             fan_out.context = context
-        return self._start_next(live_run, number, prepared, fan_out.context, room)
+        return self._start_next(live_run, step_index, prepared, fan_out.context, room)
 
     def _start_next(
-        self, live_run: LiveRun, number: int, prepared: PreparedStep, shared: dict[str, Any], room: int
+        self, live_run: LiveRun, step_index: int, prepared: PreparedStep, shared: dict[str, Any], room: int
     ) -> int:
         """Start as many `foreach` items as `max_parallel` and the budget allow. `shared` is their common context."""
-        fan_out = live_run.fan_outs[number]
+        fan_out = live_run.fan_outs[step_index]
         step = prepared.step
-        if fan_out.draft is None and (prepared.batch is not None or self._is_indexed(live_run, step)):
-            fan_out.draft = self._draft(live_run, number, prepared.batch, shared)
+        if fan_out.draft is None and (prepared.batch is not None or self._templates.is_indexed(live_run, step)):
+            fan_out.draft = self._draft(live_run, step_index, prepared.batch, shared)
         shared.setdefault(SHARED_VALUES, {})
         begun = 0
         most = step.max_parallel or len(fan_out.items)
-        while fan_out.todo and begun < room and len(fan_out.live) < most and self.spent < self._until:
+        while fan_out.todo and begun < room and len(fan_out.live) < most and self.spent < self._budget_end:
             if prepared.batch is None and fan_out.draft is not None and _is_full(fan_out.draft):
                 # A step without options of a batch has no limit on its size, so it goes on in another batch.
-                self._start_batch(live_run, number, fan_out, fan_out.draft)
+                self._start_batch(live_run, step_index, fan_out, fan_out.draft)
                 break
             item = fan_out.todo.popleft()
             context = {**shared, "item": fan_out.items[item], "index": item}
             try:
-                self._start(live_run, number, item, prepared, context)
+                self._start_step_or_item(live_run, step_index, item, prepared, context)
             except NoRoom:
                 fan_out.todo.appendleft(item)
                 fan_out.queued = True
-                self.quotas.hold((live_run, number, None))
+                self.quotas.hold((live_run, step_index, None))
                 return begun + 1
             except (StepRefused, QuotaExceeded) as refused:
                 self._refuse_item(
-                    live_run, number, fan_out, item, f"{self._where(live_run, number)}item {item}, {refused}"
+                    live_run, step_index, fan_out, item, f"{self._where(live_run, step_index)}item {item}, {refused}"
                 )
             begun += 1
             if live_run.stopping:
                 break
         if fan_out.todo and len(fan_out.live) < most and not live_run.stopping:
             fan_out.queued = True
-            self._ready.append((live_run, number, None))
+            self._ready.append((live_run, step_index, None))
         elif fan_out.draft is not None and fan_out.drafted and not live_run.stopping:
-            self._start_batch(live_run, number, fan_out, fan_out.draft)
+            self._start_batch(live_run, step_index, fan_out, fan_out.draft)
         return begun + 1
 
-    def _start(
-        self, live_run: LiveRun, number: int, item: int, prepared: PreparedStep, context: dict[str, Any]
+    def _start_step_or_item(
+        self, live_run: LiveRun, step_index: int, item: int, prepared: PreparedStep, context: dict[str, Any]
     ) -> None:
         """Create the task of a step or an item, or add the item to its step's batch."""
         step = prepared.step
-        fan_out = live_run.fan_outs.get(number)
-        if _evaluate("args", partial(live_run.lacks_input, number, prepared, context)):
-            self._skip(live_run, number, item)
+        fan_out = live_run.fan_outs.get(step_index)
+        if _evaluate("args", partial(live_run.lacks_input, step_index, prepared, context)):
+            self._skip(live_run, step_index, item)
         elif fan_out is not None and fan_out.draft is not None:
             row_of = prepared.arguments if prepared.batch is None else prepared.row
-            payload = self._encoded(
+            payload = self._encode_arguments(
                 step,
                 _evaluate("args", partial(row_of, context, self.budget(live_run.run))),
                 is_call=not fan_out.draft.definition.renders,
@@ -455,118 +473,93 @@ class Steps:
             _add_row(fan_out.draft, payload)
             fan_out.drafted.append(item)
         elif item != WHOLE:
-            self._task(live_run, number, item, self._payload(live_run, number, item, prepared, context), None)
+            self._create_task(
+                live_run, step_index, item, self._payload(live_run, step_index, item, prepared, context), None
+            )
         else:
-            payload = self._payload(live_run, number, item, prepared, context)
-            draft = None if prepared.batch is None else self._draft(live_run, number, prepared.batch, context)
-            self._start_whole(live_run, number, payload, draft)
+            payload = self._payload(live_run, step_index, item, prepared, context)
+            draft = None if prepared.batch is None else self._draft(live_run, step_index, prepared.batch, context)
+            self._start_whole(live_run, step_index, payload, draft)
 
     def _payload(
-        self, live_run: LiveRun, number: int, item: int, prepared: PreparedStep, context: dict[str, Any]
+        self, live_run: LiveRun, step_index: int, item: int, prepared: PreparedStep, context: dict[str, Any]
     ) -> bytes:
         """Return the encoded arguments of the task of a step or an item."""
         step = prepared.step
         arguments = _evaluate(_field(step), partial(prepared.arguments, context, self.budget(live_run.run)))
         if step.workflow and (earlier := live_run.earlier_children.get(child_key(step, item))):
             arguments["earlier"] = earlier
-        if step.command and (size_bytes := result_bytes(live_run, number)):
+        if step.command and (size_bytes := result_bytes(live_run, step_index)):
             arguments["result_bytes"] = size_bytes
         if LONG_OUTPUTS in context:
-            _evaluate("stdin", partial(self.long_outputs.insert, live_run, number, context, arguments, self.language))
-        return self._encoded(step, arguments)
+            _evaluate(
+                "stdin", partial(self.long_outputs.insert, live_run, step_index, context, arguments, self.language)
+            )
+        return self._encode_arguments(step, arguments)
 
-    def _start_whole(self, live_run: LiveRun, number: int, payload: bytes, draft: Draft | None) -> None:
+    def _start_whole(self, live_run: LiveRun, step_index: int, payload: bytes, draft: Draft | None) -> None:
         """Create the task of a step without `foreach`, by itself or as the only row of a batch such as `draft`."""
-        event_json = live_run.events.get(number)
-        if draft is None and self._is_indexed(live_run, live_run.plan.steps[number]):
-            draft = self._draft(live_run, number, None, {})
+        event_json = live_run.events.get(step_index)
+        if draft is None and self._templates.is_indexed(live_run, live_run.plan.steps[step_index]):
+            draft = self._draft(live_run, step_index, None, {})
         if draft is None:
-            self._task(live_run, number, WHOLE, payload, event_json)
+            self._create_task(live_run, step_index, WHOLE, payload, event_json)
             return
         _add_row(draft, payload)
         self.quotas.take(live_run.run, 1, len(payload))
-        self._accept(live_run, number, [WHOLE], draft, event_json)
+        self._accept_batch(live_run, step_index, [WHOLE], draft, event_json)
 
-    def _is_indexed(self, live_run: LiveRun, step: Step) -> bool:
-        """Return whether a step without options of a batch runs as one, so that answers can be reused."""
-        if step.model is None:
-            return False
-        if asks_for_reuse(live_run.plan.definition, step):
-            return True
-        if step.reuse is False or self.accounts.command_of(live_run.run.id) is None:
-            return False
-        # A batch has only one concurrency key, and a tenant's quota would have to have room for all its rows at once.
-        spec = self._table.executor.handlers.get(handler_of(step))
-        has_key = step.concurrency_key or (spec is not None and spec.calls.get("concurrency_key"))
-        return not (step.max_parallel and has_key) and not (step.foreach and self.quotas.applies_to(live_run.run))
-
-    def _skip(self, live_run: LiveRun, number: int, item: int) -> None:
-        self.put(live_run, number, StepState.SKIPPED, item)
+    def _skip(self, live_run: LiveRun, step_index: int, item: int) -> None:
+        self.put(live_run, step_index, StepState.SKIPPED, item)
         if item == WHOLE:
-            self.over(live_run, number, StepState.SKIPPED)
+            self.over(live_run, step_index, StepState.SKIPPED)
             return
-        fan_out = live_run.fan_outs[number]
+        fan_out = live_run.fan_outs[step_index]
         fan_out.done += 1
         fan_out.skipped += 1
         if fan_out.done == len(fan_out.items):
-            self.over(live_run, number, StepState.FAILED if fan_out.bad else StepState.SUCCEEDED)
+            self.over(live_run, step_index, StepState.FAILED if fan_out.bad else StepState.SUCCEEDED)
 
-    def _draft(self, live_run: LiveRun, number: int, options: PreparedBatch | None, context: dict[str, Any]) -> Draft:
-        """Return the batch of a step, still without rows. It spends from the run's account.
+    def _draft(
+        self, live_run: LiveRun, step_index: int, options: PreparedBatch | None, context: dict[str, Any]
+    ) -> Draft:
+        return self._templates.batch(live_run, step_index, options, context, self.budget(live_run.run))
 
-        Without `options`, its rows fail and are retried like single tasks.
-        """
-        step = live_run.plan.steps[number]
-        template = self._new_task(live_run, number, b"{}")
-        template.lineage = template.lineage or Lineage((encode(live_run.run.id, "run"),))
-        if step.max_parallel:
-            template.concurrency_key = f"{live_run.name}/{step.id}"
-            template.options = replace(template.options or Options(), concurrency_limit=step.max_parallel)
-        meta = {"name": batch_name(live_run.run.name, step)}
-        specs = self._table.executor.handlers.get
-        try:
-            if options is None:
-                draft = Draft(template, with_definition(meta, {"hold": False}, template, specs), specs)
-            else:
-                draft = options.draft(template, meta, context, specs, self.budget(live_run.run))
-        except (InvalidInput, ExpressionFailed) as error:
-            raise StepRefused(str(error)) from error
-        set_reuse(draft, live_run.plan.definition, step, self.accounts.command_of(live_run.run.id))
-        return draft
-
-    def _start_batch(self, live_run: LiveRun, number: int, fan_out: FanOut, draft: Draft) -> None:
+    def _start_batch(self, live_run: LiveRun, step_index: int, fan_out: FanOut, draft: Draft) -> None:
         """Accept the batch of a step. Its rows are the tasks of the step's items. Raises as `RunQuotas.take`."""
         self.quotas.take(live_run.run, len(draft.rows), draft.size_bytes)
         items = fan_out.drafted
         fan_out.draft = None
         fan_out.drafted = []
-        self._accept(live_run, number, items, draft, None)
+        self._accept_batch(live_run, step_index, items, draft, None)
 
-    def _accept(self, live_run: LiveRun, number: int, items: list[int], draft: Draft, event_json: str | None) -> None:
+    def _accept_batch(
+        self, live_run: LiveRun, step_index: int, items: list[int], draft: Draft, event_json: str | None
+    ) -> None:
         rows = self._batches.accept(draft)
         for item, row in zip(items, rows, strict=True):
-            row.body = replace(row.body, step=(live_run.run.id, number, item), history=list(row.body.history))
-            self._note_task(live_run, number, item, row.id, event_json)
-        if live_run.plan.steps[number].risky and self.risky_held:
+            row.body = replace(row.body, step=(live_run.run.id, step_index, item), history=list(row.body.history))
+            self._note_task(live_run, step_index, item, row.id, event_json)
+        if live_run.plan.steps[step_index].risky and self.risky_held:
             self.each_task([row.id for row in rows], lambda task: self._control.pause(task, self.risky_held))
 
-    def _refuse_item(self, live_run: LiveRun, number: int, fan_out: FanOut, item: int, why: str) -> None:
-        self.put(live_run, number, StepState.FAILED, item, failure=Failure("StepFailed", why))
+    def _refuse_item(self, live_run: LiveRun, step_index: int, fan_out: FanOut, item: int, why: str) -> None:
+        self.put(live_run, step_index, StepState.FAILED, item, failure=Failure("StepFailed", why))
         fan_out.done += 1
         fan_out.bad += 1
-        if live_run.plan.steps[number].on_failure == "fail":
-            self._fail(live_run, number, StepState.FAILED, why)
+        if live_run.plan.steps[step_index].on_failure == "fail":
+            self._fail_run(live_run, step_index, StepState.FAILED, why)
         if fan_out.done == len(fan_out.items):
-            self.over(live_run, number, StepState.FAILED)
+            self.over(live_run, step_index, StepState.FAILED)
         self.finish_if_done(live_run)
 
-    def _encoded(self, step: Step, arguments: dict[str, Any], *, is_call: bool = True) -> bytes:
+    def _encode_arguments(self, step: Step, arguments: dict[str, Any], *, is_call: bool = True) -> bytes:
         spec = self._table.executor.handlers.get(handler_of(step))
         try:
             if spec is not None and is_call:
                 check_names(arguments, spec)
             payload = _encode(arguments)
-            self._moved += len(payload)
+            self._bytes_moved += len(payload)
         except InvalidInput as error:
             raise StepRefused(f"{_field(step)}: {error.reason}") from error
         except (OverflowError, TypeError, ValueError, RecursionError) as error:
@@ -578,59 +571,31 @@ class Steps:
             )
         return payload
 
-    def _ahead_us(self, live_run: LiveRun, number: int) -> int:
-        """Return the duration of the longest path from a step to the end. Unmeasured steps count as equally long."""
-        if not live_run.heights:
-            plan = live_run.plan
-            run_us = self._table.executor.run_us
-            times = [max(_SHORTEST_US, run_us(handler_of(step)) + sum(map(run_us, step.then))) for step in plan.steps]
-            live_run.heights = heights(plan.order, plan.children, times)
-        return int(live_run.heights[number])
-
-    def _task(self, live_run: LiveRun, number: int, item: int, payload: bytes, event_json: str | None) -> None:
+    def _create_task(
+        self, live_run: LiveRun, step_index: int, item: int, payload: bytes, event_json: str | None
+    ) -> None:
         """Create the task of a step or a `foreach` item in the current commit. Raises as `RunQuotas.take`."""
         table = self._table
         run = live_run.run
-        step = live_run.plan.steps[number]
+        step = live_run.plan.steps[step_index]
         if self.quotas.applies_to(run):
             self.quotas.take(run, 1, len(payload))
-            self._moved += _TASK_UNITS * _BYTES_PER_UNIT
-        new = self._new_task(live_run, number, payload)
-        task = self._admission.accept(new, live_run.plan.depth[number], (run.id, number, item))
+            self._bytes_moved += _TASK_UNITS * _BYTES_PER_UNIT
+        new = self._templates.task(live_run, step_index, payload)
+        task = self._admission.accept(new, live_run.plan.depth[step_index], (run.id, step_index, item))
         if step.risky and self.risky_held:
             self._control.pause(table.tasks[task], self.risky_held)
-        self._note_task(live_run, number, item, task, event_json)
+        self._note_task(live_run, step_index, item, task, event_json)
 
-    def _new_task(self, live_run: LiveRun, number: int, payload: bytes) -> NewTask:
-        table = self._table
-        run = live_run.run
-        step = live_run.plan.steps[number]
-        name = handler_of(step)
-        spec = table.executor.handlers.get(name)
-        defaults = {} if spec is None else spec.calls
-        priority = defaults.get("priority", 0) if step.priority is None else step.priority
-        new = NewTask(name, payload, 0, step.lane, run.tenant, run.priority + priority)
-        new.options = step.options
-        new.concurrency_key = step.concurrency_key or defaults.get("concurrency_key", "")
-        new.traceparent = self.traces.by_run.get(run.id)
-        new.lineage = self.accounts.lineage_of_steps(run.id)
-        if step.deadline_s is not None:
-            new.deadline_us = run.created_us + round(step.deadline_s * 1e6)
-        if step.then:
-            new.then = tuple(Stage(handler) for handler in step.then)
-        new.path_us = self._ahead_us(live_run, number)
-        new.elapsed_us = table.now_us - run.created_us
-        return new
-
-    def _note_task(self, live_run: LiveRun, number: int, item: int, task: int, event_json: str | None) -> None:
+    def _note_task(self, live_run: LiveRun, step_index: int, item: int, task: int, event_json: str | None) -> None:
         live_run.open += 1
         if item == WHOLE:
-            live_run.tasks[number] = task
-            live_run.states[number] = _TASK
+            live_run.tasks[step_index] = task
+            live_run.states[step_index] = _TASK
         else:
-            fan_out = live_run.fan_outs[number]
+            fan_out = live_run.fan_outs[step_index]
             fan_out.tasks[item] = fan_out.live[item] = task
-        row = StepRow(live_run.run.id, number, item, task, _TASK, self._table.now_us, event_json)
+        row = StepRow(live_run.run.id, step_index, item, task, _TASK, self._table.now_us, event_json)
         self.rows[row.key] = row
 
 

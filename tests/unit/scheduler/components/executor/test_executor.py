@@ -4,6 +4,7 @@ from tests.unit.scheduler.components.executor.tasks import SHARD, ready
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec, Shard
 from wsaios.scheduler.components.executor.executor import Executor
+from wsaios.scheduler.components.executor.parked import Parked
 
 
 def test_a_handler_that_moves_to_a_lane_that_comes_later_starts_there() -> None:
@@ -26,7 +27,7 @@ def test_a_window_that_fills_up_is_looked_at_again_when_its_handler_changes() ->
     executor.lane(LaneSpec("default", 1))
     executor.handler(HandlerSpec("echo", "default", 4))
     executor.offer(ready(1, 1), SHARD)
-    executor.windows[SHARD.id].parked = "fill"
+    executor.windows[SHARD.id].parked = Parked.FILLING_MICRO_BATCH
     assert executor.choose("default") is None
 
     executor.handler(HandlerSpec("echo", "default", 1))
@@ -41,7 +42,7 @@ def test_a_window_that_fills_up_is_looked_at_again_when_a_row_comes_that_stays_i
     for number in (1, 2, 3):
         executor.offer(ready(number, number), SHARD)
     window = executor.windows[SHARD.id]
-    window.parked = "fill"
+    window.parked = Parked.FILLING_MICRO_BATCH
     window.trim(2)
 
     executor.offer(ready(4, 4), SHARD)
@@ -74,7 +75,7 @@ def test_a_lane_whose_only_window_was_parked_is_looked_at_again_when_that_is_ove
     executor.handler(HandlerSpec("echo", "default"))
     executor.offer(ready(1, 1), SHARD)
     window = executor.windows[SHARD.id]
-    window.parked = "key"
+    window.parked = Parked.CONCURRENCY_KEY
     assert executor.choose("default") is None
     assert executor.lanes_awake() == []
 

@@ -26,9 +26,10 @@ from wsaios.scheduler.components.executor.limits.limiter import (
 )
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
 from wsaios.scheduler.components.executor.limits.reasons import behind_reason, blocked_reason, oversized_reason
-from wsaios.scheduler.components.executor.limits.wait_list import LIMIT, Place, WaitList
+from wsaios.scheduler.components.executor.limits.wait_list import Place, WaitList
 from wsaios.scheduler.components.executor.ordering.fair_share import passes
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.reservation import Reservation
 
 _UNKNOWN_US: Final = 60_000_000
@@ -39,6 +40,8 @@ _DELAY_PER_WAITER_US: Final = 1000
 """The delay added before a limit is rechecked, for each waiting shard beyond `_FEW`."""
 _MAX_ROUNDS: Final = 20
 _MAX_ROUNDS_DEFERRING: Final = 3
+IsEligible = Callable[[ShardWindow], bool]
+"""Returns False for a window that the user holds back, for example by a pause. No capacity is kept for it."""
 
 
 class LimitArbiter:
@@ -57,7 +60,6 @@ class LimitArbiter:
     Attributes:
         moved: Set when a window has started under a limit, or could not use the capacity that it was offered. The
             caller should then call `wake` again, since other waiting windows may be able to start.
-        is_eligible: Returns False for a window that the user holds back, for example by a pause.
         waiting: The parked windows of each limit.
     """
 
@@ -78,7 +80,6 @@ class LimitArbiter:
         """
         self.limiters = limiters
         self.moved = False
-        self.is_eligible: Callable[[ShardWindow], bool] = lambda _: True
         self.waiting = WaitList(limiters, windows, options)
         self._windows = windows
         self._options = options
@@ -91,7 +92,7 @@ class LimitArbiter:
         self._again = False
         self._deferred: dict[str, int] = {}
 
-    def rows(self, window: ShardWindow, spec: HandlerSpec, now_us: int) -> int:
+    def rows(self, window: ShardWindow, spec: HandlerSpec, now_us: int, is_eligible: IsEligible) -> int:
         """Return how many tasks at the front of the window the limits allow to start now.
 
         0 means that the window must wait and has been queued for a limit. `NEVER` means that its first task needs more
@@ -118,7 +119,9 @@ class LimitArbiter:
                 calls = self.limiters.unreserved_calls(limiter, spec.name)
                 rows = min(rows, calls) if spec.batch_size == 1 or calls <= 0 else rows
             if rows > 0 and limiter.queue and not window.overtaken:
-                rows = self._rows_beside_waiters(limiter, window, head, rows, now_us, single=spec.batch_size == 1)
+                rows = self._rows_beside_waiters(
+                    limiter, window, head, rows, now_us, is_eligible, single=spec.batch_size == 1
+                )
             if rows <= 0:
                 self._wait(limiter, window, head, together, now_us)
                 return 0
@@ -146,11 +149,11 @@ class LimitArbiter:
 
     def started(self, window: ShardWindow) -> None:
         """Stop the window's wait because it started tasks or its limits changed; other waiters may be next."""
-        number = window.shard.id
+        shard_id = window.shard.id
         window.overtaken = False
-        self.waiting.remove(number)
+        self.waiting.remove(shard_id)
         for limiter in self.limiters.of(window.shard, window.lane):
-            if limiter.forget(number) and limiter.queue:
+            if limiter.forget(shard_id) and limiter.queue:
                 self.limiters.dirty[limiter.name] = None
                 self.moved = True
                 self._again = False
@@ -160,36 +163,38 @@ class LimitArbiter:
 
         Call this when a process is being killed to free that capacity.
         """
-        number = window.shard.id
+        shard_id = window.shard.id
         for limiter in self.limiters.of(window.shard, window.lane):
-            wait = limiter.queue.setdefault(number, LimitWait(now_us))
+            wait = limiter.queue.setdefault(shard_id, LimitWait(now_us))
             wait.since_us = min(wait.since_us, now_us - HOLD_US)
-            if self._at.get(number) is limiter:
+            if self._at.get(shard_id) is limiter:
                 # No other call can finish before this task starts, so allow no backfilling.
                 wait.promised_us = now_us
             else:
-                limiter.loose[number] = None
+                limiter.loose[shard_id] = None
 
-    def left(self, number: int) -> None:
+    def left(self, shard_id: int) -> None:
         """Handle a shard whose first task may have changed, or which now waits for something other than a limit.
 
         If the shard is parked for a limit, recheck that limit. If it had been woken for one, offer the capacity to the
         waiters behind it.
         """
-        limiter = self._at.get(number)
+        limiter = self._at.get(shard_id)
         if limiter is not None:
-            self.waiting.changed(number)
+            self.waiting.changed(shard_id)
             self.limiters.dirty[limiter.name] = None
             return
-        self._pass_on(number, _MAX_ROUNDS)
-        window = self._windows.get(number)
-        for shared in self.limiters.of(window.shard, window.lane) if window is not None else ():
-            if number in shared.loose and len(shared.queue) > 1:
+        self._pass_on(shard_id, _MAX_ROUNDS)
+        window = self._windows.get(shard_id)
+        if window is None:
+            return
+        for shared in self.limiters.of(window.shard, window.lane):
+            if shard_id in shared.loose and len(shared.queue) > 1:
                 # Other waiters may have deferred to this shard, even if it was not among those woken.
                 self.limiters.dirty[shared.name] = None
                 self.moved = True
 
-    def wake(self, now_us: int) -> list[ShardWindow]:
+    def wake(self, now_us: int, is_eligible: IsEligible) -> list[ShardWindow]:
         """Return the windows that may be able to start because a limit has free capacity, in start order.
 
         If none of them starts, the next call wakes twice as many.
@@ -211,11 +216,11 @@ class LimitArbiter:
             if limiter is None or not limiter.queue:
                 del dirty[name]
             else:
-                woken += self._woken(limiter, now_us)
-        for _, number in woken:
-            self.waiting.remove(number)
-        self._woke = {number for _, number in woken}
-        return [self._windows[number] for _, number in sorted(woken)]
+                woken += self._woken(limiter, now_us, is_eligible)
+        for _, shard_id in woken:
+            self.waiting.remove(shard_id)
+        self._woke = {shard_id for _, shard_id in woken}
+        return [self._windows[shard_id] for _, shard_id in sorted(woken)]
 
     def defer_checks(self, now_us: int) -> None:
         """Defer the pending checks to a later step, because no window could use the free capacity in this one."""
@@ -244,14 +249,14 @@ class LimitArbiter:
 
     def clear_waits(self) -> list[ShardWindow]:
         """Clear all waits after the limits changed, and return the windows that were parked for a limit."""
-        for number in list(self._at):
-            self.waiting.remove(number)
+        for shard_id in list(self._at):
+            self.waiting.remove(shard_id)
         self._times.clear()
         self._timed.clear()
         for limiter in self.limiters.limiters.values():
             limiter.queue.clear()
             limiter.loose.clear()
-        return [window for window in self._windows.values() if window.parked == LIMIT]
+        return [window for window in self._windows.values() if window.parked is Parked.LIMIT]
 
     def never(self, task: Task, shard: Shard, lane: str) -> str:
         """Return why the task can never start under its limits, or "" if it can."""
@@ -278,7 +283,7 @@ class LimitArbiter:
         """Describe the limit that blocks the window's first task, or return None if no limit does."""
         limiter = self._at.get(window.shard.id)
         head = window.head()
-        if limiter is None or head is None or window.parked != LIMIT:
+        if limiter is None or head is None or window.parked is not Parked.LIMIT:
             return None
         options = self._needs(limiter, window, head)
         refs = [ref for reservation in limiter.reservations for ref in reservation.refs]
@@ -294,15 +299,15 @@ class LimitArbiter:
         """Describe what the first window ahead of this one in the limit's queue waits for; "" if none is ahead."""
         ahead = [
             (best.key, best.id, other, best)
-            for number in limiter.queue
-            if (other := self._windows.get(number)) is not None
+            for shard_id in limiter.queue
+            if (other := self._windows.get(shard_id)) is not None
             and (best := other.head()) is not None
             and self._goes_first(other, best, window, head)
         ]
         if not ahead:
             return ""
         *_, other, best = min(ahead)
-        at = self._at.get(other.shard.id) if other.parked == LIMIT else None
+        at = self._at.get(other.shard.id) if other.parked is Parked.LIMIT else None
         lack = "" if at is None else blocked_reason(at, self._needs(at, other, best), now_us)
         return lack or f"a slot of lane {other.lane!r}"
 
@@ -313,15 +318,15 @@ class LimitArbiter:
         return options if wait is None else gathered(limiter, options, _together(window, options, wait.rows))
 
     def _wait(self, limiter: Limiter, window: ShardWindow, head: Task, rows: int, now_us: int) -> None:
-        number = window.shard.id
-        wait = limiter.queue.get(number)
+        shard_id = window.shard.id
+        wait = limiter.queue.get(shard_id)
         if wait is None:
-            wait = limiter.queue[number] = LimitWait(now_us)
-        self.waiting.add(limiter, number)
+            wait = limiter.queue[shard_id] = LimitWait(now_us)
+        self.waiting.add(limiter, shard_id)
         wait.rows = rows
         options = self._needs(limiter, window, head)
         lacks = limiter.lacks(options, now_us)
-        self._pass_on(number, _MAX_ROUNDS if lacks else _MAX_ROUNDS_DEFERRING)
+        self._pass_on(shard_id, _MAX_ROUNDS if lacks else _MAX_ROUNDS_DEFERRING)
         if lacks and wait.passed:
             # A backfilled call did not finish in time.
             wait.passed = False
@@ -333,12 +338,12 @@ class LimitArbiter:
             wait.promised_us, _ = shadow(limiter, options, self.limiters.run_us)
         self._recheck_at(limiter, limiter.when_us(options, now_us))
 
-    def _pass_on(self, number: int, rounds: int) -> None:
+    def _pass_on(self, shard_id: int, rounds: int) -> None:
         """Ask for another `wake`, because this woken window did not use its capacity and later waiters might.
 
         Do nothing if `rounds` wake-ups in a row have already started no task.
         """
-        if number in self._woke and self._rounds < rounds:
+        if shard_id in self._woke and self._rounds < rounds:
             self.moved = self._again = True
 
     def _recheck_at(self, limiter: Limiter, at_us: int | None) -> None:
@@ -346,22 +351,22 @@ class LimitArbiter:
             self._timed[limiter.name] = at_us
             heappush(self._times, (at_us, limiter.name))
 
-    def _woken(self, limiter: Limiter, now_us: int) -> list[Place]:
+    def _woken(self, limiter: Limiter, now_us: int, is_eligible: IsEligible) -> list[Place]:
         """Select the first waiters of each group, as many as fit. One group may be blocked while another can start."""
         if limiter.running >= limiter.most:
             # Nothing can start; the next call to finish marks the limit for a check again.
             self.limiters.dirty.pop(limiter.name, None)
             return []
-        waiting = self._fair_order(sorted(self._firsts(limiter, now_us)))
-        groups = self._groups(number for _, number in waiting)
+        waiting = self._fair_order(sorted(self._firsts(limiter, now_us, is_eligible)))
+        groups = self._groups(shard_id for _, shard_id in waiting)
         left = set(groups)
         counts: Counter[object] = Counter()
         room = False
         woken = []
-        for (place, number), group_key in zip(waiting, groups, strict=True):
+        for (place, shard_id), group_key in zip(waiting, groups, strict=True):
             if group_key not in left:
                 continue
-            window = self._windows[number]
+            window = self._windows[shard_id]
             rows = 1
             needs = None
             head = window.head()
@@ -374,7 +379,7 @@ class LimitArbiter:
             room |= rows > 0
             if rows << self._rounds > counts[group_key, needs]:
                 counts[group_key, needs] += 1
-                woken.append((place, number))
+                woken.append((place, shard_id))
             elif rows > 0 and not limiter.varied:
                 left.discard(group_key)
                 if not left:
@@ -383,13 +388,13 @@ class LimitArbiter:
             self.limiters.dirty.pop(limiter.name, None)
         return woken
 
-    def _groups(self, numbers: Iterable[int]) -> list[tuple[str, int, int]]:
+    def _groups(self, shard_ids: Iterable[int]) -> list[tuple[str, int, int]]:
         """Return each window's group: its lane, its priority class and the magnitude of its handler's run time."""
         windows = self._windows
         took = dict[str, int]()
         groups = []
-        for number in numbers:
-            window = windows[number]
+        for shard_id in shard_ids:
+            window = windows[shard_id]
             handler = window.shard.handler
             if handler not in took:
                 took[handler] = self.limiters.run_us(handler).bit_length() // 2
@@ -436,7 +441,7 @@ class LimitArbiter:
             return passes(theirs, served, mine, own)
         return not passes(mine, own, theirs, served)
 
-    def _firsts(self, limiter: Limiter, now_us: int) -> Iterator[Place]:
+    def _firsts(self, limiter: Limiter, now_us: int, is_eligible: IsEligible) -> Iterator[Place]:
         """Yield from each wait group as many windows as fit, or the one window that blocks the group."""
         self.waiting.tidy(limiter)
         for line in self.waiting.lines(limiter):
@@ -446,42 +451,55 @@ class LimitArbiter:
                 options = None if head is None else self._needs(limiter, window, head)
                 rows = _room(limiter, options, now_us)
                 # A task that needs less may overtake one that the user holds back.
-                passed = rows <= 0 and limiter.varied and not self.is_eligible(window)
+                passed = rows <= 0 and limiter.varied and not is_eligible(window)
                 if count >= rows << self._rounds and not passed:
                     break
 
     def _better(self, limiter: Limiter, window: ShardWindow, head: Task) -> Iterator[tuple[ShardWindow, Task]]:
         """Yield the limit's waiters that start before this window, each with its first task."""
         # If all tasks need the same amounts, skip the parked windows: what fits this window would fit them too.
-        for line in self.waiting.lines(limiter) if limiter.varied else ():
-            for parked in line:
-                best = parked.head()
-                if best is not None and self._goes_first(parked, best, window, head):
-                    yield parked, best
-                elif self.waiting.served is None or parked.lane == window.lane:
-                    break
-        for number in limiter.loose:
-            other = self._windows.get(number)
+        if limiter.varied:
+            for line in self.waiting.lines(limiter):
+                for parked in line:
+                    best = parked.head()
+                    if best is not None and self._goes_first(parked, best, window, head):
+                        yield parked, best
+                    elif self.waiting.served is None or parked.lane == window.lane:
+                        break
+        for shard_id in limiter.loose:
+            other = self._windows.get(shard_id)
             best = None if other is None or other is window else other.head()
             if other is not None and best is not None and self._goes_first(other, best, window, head):
                 yield other, best
 
     def _rows_beside_waiters(
-        self, limiter: Limiter, window: ShardWindow, head: Task, rows: int, now_us: int, *, single: bool
+        self,
+        limiter: Limiter,
+        window: ShardWindow,
+        head: Task,
+        rows: int,
+        now_us: int,
+        is_eligible: IsEligible,
+        *,
+        single: bool,
     ) -> int:
         """Return how many of `rows` may start without taking what earlier waiters need of this limit."""
         mine = self._options(head, window.shard.handler)
         took_us = self.limiters.run_us(window.shard.handler)
         for other, best in self._better(limiter, window, head):
-            number = other.shard.id
-            wait = limiter.queue[number]
+            shard_id = other.shard.id
+            wait = limiter.queue[shard_id]
             theirs = self._needs(limiter, other, best)
-            lacks = limiter.lacks(theirs, now_us) if other.parked == LIMIT and self._at.get(number) is limiter else None
-            waits = lacks or (lacks is None and other.parked in {"", LIMIT})
+            lacks = (
+                limiter.lacks(theirs, now_us)
+                if other.parked is Parked.LIMIT and self._at.get(shard_id) is limiter
+                else None
+            )
+            waits = lacks or (lacks is None and other.parked in {None, Parked.LIMIT})
             # Fair-share order differs between lanes and classes, but positions are global. Holding capacity also
             # requires a smaller position, so that windows cannot hold it for each other in a cycle.
             held = waits and now_us - wait.since_us >= HOLD_US and (best.key, best.id) < (head.key, head.id)
-            if not (lacks or held) or limiter.never(theirs) is not None or not self.is_eligible(other):
+            if not (lacks or held) or limiter.never(theirs) is not None or not is_eligible(other):
                 continue
             soon = took_us and wait.promised_us is not None and now_us + took_us <= wait.promised_us
             if lacks and not _passes(limiter, mine, theirs, lacks, None if soon else self.limiters.run_us):
@@ -506,7 +524,7 @@ class LimitArbiter:
         """
         wait = limiter.queue[other.shard.id]
         at = self._at.get(other.shard.id)
-        if other.parked == LIMIT and at is not None:
+        if other.parked is Parked.LIMIT and at is not None:
             free_us = lacked_until_us(at, at.queue[other.shard.id], theirs, now_us, self.limiters.run_us)
         else:
             free_us = self._slot_us(other.lane, other.shard.priority_class, now_us)

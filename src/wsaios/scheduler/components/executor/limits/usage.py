@@ -70,10 +70,11 @@ class Usage:
         self._inherited.clear()
         for name in self.paid:
             limiter = self._limiters.get(name)
-            for unit, rate in limiter.rates.items() if limiter is not None else ():
-                key = f"{name} {unit}"
-                facts[key] = window = _written(rate, now_us)
-                heappush(self._ends, (_empty_us(*window), key))
+            if limiter is not None:
+                for unit, rate in limiter.rates.items():
+                    key = f"{name} {unit}"
+                    facts[key] = window = _written(rate, now_us)
+                    heappush(self._ends, (_empty_us(*window), key))
         self.paid.clear()
         over: dict[str, None] = {}
         while self._ends and self._ends[0][0] <= now_us:

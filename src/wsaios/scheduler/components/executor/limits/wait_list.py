@@ -3,14 +3,14 @@
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterator, Mapping
 from math import log2
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from wsaios.kernel.task import Effective, Task
 from wsaios.scheduler.components.executor.limits.limiter import Limiter
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 
-LIMIT: Final = "limit"
 Place = tuple[tuple[int, int], int]
 """The position of a shard's first task, and the shard id."""
 Served = Callable[[str], Callable[[str], float]]
@@ -49,74 +49,74 @@ class WaitList:
         self._indexed: dict[int, tuple[WaitGroup, str, Place]] = {}
         self._stale: dict[Limiter, dict[int, None]] = {}
 
-    def add(self, limiter: Limiter, number: int) -> None:
+    def add(self, limiter: Limiter, shard_id: int) -> None:
         """Record that a shard in the limiter's queue is parked for it."""
-        self.remove(number)
-        self.at[number] = limiter
-        limiter.loose.pop(number, None)
-        self.changed(number)
+        self.remove(shard_id)
+        self.at[shard_id] = limiter
+        limiter.loose.pop(shard_id, None)
+        self.changed(shard_id)
 
-    def remove(self, number: int) -> None:
+    def remove(self, shard_id: int) -> None:
         """Record that a shard is no longer parked. It stays in the limiter's queue."""
-        limiter = self.at.pop(number, None)
+        limiter = self.at.pop(shard_id, None)
         if limiter is None:
             return
-        self._unindex(limiter, number)
+        self._unindex(limiter, shard_id)
         stale = self._stale.get(limiter, {})
-        stale.pop(number, None)
+        stale.pop(shard_id, None)
         if not stale:
             self._stale.pop(limiter, None)
-        if number in limiter.queue:
-            limiter.loose[number] = None
+        if shard_id in limiter.queue:
+            limiter.loose[shard_id] = None
 
-    def changed(self, number: int) -> None:
+    def changed(self, shard_id: int) -> None:
         """Mark a parked shard for reindexing because its first task may have changed."""
-        self._stale.setdefault(self.at[number], {})[number] = None
+        self._stale.setdefault(self.at[shard_id], {})[shard_id] = None
 
     def share(self, served: Served | None) -> None:
         """Turn fair sharing on with these counters, or off with None."""
         self.served = served
-        for number in self.at:
-            self.changed(number)
+        for shard_id in self.at:
+            self.changed(shard_id)
 
     def lines(self, limiter: Limiter) -> Iterator[Iterator[ShardWindow]]:
         """Return one iterator per wait group over the windows parked for the limiter, in their lane's start order."""
-        for number in self._stale.pop(limiter, ()):
-            self._index(limiter, number)
+        for shard_id in self._stale.pop(limiter, ()):
+            self._index(limiter, shard_id)
         return (self._line(group.lane, tenants) for group, tenants in self._lines.get(limiter, {}).items())
 
     def tidy(self, limiter: Limiter) -> None:
         """Remove woken shards that have nothing left to start from the limiter's queue."""
-        for number in list(limiter.loose):
-            window = self._windows.get(number)
+        for shard_id in list(limiter.loose):
+            window = self._windows.get(shard_id)
             if window is None or window.place() is None:
-                self._forget(limiter, number)
+                self._forget(limiter, shard_id)
 
     def _line(self, lane: str, tenants: dict[str, list[Place]]) -> Iterator[ShardWindow]:
         for tenant in tenants if self.served is None else sorted(sorted(tenants), key=self.served(lane)):
-            for place, number in tenants[tenant]:
-                window = self._windows.get(number)
-                now = window.place() if window is not None and window.parked == LIMIT else None
+            for place, shard_id in tenants[tenant]:
+                window = self._windows.get(shard_id)
+                now = window.place() if window is not None and window.parked is Parked.LIMIT else None
                 if now != place:
-                    self.changed(number)
+                    self.changed(shard_id)
                 if window is not None and now is not None:
                     yield window
 
-    def _index(self, limiter: Limiter, number: int) -> None:
-        self._unindex(limiter, number)
-        window = self._windows.get(number)
+    def _index(self, limiter: Limiter, shard_id: int) -> None:
+        self._unindex(limiter, shard_id)
+        window = self._windows.get(shard_id)
         if window is None or (place := window.place()) is None:
-            self._forget(limiter, number)
+            self._forget(limiter, shard_id)
             return
-        if window.parked != LIMIT:
-            self.remove(number)
+        if window.parked is not Parked.LIMIT:
+            self.remove(shard_id)
             return
         shard = window.shard
         head = window.head()
         needs = None
         if head is None:
             # Nothing reports when the first task is loaded, so reindex the shard next time too.
-            self.changed(number)
+            self.changed(shard_id)
         else:
             options = self._options(head, shard.handler)
             resources = tuple(
@@ -125,13 +125,13 @@ class WaitList:
             needs = resources, tuple(unit for unit, cost in options.costs if cost), limiter.never(options)
         group = WaitGroup(window.lane, shard.priority_class, shard.handler, needs)
         tenant = "" if self.served is None else shard.tenant
-        self._indexed[number] = group, tenant, (place, number)
-        insort(self._lines.setdefault(limiter, {}).setdefault(group, {}).setdefault(tenant, []), (place, number))
+        self._indexed[shard_id] = group, tenant, (place, shard_id)
+        insort(self._lines.setdefault(limiter, {}).setdefault(group, {}).setdefault(tenant, []), (place, shard_id))
 
-    def _unindex(self, limiter: Limiter, number: int) -> None:
-        if number not in self._indexed:
+    def _unindex(self, limiter: Limiter, shard_id: int) -> None:
+        if shard_id not in self._indexed:
             return
-        group, tenant, place = self._indexed.pop(number)
+        group, tenant, place = self._indexed.pop(shard_id)
         groups = self._lines[limiter]
         places = groups[group][tenant]
         del places[bisect_left(places, place)]
@@ -142,15 +142,15 @@ class WaitList:
         if not groups:
             del self._lines[limiter]
 
-    def _forget(self, limiter: Limiter, number: int) -> None:
+    def _forget(self, limiter: Limiter, shard_id: int) -> None:
         """Stop a shard that has become empty from waiting for any limit, so that a later task in it starts afresh."""
-        window = self._windows.get(number)
+        window = self._windows.get(shard_id)
         others = () if window is None else self._limiters.of(window.shard, window.lane)
-        for affected in (limiter, self.at.get(number, limiter), *others):
-            affected.forget(number)
-        self.remove(number)
-        if window is not None and window.parked == LIMIT:
-            window.parked = ""
+        for affected in (limiter, self.at.get(shard_id, limiter), *others):
+            affected.forget(shard_id)
+        self.remove(shard_id)
+        if window is not None and window.parked is Parked.LIMIT:
+            window.parked = None
 
 
 def _magnitude(amount: int) -> int:

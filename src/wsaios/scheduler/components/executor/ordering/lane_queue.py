@@ -135,10 +135,11 @@ class LaneQueue:
         The caller should park such a shard if it cannot start. Otherwise it stays first in its class, and a shard
         behind it that should win the comparison is never considered.
         """
-        for priority_class, group in self._groups.items() if self.shares is not None else ():
-            head = group.best() if priority_class != self._at else None
-            if head is not None:
-                yield head[2]
+        if self.shares is not None:
+            for priority_class, group in self._groups.items():
+                head = group.best() if priority_class != self._at else None
+                if head is not None:
+                    yield head[2]
 
     def span(self, us: Callable[[], float], room: Callable[[int], int] | None = None) -> Span:
         """Return how far the window found by `best` stays first. `us` returns a task's expected run time."""

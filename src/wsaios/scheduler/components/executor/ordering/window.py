@@ -7,6 +7,7 @@ from typing import Final
 
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Shard, Task
+from wsaios.scheduler.components.executor.parked import Parked
 
 _COMPACT: Final = 1024
 _FIRST: Final = (-(1 << 63), 0)
@@ -22,7 +23,7 @@ class ShardWindow:
     Attributes:
         shard: The shard, with its handler's concurrency key applied.
         lane: The lane in which its tasks run; "" until that is resolved.
-        parked: Why no task can start now, such as "handler", "lane", "key" or "limit"; "" if not parked.
+        parked: Why no task can start now; None if it is not parked.
         complete: The ledger holds no other ready tasks of this shard.
         bound: Unless `complete`, the position up to which every ready task is in memory.
         asked: A query for more rows is in flight.
@@ -53,7 +54,7 @@ class ShardWindow:
         self.asked = False
         self.overtaken = False
         self.lane = ""
-        self.parked = ""
+        self.parked: Parked | None = None
         self.queued: tuple[int, int] | None = None
         self.missed: tuple[int, int] | None = None
         self._rows: list[Row] = []

@@ -8,6 +8,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Shard
 from wsaios.scheduler.components.executor.ordering.heads import Heads
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
 
 SHARDS = st.integers(1, 4)
 LANE = "default"
@@ -54,11 +55,11 @@ class HeadsMachine(RuleBasedStateMachine):
 
     @rule(shard=SHARDS)
     def a_window_is_parked(self, shard: int) -> None:
-        self.windows[shard].parked = "key"
+        self.windows[shard].parked = Parked.CONCURRENCY_KEY
 
     @rule(shard=SHARDS)
     def a_window_is_let_go_on(self, shard: int) -> None:
-        self.windows[shard].parked = ""
+        self.windows[shard].parked = None
         if self.windows[shard].lane == LANE:
             self.heads.push(self.windows[shard])
 

@@ -1,0 +1,49 @@
+"""The reasons for which a window is parked."""
+
+from enum import Enum, auto
+
+
+class Parked(Enum):
+    """Why none of a window's tasks can start. Its lane skips the window until the reason ends.
+
+    These are neither stored nor sent. `service/explain.py` translates them into the public ``waits_for``.
+
+    Attributes:
+        NO_HANDLER: Its handler is not registered.
+        NO_LANE: Its lane is not registered.
+        UPLOADING: Its batch has not been sealed yet.
+        CANCELLING: Its tasks are being cancelled.
+        BATCH_PAUSED: Its batch is paused.
+        BATCH_STOPPED: Its batch has stopped, for example at its own cap.
+        OTHER_COMMAND: It is the work of a command that was interrupted, or that this scheduler does not serve.
+        DEGRADED_MODE: Degraded mode holds the bulk class.
+        CASCADE_STARTING: A new cascade is putting its rows on hold.
+        LOOKING_UP_ANSWERS: Its first rows are being looked up in the index of answers.
+        PROVIDER_BATCH: Its rows go to a provider's batch API.
+        PROVIDER_FAILING: Its batch is held because the provider fails.
+        NEXT_STAGE_FULL: The queue of the next handler in its chain has no room.
+        CAP: A cap has no room, counting what running calls have reserved.
+        QUOTA_USED_UP: Its tenant's quota is used up for the current period.
+        CONCURRENCY_KEY: Its concurrency key is taken, or is kept for an earlier task.
+        LIMIT: A limit has no room.
+        FILLING_MICRO_BATCH: Its partial micro-batch waits for more rows.
+    """
+
+    NO_HANDLER = auto()
+    NO_LANE = auto()
+    UPLOADING = auto()
+    CANCELLING = auto()
+    BATCH_PAUSED = auto()
+    BATCH_STOPPED = auto()
+    OTHER_COMMAND = auto()
+    DEGRADED_MODE = auto()
+    CASCADE_STARTING = auto()
+    LOOKING_UP_ANSWERS = auto()
+    PROVIDER_BATCH = auto()
+    PROVIDER_FAILING = auto()
+    NEXT_STAGE_FULL = auto()
+    CAP = auto()
+    QUOTA_USED_UP = auto()
+    CONCURRENCY_KEY = auto()
+    LIMIT = auto()
+    FILLING_MICRO_BATCH = auto()

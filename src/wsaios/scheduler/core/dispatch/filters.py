@@ -1,0 +1,186 @@
+"""The checks that a window must pass before its tasks start. Each returns a verdict, and parks nothing."""
+
+from typing import Final, Protocol
+
+import msgspec
+
+from wsaios.kernel.limit import MANY, NEVER
+from wsaios.kernel.task import Shard
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
+from wsaios.scheduler.core.dispatch.breakers import Breakers
+from wsaios.scheduler.core.dispatch.caps import Caps
+from wsaios.scheduler.core.dispatch.first_rows import FirstRows
+from wsaios.scheduler.core.dispatch.pauses import Pauses
+from wsaios.scheduler.core.dispatch.probes import Probes
+from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+
+class Verdict(msgspec.Struct, frozen=True):
+    """How many of a window's first tasks may start now.
+
+    Attributes:
+        rows: The number that all checks allow. `MANY` means that nothing bounds it.
+        parked: If `rows` is 0, what the window waits for. It is None if only the first task is refused.
+        limit_rows: The number that the limits alone allow. `MANY` means that no limit applies, and `NEVER` that the
+            first task needs more than a limit's total capacity.
+    """
+
+    rows: int = 0
+    parked: Parked | None = None
+    limit_rows: int = MANY
+
+
+_UNBOUNDED: Final = Verdict(MANY)
+
+
+class _Cascades(Protocol):
+    def holds(self, shard: Shard) -> bool:
+        """Return whether a shard's rows must wait for their cascade to begin."""
+
+
+class _Reuse(Protocol):
+    def rows_allowed(self, window: ShardWindow) -> int:
+        """Return how many of a window's first rows need no further look-up for answers."""
+
+
+class EarlierAnswers(Protocol):
+    """The parts that may answer a batch's row before it is dispatched.
+
+    They need the cycle too, so they are built after it, and are read only while it runs.
+    """
+
+    @property
+    def cascades(self) -> _Cascades:
+        """The cheap-model cascades."""
+
+    @property
+    def reuse(self) -> _Reuse:
+        """The reuse of stored answers."""
+
+
+class Filters:
+    """Decides whether a window may start tasks, and how many. `Parking.admit` acts on the verdict.
+
+    Each check lowers the number of rows, and the first that allows none gives the reason. The part that refuses a
+    window remembers it, and unparks it when there is room again.
+    """
+
+    def __init__(
+        self,
+        table: TaskTable,
+        pauses: Pauses,
+        earlier_answers: EarlierAnswers,
+        *,
+        caps: Caps,
+        provider_rows: ProviderRows,
+        first_rows: FirstRows,
+        probes: Probes,
+        breakers: Breakers,
+    ) -> None:
+        self._table = table
+        self._executor = table.executor
+        self._limiters = table.executor.slots.limiters
+        self._pauses = pauses
+        self._earlier_answers = earlier_answers
+        self._caps = caps
+        self._provider_rows = provider_rows
+        self._first_rows = first_rows
+        self._probes = probes
+        self._breakers = breakers
+
+    def check(self, window: ShardWindow, stage_room: int) -> Verdict:
+        """Run the checks that apply to a window. `stage_room` is the room in the next queue of its chain.
+
+        Every task passes here, so a check is called only if it has something to decide.
+        """
+        shard = window.shard
+        if reason := self._check_pauses(shard):
+            return Verdict(parked=reason)
+        if shard.batch:
+            verdict = self._check_batch(window, stage_room)
+        elif shard.accounts or self._caps.quotas:
+            verdict = self._check_single_tasks(window)
+        else:
+            verdict = _UNBOUNDED
+        # Limits come last, because a window that waits for a limit blocks the windows behind it.
+        if verdict.rows and self._limiters.any:
+            return self._check_limits(window, verdict.rows)
+        return verdict
+
+    def _check_pauses(self, shard: Shard) -> Parked | None:
+        """Return what holds the shard. Paused lanes are not checked here, because the cycle does not visit them."""
+        paused = self._table.paused
+        if paused and shard.batch and f"batch:{shard.batch}" in paused:
+            return Parked.BATCH_PAUSED
+        if self._table.commands.held(shard) is not None:
+            return Parked.OTHER_COMMAND
+        if self._pauses.bulk_held and not shard.priority_class:
+            return Parked.DEGRADED_MODE
+        return None
+
+    def _check_single_tasks(self, window: ShardWindow) -> Verdict:
+        """Check tasks outside a batch against the caps of the work that started them, and their tenant's quota."""
+        rows = self._rows_under_accounts(window) if window.shard.accounts else MANY
+        if not rows:
+            return Verdict(parked=Parked.CAP)
+        return self._check_caps(window, rows) if self._caps.quotas else Verdict(rows)
+
+    def _check_batch(self, window: ShardWindow, stage_room: int) -> Verdict:
+        """Check the rows of a batch. A row that may be answered without a call is not counted against any cap."""
+        if self._earlier_answers.cascades.holds(window.shard):
+            return Verdict(parked=Parked.LOOKING_UP_ANSWERS)
+        looked_up = self._earlier_answers.reuse.rows_allowed(window)
+        if not looked_up:
+            return Verdict(parked=Parked.LOOKING_UP_ANSWERS)
+        under_accounts = self._rows_under_accounts(window)
+        if not under_accounts:
+            return Verdict(parked=Parked.CAP)
+        # Rows that go to a provider's batch API take no slot, so they are handed over here.
+        online = self._provider_rows.online_rows(window, looked_up)
+        if not online:
+            return Verdict(parked=Parked.PROVIDER_BATCH)
+        if not stage_room:
+            return Verdict(parked=Parked.NEXT_STAGE_FULL)
+        return self._check_provider_and_caps(window, min(looked_up, under_accounts, online, stage_room))
+
+    def _check_provider_and_caps(self, window: ShardWindow, rows: int) -> Verdict:
+        """Check rows that would call their provider now."""
+        shard = window.shard
+        if self._breakers.active or self._first_rows.series or self._probes.series:
+            is_held = self._first_rows.holds(shard) or self._probes.holds(shard)
+            rows = 0 if is_held else self._breakers.rows_allowed(shard.id, rows)
+            if not rows:
+                return Verdict(parked=Parked.PROVIDER_FAILING)
+        return self._check_caps(window, rows) if self._caps.applies(shard) else Verdict(rows)
+
+    def _rows_under_accounts(self, window: ShardWindow) -> int:
+        """Return how many rows the caps of the runs, goals and tasks that started this work allow."""
+        accounts = self._table.lineages.accounts_of(window.shard)
+        return self._caps.above.rows_allowed(window, accounts, MANY) if accounts else MANY
+
+    def _check_caps(self, window: ShardWindow, rows: int) -> Verdict:
+        """Check the batch's own cap and the tenant's quota."""
+        allowed, reason = self._caps.rows_allowed(window, rows)
+        return Verdict(allowed, reason)
+
+    def _check_limits(self, window: ShardWindow, rows: int) -> Verdict:
+        """Check the concurrency key, and the limits on running calls and rates."""
+        executor = self._executor
+        # Check the key first: checking the limits is expensive when many windows wait.
+        if window.shard.concurrency_key and self._key_is_taken(window):
+            return Verdict(parked=Parked.CONCURRENCY_KEY)
+        spec = executor.handlers[window.shard.handler]
+        limit_rows = executor.arbiter.rows(window, spec, self._table.now_us, self._pauses.allows_window)
+        if limit_rows > 0:
+            return Verdict(min(rows, limit_rows), limit_rows=limit_rows)
+        return Verdict(parked=None if limit_rows == NEVER else Parked.LIMIT, limit_rows=limit_rows)
+
+    def _key_is_taken(self, window: ShardWindow) -> bool:
+        shard = window.shard
+        head = window.head()
+        if head is None:
+            return False
+        options = self._executor.options(head, shard.handler)
+        return self._executor.slots.key_room(shard.concurrency_key, options.concurrency_limit) <= 0

@@ -1,0 +1,231 @@
+"""Filling a lane's free slots: choosing the next window, and forming calls from its first tasks."""
+
+from typing import Final
+
+from wsaios.kernel.batch_definition import OPENAI_JOB
+from wsaios.kernel.limit import MANY
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Flag, Shard, Task
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.overtaking import WaitingCall, next_in_turn, overtaken_calls
+from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
+from wsaios.scheduler.core.dispatch.filters import Verdict
+from wsaios.scheduler.core.dispatch.parking import Parking
+from wsaios.scheduler.core.dispatch.pauses import Pauses
+from wsaios.scheduler.core.dispatch.probes import Probes
+from wsaios.scheduler.core.dispatch.starter import Starter
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_STARTED: Final = Flag.STARTED
+MAX_CHECKS: Final = 8
+"""How often per step `_park_blocked_class` may run the full limit check on a task that seems able to start."""
+
+
+class LaneFiller:
+    """Starts the tasks of one lane in policy order, until no slot is free or no window can start.
+
+    Attributes:
+        checks_left: What remains of `MAX_CHECKS` in this step.
+    """
+
+    def __init__(self, table: TaskTable, pauses: Pauses, parking: Parking, starter: Starter, probes: Probes) -> None:
+        self._table = table
+        self._executor = table.executor
+        self._limiters = table.executor.slots.limiters
+        self._arbiter = table.executor.arbiter
+        self._pauses = pauses
+        self._parking = parking
+        self._starter = starter
+        self._probes = probes
+        self.checks_left = MAX_CHECKS
+
+    def fill(self, lane: str) -> None:
+        """Fill the lane's free slots, and its allowance of prefetched calls."""
+        executor = self._executor
+        while executor.slots.free(lane, executor.prefetch.most(lane)):
+            if executor.suspended:
+                # Those that rank before every waiting task get their slots first.
+                self.resume_suspended(lane)
+            window = executor.choose(lane)
+            if window is None:
+                return
+            # Only fair share compares the first windows of different classes.
+            if executor.lanes[lane].shares is not None and self._park_blocked_class(lane):
+                continue
+            verdict = self._parking.admit(window)
+            if not verdict.rows or (self._probes.series and self._probes_first(window, lane)):
+                continue
+            if not self._start_next(window, lane, verdict):
+                return
+
+    def _start_next(self, window: ShardWindow, lane: str, verdict: Verdict) -> bool:
+        """Start the next calls of an admitted window. Return False if the lane can take no more."""
+        executor = self._executor
+        slots = executor.slots
+        head = window.head()
+        if head is None:
+            executor.touch(window)
+            return False
+        shard = window.shard
+        spec = executor.handlers[shard.handler]
+        extra_calls = executor.prefetch.rows(lane, shard.handler) // spec.batch_size
+        queue_slots = executor.queue_slots.get(lane, 0)
+        overtaken = overtaken_calls(executor, window, head) if executor.online_windows else None
+        prefetch = bool(extra_calls or queue_slots) and not overtaken and self._may_prefetch(head, shard, lane, verdict)
+        if not prefetch:
+            # The task must begin at once, so the slots that only queue calls are of no use to it.
+            extra_calls = 0 if lane in slots.reserved else -queue_slots
+        room = slots.free(lane, extra_calls)
+        if not room:
+            # The first task has to wait, and no other may overtake it.
+            return False
+        executor.touch(window)
+        if overtaken:
+            self._take_turns(window, head, verdict, overtaken)
+            return True
+        starts_singly = spec.batch_size == 1 and not shard.concurrency_key
+        if not (starts_singly and self._start_several(window, lane, verdict, room, prefetch=prefetch)):
+            self._start_call(window, head, lane, verdict, prefetch=prefetch)
+        return True
+
+    def _start_several(self, window: ShardWindow, lane: str, verdict: Verdict, room: int, *, prefetch: bool) -> bool:
+        """Start a call for each task while the window stays first in its lane. Return whether any has started.
+
+        This saves choosing the window and checking it again for each task.
+        """
+        executor = self._executor
+        span = executor.span(lane, window.shard.handler)
+        until, most = executor.yields.within(lane, span) if executor.suspended else span
+        most = min(room, verdict.rows, room if most is None else most)
+        # The limits were checked for tasks with the head's options only, so take only such tasks.
+        tasks = window.run(most, until, self._table.now_us, lasting=prefetch or verdict.limit_rows < MANY)
+        if not tasks:
+            return False
+        self._starter.dispatch_each(tasks, lane, window.shard)
+        if self._limiters.any:
+            self._arbiter.started(window)
+        return True
+
+    def _start_call(self, window: ShardWindow, head: Task, lane: str, verdict: Verdict, *, prefetch: bool) -> None:
+        """Start one call with the first task or micro-batch, unless it has expired or must wait for its key or rows."""
+        table = self._table
+        executor = self._executor
+        shard = window.shard
+        spec = executor.handlers[shard.handler]
+        options = executor.options(head, shard.handler)
+        most = 1 if spec.limits_requests and self._is_whole_request(head, shard) else spec.batch_size
+        if head.expires_us is not None and head.expires_us <= table.now_us and not head.body.flags & _STARTED:
+            window.take(1, table.now_us)
+            table.close(head, State.EXPIRED, "not started by its expires_at")
+            return
+        room = self._parking.room_of_key(window, head) if shard.concurrency_key else MANY
+        if not room:
+            return
+        most = min(most, room, verdict.rows)
+        if most > 1 and self._parking.waits_for_rows(window, most, spec.max_wait_us):
+            return
+        budget = None
+        if most > 1 and options.costs:
+            budget = BatchBudget(executor, shard.handler, options, verdict.limit_rows)
+        tasks = window.take(most, table.now_us, lasting=prefetch, admits=None if budget is None else budget.admits)
+        self._starter.dispatch(tasks, lane, shard, options if budget is None else budget.options)
+        if self._limiters.any:
+            self._arbiter.started(window)
+
+    def _take_turns(self, aged: ShardWindow, head: Task, verdict: Verdict, calls: list[WaitingCall]) -> None:
+        """Fill one slot, so that aged tasks get at most every second one while online calls wait."""
+        turn = next_in_turn(self._executor, calls, self._table.now_us)
+        if turn is None:
+            self._start_call(aged, head, aged.lane, verdict, prefetch=False)
+            for call in calls:
+                call.window.overtaken = True
+            return
+        window = turn.window
+        self._arbiter.waiting.remove(window.shard.id)
+        self._executor.unpark(window)
+        online_verdict = self._parking.admit(window)
+        if online_verdict.rows and window.head() is turn.task:
+            self._start_call(window, turn.task, window.lane, online_verdict, prefetch=False)
+        window.overtaken = False
+
+    def _may_prefetch(self, task: Task, shard: Shard, lane: str, verdict: Verdict) -> bool:
+        """Return whether a short call may be prefetched, that is, dispatched before a slot or a worker is free.
+
+        A task is not prefetched in these cases:
+        - It may run at most once, or was running during a crash. If the owner dies, a prefetched task counts as
+          started, so it would be lost, or be blamed for the crash.
+        - It has a concurrency key, or its lane reserves slots. It would hold the key or a slot without using it.
+        - It has an expiry time, or a rate or adaptive limit applies. These are checked at dispatch, but it would start
+          later.
+        """
+        slots = self._executor.slots
+        body = task.body
+        if shard.concurrency_key or body.deaths or task.expires_us is not None or lane in slots.reserved:
+            return False
+        if verdict.limit_rows < MANY and slots.limiters.timed(shard, lane):
+            return False
+        return not self._executor.options(task, shard.handler).at_most_once
+
+    def _is_whole_request(self, task: Task, shard: Shard) -> bool:
+        """Return whether a task came through the OpenAI API, so that it cannot share its request with other rows."""
+        if shard.batch:
+            return OPENAI_JOB in self._table.batches[shard.batch].meta
+        return bool(task.body.flags & Flag.TRANSIENT)
+
+    def _probes_first(self, window: ShardWindow, lane: str) -> bool:
+        """Return whether a probe has to come before the window's rows, and start it if its key is free.
+
+        It takes the place of the first row, so it obeys the same pauses, caps and limits.
+        """
+        shard = window.shard
+        head = window.head()
+        if head is None or not self._probes.is_ready(shard):
+            return False
+        if not self._parking.room_of_key(window, head):
+            return True
+        self._starter.dispatch_probe(self._probes, shard, head, lane)
+        if self._limiters.any:
+            self._arbiter.started(window)
+        return True
+
+    def _park_blocked_class(self, lane: str) -> bool:
+        """Look at the first window of each other priority class in the lane, and park one that cannot start.
+
+        Return True if one was found, in which case the caller must choose the lane's next window again.
+        """
+        for shard_id in self._executor.lanes[lane].others():
+            window = self._executor.windows[shard_id]
+            head = window.head()
+            if head is None:
+                continue
+            if self._could_start(window, head):
+                # An earlier task may still take precedence. That check is expensive, so it is capped per step.
+                if not self.checks_left:
+                    continue
+                self.checks_left -= 1
+            if not self._parking.admit(window).rows or not self._parking.room_of_key(window, head):
+                return True
+        return False
+
+    def _could_start(self, window: ShardWindow, head: Task) -> bool:
+        """Return whether the window's head could start if no other task were ahead of it."""
+        shard = window.shard
+        lane = window.lane
+        executor = self._executor
+        if not self._pauses.allows(shard, lane) or (shard.batch and not self._parking.room_in_next_stage(shard)):
+            return False
+        options = executor.options(head, shard.handler)
+        if self._limiters.any and not self._arbiter.fits(shard, lane, options, self._table.now_us):
+            return False
+        key = shard.concurrency_key
+        return not key or executor.slots.key_room(key, options.concurrency_limit) > 0
+
+    def resume_suspended(self, lane: str, *, unconditionally: bool = False) -> None:
+        """Resume a lane's suspended calls while it has free slots.
+
+        A call is resumed only if it ranks before all waiting tasks, unless `unconditionally` is set.
+        """
+        executor = self._executor
+        best = executor.suspended.best if unconditionally else executor.yields.returns
+        while executor.slots.free(lane) and (rest := best(lane)) is not None:
+            self._starter.resume(rest.ref)

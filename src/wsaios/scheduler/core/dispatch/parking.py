@@ -1,0 +1,198 @@
+"""Parking the windows that cannot start a task, and unparking them when their wait ends."""
+
+from typing import Final
+
+from wsaios.kernel.limit import MANY, NEVER
+from wsaios.kernel.task import Shard, Task
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.parked import Parked
+from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.dispatch.filters import Filters, Verdict
+from wsaios.scheduler.core.dispatch.pauses import Pauses
+from wsaios.scheduler.core.dispatch.quarantine import pause_oversized
+from wsaios.scheduler.core.state.table_listener import Key
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_HELD_BY_CALLS: Final = (Parked.CAP, Parked.QUOTA_USED_UP, Parked.CONCURRENCY_KEY, Parked.LIMIT)
+"""The reasons for which a window may be waiting for what a suspended call holds."""
+
+
+class Parking:
+    """Acts on the verdicts of the filters, and keeps the waits for keys, stage queues and micro-batches.
+
+    A parked window is not examined again until its reason ends.
+
+    Attributes:
+        has_new_waiter: A window has begun to wait for what a call holds, so priority inheritance must run again.
+        fills: By shard id, the latest start time of each partial micro-batch that waits for rows.
+        promised: By concurrency key, the attempts that are being preempted, and the id of the shard that may use the
+            key when they have ended.
+        freed: By lane, the position of the first task whose key or stage queue has room again.
+    """
+
+    def __init__(self, table: TaskTable, pauses: Pauses, filters: Filters) -> None:
+        self._table = table
+        self._executor = table.executor
+        self._arbiter = table.executor.arbiter
+        self._pauses = pauses
+        self._filters = filters
+        self._waiting_by_key: dict[Key, list[int]] = {}
+        self.has_new_waiter = False
+        self.fills: dict[int, int] = {}
+        self.promised: dict[str, tuple[list[Ref], int]] = {}
+        self.freed: dict[str, tuple[int, int]] = {}
+
+    def admit(self, window: ShardWindow) -> Verdict:
+        """Return the filters' verdict on a window. If it allows no task, park the window."""
+        stage_room = self.room_in_next_stage(window.shard) if window.shard.batch else MANY
+        verdict = self._filters.check(window, stage_room)
+        if not verdict.rows:
+            self._turn_away(window, verdict)
+        return verdict
+
+    def _turn_away(self, window: ShardWindow, verdict: Verdict) -> None:
+        reason = verdict.parked
+        if verdict.limit_rows == NEVER:
+            self._pause_oversized(window)
+        elif reason is None:
+            # A quota has failed an online call. The tasks behind it get their own verdict.
+            self.has_new_waiter = True
+        elif reason is Parked.CONCURRENCY_KEY:
+            self._wait_for_key(window)
+        else:
+            window.parked = reason
+            self.has_new_waiter |= reason in _HELD_BY_CALLS
+        if reason is Parked.OTHER_COMMAND and (held := self._table.commands.held(window.shard)) is not None:
+            self._table.commands.report(held)
+        if window.parked is not Parked.LIMIT:
+            # It no longer competes for a limit, so the windows behind it may use that capacity.
+            self._arbiter.left(window.shard.id)
+
+    def _pause_oversized(self, window: ShardWindow) -> None:
+        """Pause the window's head, which needs more than a limit's total capacity."""
+        (task,) = window.take(1, self._table.now_us)
+        pause_oversized(self._table, task, self._arbiter.never(task, window.shard, window.lane))
+
+    def wake(self, reason: Parked) -> None:
+        """Unpark every window that was parked for this reason."""
+        for window in list(self._executor.windows.values()):
+            if window.parked == reason:
+                self._executor.unpark(window)
+
+    def wake_key(self, key: Key) -> None:
+        """Unpark the windows that wait for capacity under a concurrency key or in a stage queue."""
+        for shard_id in self._waiting_by_key.pop(key, ()):
+            window = self._executor.windows.get(shard_id)
+            if window is not None and window.parked in {Parked.CONCURRENCY_KEY, Parked.NEXT_STAGE_FULL}:
+                self._executor.unpark(window)
+                self._prefer_lane(window)
+
+    def _prefer_lane(self, window: ShardWindow) -> None:
+        """Note the window's sort key, so that freed capacity goes to the first task in order, whatever its lane."""
+        place = window.place()
+        if place is not None:
+            self.freed[window.lane] = min(place, self.freed.get(window.lane, place))
+
+    def freed_lanes(self) -> list[str]:
+        """Return the lanes in which a concurrency key has become free for a waiting task, earliest such task first."""
+        for key, (refs, shard_id) in list(self.promised.items()):
+            if not any(self._executor.slots.reservation(ref) for ref in refs):
+                del self.promised[key]
+                self.wake_key(key)
+                window = self._executor.windows.get(shard_id)
+                if window is not None:
+                    self._prefer_lane(window)
+        freed = self.freed
+        self.freed = {}
+        opened = set(self._pauses.open_lanes()) if freed else set()
+        return [lane for lane in sorted(freed, key=freed.__getitem__) if lane in opened]
+
+    def wake_for_limits(self) -> list[str]:
+        """Unpark the first windows that wait for a limit, and return their open lanes in the order to fill them."""
+        executor = self._executor
+        self._arbiter.moved = False
+        windows = self._arbiter.wake(self._table.now_us, self._pauses.allows_window)
+        for window in windows:
+            executor.unpark(window)
+        lanes = dict.fromkeys(window.lane for window in windows)
+        opened = set(self._pauses.open_lanes()) if lanes else set()
+        return [lane for lane in lanes if lane in opened]
+
+    def room_in_next_stage(self, shard: Shard) -> int:
+        """Return how many rows fit in the queue of the next handler of a chain. If none do, register for a wake-up.
+
+        While that handler has work, this returns 0 until there is room for at least half a micro-batch.
+        """
+        queue = self._table.stage_counts.after(shard)
+        if queue is None:
+            return MANY
+        size = self._executor.handlers[shard.handler].batch_size
+        if queue.room >= queue.least(size):
+            return queue.room
+        self._waiting_by_key.setdefault((shard.batch, queue.handler), []).append(shard.id)
+        return 0
+
+    def room_of_key(self, window: ShardWindow, head: Task) -> int:
+        """Return how many tasks may start under the window's concurrency key. If none may, park the window."""
+        shard = window.shard
+        executor = self._executor
+        if not shard.concurrency_key:
+            return MANY
+        options = executor.options(head, shard.handler)
+        room = executor.slots.key_room(shard.concurrency_key, options.concurrency_limit)
+        if room > 0 and not self._earlier_task_waits(shard.concurrency_key, head):
+            return room
+        self._wait_for_key(window)
+        self._arbiter.left(shard.id)
+        return 0
+
+    def _wait_for_key(self, window: ShardWindow) -> None:
+        window.parked = Parked.CONCURRENCY_KEY
+        self.has_new_waiter = True
+        self._waiting_by_key.setdefault(window.shard.concurrency_key, []).append(window.shard.id)
+
+    def _earlier_task_waits(self, key: str, head: Task) -> bool:
+        """Return whether a task that ranks before `head` is waiting for this concurrency key.
+
+        That task may have a lower `concurrency_limit`. If later tasks could overtake it, it might never start.
+
+        It waits either for a running call, or for a process that was preempted on its behalf. When that ends, the
+        windows of both tasks are unparked.
+        """
+        _, promised_to = self.promised.get(key, ((), 0))
+        for shard_id in (*self._waiting_by_key.get(key, ()), promised_to):
+            window = self._executor.windows.get(shard_id)
+            if window is None:
+                continue
+            waits = window.parked is Parked.CONCURRENCY_KEY or (shard_id == promised_to and not window.parked)
+            place = window.place() if waits else None
+            if place is not None and place < (head.key, head.id) and self._pauses.allows_window(window):
+                return True
+        return False
+
+    def waits_for_rows(self, window: ShardWindow, most: int, max_wait_us: int) -> bool:
+        """Return whether a partial micro-batch should wait for more rows, and if so, park its window."""
+        if not window.complete or len(window) >= most * 2 or window.ready(most) >= most:
+            return False
+        if not self._table.stage_counts.more_come(window.shard):
+            return False
+        head = window.head()
+        if head is None or head.body.cap:
+            return False
+        since = min(window.oldest_us(most), self._table.now_us)
+        until = since + max_wait_us
+        if until <= self._table.now_us:
+            return False
+        window.parked = Parked.FILLING_MICRO_BATCH
+        self.fills[window.shard.id] = until
+        self._arbiter.left(window.shard.id)
+        return True
+
+    def end_fills(self) -> None:
+        """Unpark the windows whose micro-batch has waited long enough."""
+        now = self._table.now_us
+        for shard_id in [shard_id for shard_id, until in self.fills.items() if until <= now]:
+            del self.fills[shard_id]
+            window = self._executor.windows.get(shard_id)
+            if window is not None and window.parked is Parked.FILLING_MICRO_BATCH:
+                self._executor.unpark(window)

@@ -1,0 +1,60 @@
+"""What keeps work from starting whatever the capacity: pauses, the rules for commands, and degraded mode."""
+
+from collections.abc import Set as AbstractSet
+
+from wsaios.kernel.task import Shard, lane_of
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+
+class Pauses:
+    """Says which lanes and shards may start tasks at all.
+
+    Attributes:
+        bulk_held: Why degraded mode holds tasks of the bulk class; empty if it does not.
+        emptied: Scope keys of lanes that still hold tasks which a sweep is about to cancel.
+        stalled: Scope keys of lanes whose next task may be in the ledger, behind tasks being cancelled.
+    """
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        self._executor = table.executor
+        self.bulk_held = ""
+        self.emptied: frozenset[str] = frozenset()
+        self.stalled: frozenset[str] = frozenset()
+
+    def allows(self, shard: Shard, lane: str) -> bool:
+        """Return whether no pause, batch restriction or degraded mode blocks the shard's tasks."""
+        paused = self._scopes()
+        if self._table.commands.held(shard) is not None or (self.bulk_held and not shard.priority_class):
+            return False
+        return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
+
+    def allows_window(self, window: ShardWindow) -> bool:
+        """Return whether no pause or batch restriction blocks the window's tasks."""
+        return self.allows(window.shard, window.lane)
+
+    def blocks(self, shard: Shard) -> bool:
+        """Return whether a shard's tasks may not start in the lane that they belong to."""
+        return not self.allows(shard, lane_of(shard, self._executor.handlers))
+
+    def excludes(self, batch: int) -> bool:
+        """Return whether this scheduler may not start a batch, because of the command that it belongs to."""
+        handler = self._table.batches[batch].handler
+        return self._table.commands.held(Shard(0, "", "", handler, batch, "")) is not None
+
+    def halts(self, lane: str) -> bool:
+        """Return whether a lane may start no new task."""
+        scopes = self._scopes() | self.stalled
+        return f"lane:{lane}" in scopes or "all:*" in scopes
+
+    def open_lanes(self) -> list[str]:
+        """Return the unpaused lanes that have something to start."""
+        awake = self._executor.lanes_awake()
+        if not (self._table.paused or self.emptied):
+            return awake
+        paused = self._scopes()
+        return [] if "all:*" in paused else [lane for lane in awake if f"lane:{lane}" not in paused]
+
+    def _scopes(self) -> AbstractSet[str]:
+        return self._table.paused | self.emptied if self.emptied else self._table.paused

@@ -1,0 +1,117 @@
+"""Preempting running calls, so that waiting tasks of a higher priority class get their slots and limits."""
+
+from collections import Counter
+
+from wsaios.kernel.ports.engine import AttemptRef
+from wsaios.kernel.states import State
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.dispatch.parking import Parking
+from wsaios.scheduler.core.dispatch.pauses import Pauses
+from wsaios.scheduler.core.dispatch.starter import GAVE_WAY
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+
+class Preemptor:
+    """Interrupts the calls that the executor's `Preemption` selects."""
+
+    def __init__(self, table: TaskTable, pauses: Pauses, parking: Parking) -> None:
+        self._table = table
+        self._executor = table.executor
+        self._limiters = table.executor.slots.limiters
+        self._arbiter = table.executor.arbiter
+        self._pauses = pauses
+        self._parking = parking
+
+    def preempt(self, lane: str) -> None:
+        """Preempt calls of lower priority classes for waiting tasks. Slots are freed when the engine confirms."""
+        executor = self._executor
+        asked = Counter[object]()
+        claims = list[ShardWindow]()
+        ahead = 0
+        slots = executor.slots.slots(lane)
+        for window in executor.preemption.waiting(lane, self._table.now_us):
+            verdict = self._parking.admit(window)
+            calls = self._slots_wanted(window, lane, verdict.rows, asked) if verdict.rows else 0
+            if not calls:
+                continue
+            refs, enough = executor.preemption.victims(lane, window, ahead, calls, self._table.now_us)
+            for ref in refs:
+                self._interrupt(lane, ref)
+            if refs and executor.kinds[lane] != "async":
+                claims.append(window)
+                if window.shard.concurrency_key:
+                    self._parking.promised[window.shard.concurrency_key] = refs, window.shard.id
+            ahead += calls
+            if not enough or ahead >= slots or executor.slots.room(lane, window.shard.priority_class) > 0:
+                # The windows behind this one would not get the next slot.
+                break
+        if self._limiters.any:
+            # A killed process frees its capacity later. Without a claim, another task could take it first.
+            for window in claims:
+                self._arbiter.claim(window, self._table.now_us)
+
+    def displace(self) -> list[str]:
+        """Preempt processes that hold limit capacity needed by a task of a higher class. Return their lanes."""
+        preemption = self._executor.preemption
+        now_us = self._table.now_us
+        displaced = preemption.displaced(now_us, self._pauses.allows_window) if preemption.any else None
+        if displaced is None:
+            return []
+        window, victims = displaced
+        self._arbiter.claim(window, now_us)
+        for lane, ref in victims:
+            self._interrupt(lane, ref)
+        # A victim that started in this step has already released its capacity and its slot.
+        self._arbiter.moved = True
+        return [lane for lane, _ in victims]
+
+    def _slots_wanted(self, window: ShardWindow, lane: str, rows: int, asked: Counter[object]) -> int:
+        """Return how many slots a window could use now, if the filters allow it `rows` tasks.
+
+        `asked` accumulates what earlier windows were granted: calls by limiter, and tasks by concurrency key.
+        """
+        executor = self._executor
+        shard = window.shard
+        head = window.head()
+        key = window.shard.concurrency_key
+        if head is None:
+            return 0
+        spec = executor.handlers[shard.handler]
+        limiters = self._limiters.of(shard, lane)
+        options = executor.options(head, shard.handler)
+        size = spec.batch_size
+        for limiter in limiters:
+            rows = min(rows, size * (limiter.rows(options, self._table.now_us) - asked[limiter]))
+        if key:
+            room = executor.slots.key_room(key, options.concurrency_limit)
+            rows = min(rows, room - asked[key])
+            self._parking.has_new_waiter |= room <= 0
+        if min(size, rows) > 1 and self._parking.waits_for_rows(window, min(size, rows), spec.max_wait_us):
+            return 0
+        rows = window.ready(max(0, min(rows, size * executor.slots.slots(lane))))
+        calls = -(-rows // size)
+        asked.update(dict.fromkeys(limiters, calls))
+        asked[key] += rows
+        return calls
+
+    def _interrupt(self, lane: str, ref: tuple[int, int]) -> None:
+        """Ask a coroutine to suspend at its next checkpoint, or kill a process call and requeue its task."""
+        table = self._table
+        executor = self._executor
+        reservation = executor.slots.reservation(ref)
+        task = table.tasks.get(ref[0])
+        if reservation is None or reservation.turn is None:
+            return
+        # Mark even a cancelled call that is still running, so that it is not chosen again.
+        reservation.turn.asked_us = table.now_us
+        if executor.kinds[lane] == "async":
+            if table.served(ref):
+                table.effects.preempts.append(AttemptRef(*ref))
+            return
+        if task is None or task.fence != ref[1] or task.state != State.RUNNING:
+            return
+        # The attempt does not count, and the task keeps its sort key.
+        task.body.attempts -= 1
+        table.cancel_attempt(task)
+        table.move(task, State.READY, GAVE_WAY, fence=True)
+        executor.offer(task, table.shards[task.shard])
