@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
+from benchmarks.call_measures import call_measures
 from benchmarks.comparison.systems import System
 from benchmarks.component_measures import component_measures
 from benchmarks.design_measures import design_measures
@@ -73,6 +74,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += [_definitions(form, n // 100 if quick else n) for form, n in (("json", 100_000), ("yaml", 10_000))]
     measures += component_measures(quick=quick)
     measures += prompt_measures(quick=quick)
+    measures += call_measures(quick=quick)
     measures += example_measures(quick=quick)
     measures += remote_measures(quick=quick)
     measures += failover_measures()

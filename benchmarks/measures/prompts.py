@@ -6,6 +6,7 @@ import resource
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -41,8 +42,11 @@ def measure(job: Job) -> Values:
     }
 
 
-def run_client(job: Job, url: str, n: int) -> tuple[float, resource.struct_rusage]:
-    """Write `n` rows, send them, and check the answers. Return the client's seconds and what it used."""
+def run_client(job: Job, url: str, n: int, launcher: Sequence[str] = ()) -> tuple[float, resource.struct_rusage]:
+    """Write `n` rows, send them, and check the answers. Return the client's seconds and what it used.
+
+    `launcher` replaces ``python -m`` in the command of ``wsaios batch run``.
+    """
     folder, first = Path(job.folder), int(job.size.get("first", 0))
     with (folder / "reviews.csv").open("w", encoding="utf-8") as file:
         file.write("id,review\n")
@@ -50,7 +54,7 @@ def run_client(job: Job, url: str, n: int) -> tuple[float, resource.struct_rusag
             f"r{number},The tea in order {number} was great and arrived early\n" for number in range(first, first + n)
         )
     with (folder / "output.txt").open("wb") as output:
-        command = _command(job, url)
+        command = _command(job, url, launcher)
         environment = os.environ | _ENVIRONMENT | {"HOME": job.folder, "CURATOR_CACHE_DIR": job.folder}
         begun = time.perf_counter()
         process = subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output)
@@ -65,19 +69,11 @@ def run_client(job: Job, url: str, n: int) -> tuple[float, resource.struct_rusag
     return wall_s, usage
 
 
-def _command(job: Job, url: str) -> list[str]:
+def _command(job: Job, url: str, launcher: Sequence[str]) -> list[str]:
     client, running = job.string("client"), job.string("running")
     if client == "wsaios":
-        command = [
-            str(job.size.get("python", sys.executable)),
-            "-m",
-            "wsaios",
-            "batch",
-            "run",
-            "reviews.csv",
-            "--model",
-            "gpt-4o-mini",
-        ]
+        launcher = launcher or [str(job.size.get("python", sys.executable)), "-m"]
+        command = [*launcher, "wsaios", "batch", "run", "reviews.csv", "--model", "gpt-4o-mini"]
         command += ["--base-url", url, "--prompt", "Sentiment of: {review}", "--id", "id", "--out", "answers.jsonl"]
         return [*command, "--running", running, "--ledger", job.ledger(), "--quiet"]
     python = sys.executable

@@ -6,7 +6,7 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
@@ -48,9 +48,9 @@ def measure(job: Job) -> Values:
 
 
 @contextmanager
-def served(job: Job, *arguments: str) -> Iterator[httpx.Client]:
+def served(job: Job, *arguments: str, launcher: Sequence[str] = (sys.executable, "-m")) -> Iterator[httpx.Client]:
     """Run `wsaios serve` on the job's ledger, and yield a client with an admin key."""
-    command = [sys.executable, "-m", "wsaios", "serve", "--port", "0", "--ledger", job.ledger(), *arguments]
+    command = [*launcher, "wsaios", "serve", "--port", "0", "--ledger", job.ledger(), *arguments]
     environment = os.environ | {"WSAIOS_API_KEY": _ADMIN_KEY}
     with subprocess.Popen(command, env=environment, stderr=subprocess.PIPE, text=True) as server:
         try:

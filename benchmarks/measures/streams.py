@@ -19,6 +19,7 @@ _TOKEN_MS: Final = 20
 _WARM_UP_TOKENS: Final = 5
 _ROUNDS: Final = 2
 _PROVIDER_KEY: Final = "sk-the-key-of-the-benchmarks-provider"
+ENVIRONMENT: Final = {"NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1", "OPENAI_API_KEY": _PROVIDER_KEY}
 _END: Final = b"\r\n0\r\n\r\n"
 
 
@@ -36,7 +37,7 @@ def measure(job: Job) -> Values:
     few = job.number("few")
     many = job.number("many")
     config = Path(job.folder) / "wsaios.toml"
-    os.environ |= {"NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1", "OPENAI_API_KEY": _PROVIDER_KEY}
+    os.environ |= ENVIRONMENT
     with chat_server(_TOKEN_MS) as url, bare_relay(url) as (relay_port, relay_pid):
         config.write_text(f'[models.m]\nbase_url = "{url}"\nrunning = {many}\n')
         others = set(tree(os.getpid()))
@@ -48,22 +49,22 @@ def measure(job: Job) -> Values:
             }
             cpu_s = dict.fromkeys(targets, 0.0)
             for target in targets.values():
-                run(_stream_all(target.port, key, few, _WARM_UP_TOKENS), "uvloop")
+                run(stream_all(target.port, key, few, _WARM_UP_TOKENS), "uvloop")
             for _ in range(_ROUNDS):
                 for prefix, target in targets.items():
                     before_s = tree_cpu_s(*target.pids)
-                    run(_stream_all(target.port, key, few, tokens), "uvloop")
+                    run(stream_all(target.port, key, few, tokens), "uvloop")
                     cpu_s[prefix] += tree_cpu_s(*target.pids) - before_s
             values: Values = {}
             for prefix, target in targets.items():
                 values[f"{prefix}cpu_us"] = [cpu_s[prefix] * 1e6 / (_ROUNDS * few * tokens)]
                 before_s = tree_cpu_s(*target.pids)
-                values[f"{prefix}many_s"] = [run(_stream_all(target.port, key, many, tokens), "uvloop")]
+                values[f"{prefix}many_s"] = [run(stream_all(target.port, key, many, tokens), "uvloop")]
                 values[f"{prefix}many_cpu_s"] = [tree_cpu_s(*target.pids) - before_s]
     return values
 
 
-async def _stream_all(port: int, key: str, streams: int, tokens: int) -> float:
+async def stream_all(port: int, key: str, streams: int, tokens: int) -> float:
     """Return the seconds until all streams have ended. Their starts are spread over the time of one token."""
     messages = [{"role": "user", "content": "Tell me a story"}]
     body = json.dumps({"model": "m", "messages": messages, "stream": True, "max_tokens": tokens})
