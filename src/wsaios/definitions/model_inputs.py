@@ -77,7 +77,7 @@ def merge_params(defaults: Mapping[str, Any], given: Mapping[str, Any]) -> dict[
     default that has the other name.
     """
     merged = {**defaults, **given}
-    if all(name in merged for name in TOKEN_LIMITS):
+    if merged.keys() >= set(TOKEN_LIMITS):
         source = given if any(given.get(name) is not None for name in TOKEN_LIMITS) else merged
         for name in TOKEN_LIMITS:
             if source.get(name) is None:

@@ -13,11 +13,25 @@ _DETAILS: Final = (
 )
 _VERTEX_TIERS: Final = {"ON_DEMAND_FLEX": "flex", "ON_DEMAND_PRIORITY": "priority"}
 _MAX_COST_USD: Final = 1e6
-_INPUT: Final = ("prompt_tokens", "input_tokens")
-_OUTPUT: Final = ("completion_tokens", "output_tokens")
-_CACHED: Final = ("cached_tokens", "prompt_cache_hit_tokens", "cache_read_input_tokens")
-_WRITTEN: Final = ("cache_write_tokens", "cache_creation_input_tokens", "cache_creation_tokens")
-"""Each of these lists the names that providers give to one count. Some send it under several."""
+_PART_KINDS: Final = {
+    "cached_tokens": "cached",
+    "prompt_cache_hit_tokens": "cached",
+    "cache_read_input_tokens": "cached",
+    "cache_write_tokens": "stored",
+    "cache_creation_input_tokens": "stored",
+    "cache_creation_tokens": "stored",
+    "ephemeral_1h_input_tokens": "stored_for_an_hour",
+    "reasoning_tokens": "reasoning",
+}
+"""The kind of count that each name stands for, in ``usage`` or in one of its `_DETAILS`."""
+_KINDS: Final = _PART_KINDS | {
+    "prompt_tokens": "read",
+    "input_tokens": "read",
+    "completion_tokens": "written",
+    "output_tokens": "written",
+    "total_tokens": "total",
+}
+"""The same with the totals, which count only in ``usage`` itself."""
 
 
 def counted(value: Any, finish_reason: str | None, usage: object, service_tier: object = None) -> ModelOutput:
@@ -30,15 +44,15 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
         return ModelOutput(value, finish_reason, service_tier=tier)
     tier = tier or _vertex_tier(usage)
     cost = _stated_cost(usage)
-    parts = [usage, *(part for name in _DETAILS if isinstance(part := usage.get(name), dict))]
-    read = _count([usage], _INPUT)
-    written = _count([usage], _OUTPUT)
-    total = _count([usage], ("total_tokens",))
+    by_kind = _counts_by_kind(usage)
+    read = by_kind.get("read")
+    written = by_kind.get("written")
+    total = by_kind.get("total")
     if not (read or written or total):
         return ModelOutput(value, finish_reason, service_tier=tier, stated_cost_usd=cost)
-    cached = _count(parts, _CACHED) or 0
-    stored = _count(parts, _WRITTEN) or 0
-    reasoning = _count(parts, ("reasoning_tokens",)) or 0
+    cached = by_kind.get("cached", 0)
+    stored = by_kind.get("stored", 0)
+    reasoning = by_kind.get("reasoning", 0)
     if read is None and total is not None:
         read = max(total - (written or 0), 0)
     unlisted = max((total or 0) - (read or 0) - (written or 0), 0)
@@ -55,7 +69,7 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
         # xAI and Gemini bill reasoning as output, but leave it out of the output count.
         written = (written or 0) + unlisted
         reasoning = reasoning or unlisted
-    for_an_hour = _count(parts, ("ephemeral_1h_input_tokens",)) or 0
+    for_an_hour = by_kind.get("stored_for_an_hour", 0)
     counts = read, written, cached, stored, reasoning
     return ModelOutput(
         value, finish_reason, *counts, service_tier=tier, long_cache_write_tokens=for_an_hour, stated_cost_usd=cost
@@ -84,11 +98,12 @@ def _vertex_tier(usage: dict[str, Any]) -> str:
     return ""
 
 
-def _count(parts: list[dict[str, Any]], names: tuple[str, ...]) -> int | None:
-    largest: int | None = None
-    for part in parts:
-        for name in names:
-            count = part.get(name)
-            if isinstance(count, int | float) and count >= (largest or 0):
-                largest = int(count)
-    return largest
+def _counts_by_kind(usage: dict[str, Any]) -> dict[str, int]:
+    """Return the counts that are present. Some providers send one under several names, and then the largest holds."""
+    details = [(part, _PART_KINDS) for name, part in usage.items() if name in _DETAILS and isinstance(part, dict)]
+    counts: dict[str, int] = {}
+    for section, kinds in [(usage, _KINDS), *details]:
+        for name, count in section.items():
+            if name in kinds and isinstance(count, int | float) and count >= counts.get(kinds[name], 0):
+                counts[kinds[name]] = int(count)
+    return counts

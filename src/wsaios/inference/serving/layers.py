@@ -9,7 +9,7 @@ from wsaios.config.models import ModelConfig
 from wsaios.engines.invoke.context import Context
 from wsaios.inference.backend import Backend
 from wsaios.inference.serving.cache import AnswerCache
-from wsaios.inference.serving.calls import Answer
+from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.conversations import Conversations
 from wsaios.inference.serving.embedded_labels import EmbeddedLabels
 from wsaios.inference.serving.meter import Meter
@@ -56,15 +56,16 @@ def layers_of(
     layers: list[Layer] = []
     if cache is not None:
         layers.append(partial(_use_cache, cache))
-    layers.append(partial(_read_vectors, backend, EmbeddedLabels()))
+    # A local backend may learn only later that it computes vectors.
+    if not backend.remote or backend.api == "embeddings":
+        layers.append(partial(_read_vectors, backend, EmbeddedLabels()))
     if backend.remote:
         layers.append(partial(_confine_to_tenant, stored, backend))
     layers.append(partial(_set_caller, backend))
-    layers.append(partial(_check_schemas, config.schema_retries))
+    takes_formats = backend.remote and backend.api != "completions" and not backend.max_labels
+    layers.append(partial(_follow_schemas, config.schema_retries, ResponseFormats() if takes_formats else None))
     if not backend.remote:
         layers.append(partial(_split_requests, name, backend))
-    elif backend.api != "completions" and not backend.max_labels:
-        layers.append(partial(_add_response_format, ResponseFormats()))
     return layers
 
 
@@ -106,17 +107,17 @@ def _set_caller(backend: Backend, below: Step, call: HandlerCall, inputs: Inputs
     return call.conversations.answer(partial(below, call), call.context.tenants, inputs)
 
 
-def _check_schemas(retries: int, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
+def _follow_schemas(
+    retries: int, formats: ResponseFormats | None, below: Step, call: HandlerCall, inputs: Inputs
+) -> Answers:
+    """Check the answers against their schemas. `formats` also tells the server, if it takes a ``response_format``."""
     if not _has_schemas(inputs):
         return below(call, inputs)
     field_rows = {row for row, attempt in enumerate(call.attempts) if attempt.has_fields}
-    return Structured(partial(below, call), retries, field_rows)(inputs)
-
-
-def _add_response_format(formats: ResponseFormats, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
-    if not _has_schemas(inputs):
-        return below(call, inputs)
-    return formats.ask(partial(below, call), inputs)
+    ask: Call = partial(below, call)
+    if formats is not None:
+        ask = partial(formats.ask, ask)
+    return Structured(ask, retries, field_rows)(inputs)
 
 
 def _split_requests(name: str, backend: Backend, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:

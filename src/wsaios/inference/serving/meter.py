@@ -76,11 +76,14 @@ class Meter:
         """Return a row's `result` with the finish reason and the origin of `output`, its final answer."""
         reason = self._reasons.get(row)
         cut_off = False
-        if isinstance(output, ModelOutput) and output.finish_reason is not None:
-            reason = output.finish_reason
-            cut_off = may_be_incomplete(output)
-        prompt_cut = isinstance(output, ModelOutput) and output.prompt_cut
-        origin = output.origin if isinstance(output, ModelOutput) else None
+        prompt_cut = False
+        origin = None
+        if isinstance(output, ModelOutput):
+            prompt_cut = output.prompt_cut
+            origin = output.origin
+            if output.finish_reason is not None:
+                reason = output.finish_reason
+                cut_off = may_be_incomplete(output)
         if reason is None and not prompt_cut:
             return result if origin is None else Metered(result, None, origin)
         ending = None if reason is None else safe_name(reason)
@@ -187,7 +190,7 @@ def _completed(
 def safe_count(tokens: int | None) -> int:
     """Return a count that is safe to store and to sum, whatever a server or a user's class reported."""
     try:
-        return min(max(int(tokens or 0), 0), _MAX_TOKENS)
+        return min(max(int(tokens), 0), _MAX_TOKENS) if tokens else 0
     except (TypeError, ValueError, OverflowError):
         return 0
 
