@@ -67,7 +67,7 @@ def render_row(
         raise InvalidInput(name, "does not apply to a row that is a whole request; put it in the row's body")
     if definition.labels is not None and "schema" in own:
         raise InvalidInput("schema", "a row cannot have its own, because the batch has labels")
-    arguments = own | shared | own
+    arguments = {**own, **shared, **own}
     if "params" in own and "params" in shared:
         arguments["params"] = shared["params"] | check_params("params", own["params"])
     return arguments

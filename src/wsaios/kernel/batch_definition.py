@@ -1,5 +1,7 @@
 """What a batch asks of the scheduler, and why it has stopped. Both are stored in the batch's metadata."""
 
+from collections.abc import Mapping
+from functools import cached_property
 from typing import Any, Final, Literal
 
 import msgspec
@@ -37,7 +39,7 @@ LABELS: Final = "x-wsaios-labels"
 OnStop = Literal["fail", "pause"]
 
 
-class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
+class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The options that apply to a batch as a whole.
 
     Ledgers store it, so it only ever gains fields, each with a default. The handlers of its stages are in the batch.
@@ -92,13 +94,13 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True):
     recall: dict[str, float] | None = None
     fields: list[str] | None = None
 
-    @property
+    @cached_property
     def cheap_handler(self) -> str | None:
         """The handler of the cheap model, if there is one."""
         return None if self.cheap_model is None else MODEL + self.cheap_model
 
-    @property
-    def shared(self) -> dict[str, Any]:
+    @cached_property
+    def shared(self) -> Mapping[str, Any]:
         """The arguments that all rows send to the first model."""
         given = (("system", self.system), ("params", self.params), ("schema", self.answer_schema))
         return {name: value for name, value in given if value is not None}
