@@ -17,5 +17,5 @@ def call_measures(*, quick: bool) -> list[Measure]:
 def _calls(unit: str, label: str, few: int, settings: dict[str, int | str]) -> Measure:
     figures = (Figure("calls", f"function calls for {label}", "calls"),)
     size: dict[str, int | str] = {**settings, "unit": unit, "few": few, "many": 4 * few}
-    # A count varies so little that one run is enough.
+    # Counting is slow, so it runs once.
     return Measure(f"calls.{unit}", "calls", figures, size, durable=False, repeats_itself=True)
