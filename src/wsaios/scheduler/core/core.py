@@ -132,13 +132,13 @@ class Core:
 
         # Starting tasks, and taking their results.
         self.cycle = cycle = Cycle(
-            table, control, runs, self._goal_loop, self._look_up_kept_answers, earlier_answers=self
+            table, control.replay, runs, self._goal_loop, self._look_up_kept_answers, earlier_answers=self
         )
         self.limit_settings = LimitSettings(table)
         self.limit_settings.recover(opening.facts)
         self.cascades = Cascades(table, cycle, control.is_sweeping)
         self.reuse = Reuse(table, cycle, self.cascades)
-        self._reports = Reports(table, rng, cycle, self.reuse, self.cascades.rows)
+        self._reports = Reports(table, rng, cycle, self.reuse, self.cascades)
         self.spending = self._reports.spending
         self._kept_answers = KeptAnswers(table, self._reports)
         self.provider_jobs = ProviderJobs(table, cycle, self._reports, self._kept_answers, opening, recover=recover)

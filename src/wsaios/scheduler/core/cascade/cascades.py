@@ -69,6 +69,10 @@ class Cascades:
         self.rows.active.add(batch.id)
         return True
 
+    def succeeded(self, task: Task, result: bytes) -> bool:
+        """Record the result of a running row. Return True if it is the cheap model's, so the row does not finish."""
+        return self.rows.succeeded(task, result)
+
     def bypass(self, batch: Batch, result: bytes) -> None:
         """Count a row that has reused an answer of the expensive model, if its batch has a cheap one."""
         if batch.meta.get(DEFINITION, {}).get("cheap_model"):

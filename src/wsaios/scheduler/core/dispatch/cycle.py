@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from wsaios.kernel.task import Shard
+from wsaios.kernel.task import Outcome, Shard
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.account_book import GoalAccounts
@@ -22,7 +22,6 @@ from wsaios.scheduler.core.dispatch.quarantine import Quarantine
 from wsaios.scheduler.core.dispatch.starter import Starter
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.tasks.control import TaskControl
 
 
 class Cycle:
@@ -39,7 +38,7 @@ class Cycle:
     def __init__(
         self,
         table: TaskTable,
-        control: TaskControl,
+        replay: Callable[[Outcome], object],
         runs: PausableRuns,
         goals: GoalAccounts | None,
         look_up_answers: Callable[[Sequence[int]], None],
@@ -56,7 +55,7 @@ class Cycle:
         self.pauses = Pauses(table)
         self.stops = Stops(table)
         self.first_rows = FirstRows(table, self.stops)
-        self.probes = Probes(table, self.stops, self.first_rows, control.replay)
+        self.probes = Probes(table, self.stops, self.first_rows, replay)
         self.breakers = Breakers(table, self.stops, self.probes, self.pauses.blocks)
         self.provider_rows = ProviderRows(table, self.stops, self.first_rows, look_up_answers)
         accounts = Chain(table, self.stops, self.provider_rows, runs, goals)

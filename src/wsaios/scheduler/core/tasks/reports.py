@@ -51,10 +51,10 @@ from wsaios.kernel.task import MODEL, Effective, Failure, Flag, Shard, Task, eff
 from wsaios.kernel.task_log import KEPT_ATTEMPTS, AttemptLog, storing
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import HUNG
-from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.dispatch.breakers import ProviderFault
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.cascade_hooks import CascadeHooks
 from wsaios.scheduler.core.tasks.reuse import Reuse
 from wsaios.scheduler.core.tasks.spending import Spending
 from wsaios.scheduler.core.tasks.stages import Stages
@@ -101,10 +101,10 @@ class Reports:
     `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
     """
 
-    def __init__(self, table: TaskTable, rng: Rng, cycle: Cycle, reuse: Reuse, cascade_rows: CascadeRows) -> None:
+    def __init__(self, table: TaskTable, rng: Rng, cycle: Cycle, reuse: Reuse, cascades: CascadeHooks) -> None:
         self._table = table
         self._reuse = reuse
-        self._cascade_rows = cascade_rows
+        self._cascades = cascades
         self._breakers = cycle.breakers
         self._first_rows = cycle.first_rows
         self._probes = cycle.probes
@@ -153,7 +153,7 @@ class Reports:
             table.note_version(task, report.origin)
         if task.looked_up:
             self._reuse.answered(task, report)
-        if task.body.cascade is not None and self._cascade_rows.succeeded(task, report.result):
+        if task.body.cascade is not None and self._cascades.succeeded(task, report.result):
             return
         if task.body.then:
             self._first_rows.clear(table.shards[task.shard])

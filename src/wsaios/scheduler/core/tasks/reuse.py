@@ -33,11 +33,11 @@ from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
 from wsaios.kernel.usage import NOTHING, PromptCount, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.parked import Parked
-from wsaios.scheduler.core.cascade.cascades import Cascades
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.awaited_jobs import AwaitedJobs
+from wsaios.scheduler.core.tasks.cascade_hooks import CascadeHooks
 from wsaios.scheduler.core.tasks.stages import Stages
 
 LOOK_UP_ROWS: Final = 500
@@ -55,7 +55,7 @@ class Reuse:
     different occurrence numbers.
     """
 
-    def __init__(self, table: TaskTable, cycle: Cycle, cascades: Cascades) -> None:
+    def __init__(self, table: TaskTable, cycle: Cycle, cascades: CascadeHooks) -> None:
         self._cascades = cascades
         self._table = table
         self._cycle = cycle
@@ -279,7 +279,7 @@ class Reuse:
         )
         body.flags |= Flag.STARTED
         table.stage_counts.add_incoming(shard, 1)
-        if cascade is not None and self._cascades.rows.succeeded(task, row.result):
+        if cascade is not None and self._cascades.succeeded(task, row.result):
             # The estimate of what a cheap model has saved is in proportion to its tokens.
             cascade.tokens = ended.tokens
             return
