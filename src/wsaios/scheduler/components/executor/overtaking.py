@@ -22,12 +22,12 @@ def overtaken_calls(executor: Executor, window: ShardWindow, head: Task) -> list
         return []
     limiters = executor.slots.limiters.of(window.shard, window.lane)
     calls = []
-    for number, other in executor.online_windows.items():
+    for shard_id, other in executor.online_windows.items():
         task = other.head()
         if task is None or not task.body.flags & Flag.TRANSIENT or other.lane != window.lane:
             continue
         competes = not other.parked or (
-            other.parked is Parked.LIMIT and executor.arbiter.waiting.at.get(number) in limiters
+            other.parked is Parked.LIMIT and executor.arbiter.waiting.at.get(shard_id) in limiters
         )
         if competes and task.body.priority > head.body.priority and task.key >= head.key:
             calls.append(WaitingCall(other, task))

@@ -71,30 +71,30 @@ class EventWaits:
         self._replies: dict[str, int] = {}
         self._filter_steps = 0
 
-    def add(self, live_run: LiveRun, number: int, since_us: int | None = None) -> None:
+    def add(self, live_run: LiveRun, step_index: int, since_us: int | None = None) -> None:
         """Register a step as waiting since `since_us` (default: now), and schedule its timeout."""
-        wait_for = live_run.plan.steps[number].wait_for
+        wait_for = live_run.plan.steps[step_index].wait_for
         assert wait_for is not None  # only steps with wait_for are added
-        ref = (live_run.run.id, number)
+        ref = (live_run.run.id, step_index)
         since_us = self._table.now_us if since_us is None else since_us
         self._by_event.setdefault(wait_for.event, {})[ref] = since_us
         if wait_for.timeout_s is not None:
             self._until[ref] = until_us = since_us + int(wait_for.timeout_s * 1e6)
             heappush(self._times, (until_us, *ref))
 
-    def begin(self, live_run: LiveRun, number: int) -> None:
+    def begin(self, live_run: LiveRun, step_index: int) -> None:
         """Start a step's wait, and deliver the first matching buffered event to it."""
-        self.add(live_run, number)
-        self.check_buffer(live_run, number)
+        self.add(live_run, step_index)
+        self.check_buffer(live_run, step_index)
 
-    def check_buffer(self, live_run: LiveRun, number: int) -> None:
+    def check_buffer(self, live_run: LiveRun, step_index: int) -> None:
         """Deliver to a waiting step the first buffered event that its filter accepts."""
         if live_run.early or self.matcher.busy(live_run.run.id):
-            self.matcher.add(live_run.run.id, self._check_buffer(live_run, number))
+            self.matcher.add(live_run.run.id, self._check_buffer(live_run, step_index))
 
-    def _check_buffer(self, live_run: LiveRun, number: int) -> Search:
-        ref = (live_run.run.id, number)
-        step = live_run.plan.steps[number]
+    def _check_buffer(self, live_run: LiveRun, step_index: int) -> Search:
+        ref = (live_run.run.id, step_index)
+        step = live_run.plan.steps[step_index]
         fetched: dict[int, bytes] = {}
         for item, early in list(live_run.early.items()):
             if not _meant_for(early.event, early.step, step):
@@ -105,7 +105,7 @@ class EventWaits:
             if takes:
                 del live_run.early[item]
                 self._steps.remove((live_run.run.id, EARLY, item))
-                self._deliver(live_run, number, early.data)
+                self._deliver(live_run, step_index, early.data)
                 return
 
     def next_us(self) -> int | None:
@@ -131,17 +131,17 @@ class EventWaits:
             if due is None or due > table.now_us:
                 return
             timeout = heappop(self._times)
-            _, run, number = timeout
+            _, run, step_index = timeout
             if self.matcher.busy(run) or (self._arrived_us and due > self._arrived_us[0]):
                 self._deferred.append(timeout)
                 continue
             live_run = self._live_runs[run]
-            wait_for = live_run.plan.steps[number].wait_for
+            wait_for = live_run.plan.steps[step_index].wait_for
             assert wait_for is not None  # the step is waiting
-            self._leave(live_run, number)
+            self._leave(live_run, step_index)
             why = f"no event {wait_for.event!r} came within {wait_for.timeout_s:g} s"
-            self._steps.put(live_run, number, StepState.FAILED, failure=Failure("TimedOut", why))
-            self._steps.over(live_run, number, StepState.FAILED, why)
+            self._steps.put(live_run, step_index, StepState.FAILED, failure=Failure("TimedOut", why))
+            self._steps.over(live_run, step_index, StepState.FAILED, why)
 
     def signal(self, event: Signal) -> None:
         """Deliver a signal to the steps that wait for it, after earlier signals for the same run.
@@ -314,7 +314,7 @@ class EventWaits:
     def _buffer(self, event: Signal, live_run: LiveRun, refused: list[StepRef]) -> None:
         """Buffer an event that no step accepts now, if a step of its run may accept it later. Otherwise reject it."""
         hint = ""
-        now = {number for _, number in refused}
+        now = {step_index for _, step_index in refused}
         # A step that started waiting in the meantime checks the buffer when its own search runs.
         if now.issuperset(self._among(live_run, event, StepState.PENDING, StepState.WAITING)):
             hint = "the step's filter rejects the event"
@@ -353,7 +353,7 @@ class EventWaits:
             reason = f"{live_run.name} has no step {event.step!r}; steps that wait for events: {known}"
             self._table.reply(event.token, error=InvalidInput("step", reason))
             return None
-        waiting = [(event.run, number) for number in self._among(live_run, event, StepState.WAITING)]
+        waiting = [(event.run, step_index) for step_index in self._among(live_run, event, StepState.WAITING)]
         now = [ref for ref in waiting if self._in_time(ref, arrived_us)]
         if not now and not self._among(live_run, event, StepState.PENDING):
             what = f"step {event.step!r}" if event.step else f"event {event.event!r}"
@@ -373,21 +373,25 @@ class EventWaits:
         numbers = [live_run.plan.index[event.step]] if event.step else live_run.compiled.steps_waiting_for(event.event)
         steps = live_run.plan.steps
         states = live_run.states
-        return [number for number in numbers if states[number] in among and steps[number].wait_for is not None]
+        return [
+            step_index
+            for step_index in numbers
+            if states[step_index] in among and steps[step_index].wait_for is not None
+        ]
 
     def _in_time(self, ref: StepRef, arrived_us: int) -> bool:
         """Return whether an event arrived before the step's timeout, which may have passed while no scheduler ran."""
         return arrived_us <= self._until.get(ref, arrived_us)
 
-    def _timer_is_current(self, until_us: int, run: int, number: int) -> bool:
+    def _timer_is_current(self, until_us: int, run: int, step_index: int) -> bool:
         """Return whether a timer entry is current. The step may have moved on, or be waiting again after a retry."""
-        return self._until.get((run, number)) == until_us and self._waiting((run, number)) is not None
+        return self._until.get((run, step_index)) == until_us and self._waiting((run, step_index)) is not None
 
     def _waiting(self, ref: Any) -> LiveRun | None:
         """Return the step's run if the step is waiting, otherwise None."""
-        run, number = ref
+        run, step_index = ref
         live_run = self._live_runs.get(run)
-        return live_run if live_run is not None and live_run.states[number] == StepState.WAITING else None
+        return live_run if live_run is not None and live_run.states[step_index] == StepState.WAITING else None
 
     def _accepts(self, ref: StepRef, data: Any, fetched: FetchedResults) -> bool | list[int]:
         """Return whether a step's filter accepts an event, or the ids of the task results to fetch first."""
@@ -408,35 +412,35 @@ class EventWaits:
             self.matcher.spent(_FILTER_COST + steps.spent - before)
             self._filter_steps += steps.spent - before
 
-    def _deliver(self, live_run: LiveRun, number: int, data: str) -> None:
-        step = live_run.plan.steps[number]
-        self._leave(live_run, number)
+    def _deliver(self, live_run: LiveRun, step_index: int, data: str) -> None:
+        step = live_run.plan.steps[step_index]
+        self._leave(live_run, step_index)
         if handler_of(step):
-            live_run.states[number] = StepState.TOLD
-            live_run.events[number] = data
-            self._steps.put(live_run, number, StepState.TOLD, data=data)
-            self._steps.offer(live_run, number)
+            live_run.states[step_index] = StepState.TOLD
+            live_run.events[step_index] = data
+            self._steps.put(live_run, step_index, StepState.TOLD, data=data)
+            self._steps.offer(live_run, step_index)
         else:
-            live_run.data[number] = data
-            live_run.sizes[number] = len(data)
-            self._steps.put(live_run, number, StepState.SUCCEEDED, data=data)
-            self._steps.over(live_run, number, StepState.SUCCEEDED)
+            live_run.data[step_index] = data
+            live_run.sizes[step_index] = len(data)
+            self._steps.put(live_run, step_index, StepState.SUCCEEDED, data=data)
+            self._steps.over(live_run, step_index, StepState.SUCCEEDED)
 
-    def _leave(self, live_run: LiveRun, number: int) -> None:
-        wait_for = live_run.plan.steps[number].wait_for
+    def _leave(self, live_run: LiveRun, step_index: int) -> None:
+        wait_for = live_run.plan.steps[step_index].wait_for
         if wait_for is not None:
-            self._until.pop((live_run.run.id, number), None)
+            self._until.pop((live_run.run.id, step_index), None)
             waiting = self._by_event.get(wait_for.event)
             if waiting is not None:
-                waiting.pop((live_run.run.id, number), None)
+                waiting.pop((live_run.run.id, step_index), None)
                 if not waiting:
                     del self._by_event[wait_for.event]
 
     def forget(self, live_run: LiveRun) -> None:
         """Remove all waits of a finished run."""
-        for number, step in enumerate(live_run.plan.steps):
+        for step_index, step in enumerate(live_run.plan.steps):
             if step.wait_for is not None:
-                self._leave(live_run, number)
+                self._leave(live_run, step_index)
 
 
 def _meant_for(event: str, name: str, step: Step) -> bool:
@@ -447,7 +451,7 @@ def _meant_for(event: str, name: str, step: Step) -> bool:
 def _awaited(live_run: LiveRun) -> str:
     """Describe, for an error message, the events that a run waits for now or will wait for."""
     open_ = () if live_run.stopping else (StepState.WAITING, StepState.PENDING)
-    steps = [step for number, step in enumerate(live_run.plan.steps) if live_run.states[number] in open_]
+    steps = [step for step_index, step in enumerate(live_run.plan.steps) if live_run.states[step_index] in open_]
     names = [f"{step.wait_for.event!r} (step {step.id!r})" for step in steps if step.wait_for is not None]
     more = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
     return f"it waits for {', '.join(names[:_MAX_LISTED]) or 'no event'}{more}"

@@ -31,25 +31,25 @@ def restore(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]
         if row.item != WHOLE:
             items.append(row)
             continue
-        number = row.number
+        step_index = row.number
         state = state_of(row)
-        live_run.states[number] = state
+        live_run.states[step_index] = state
         if row.task:
-            live_run.tasks[number] = row.task
-            live_run.sizes[number] = row.size
+            live_run.tasks[step_index] = row.task
+            live_run.sizes[step_index] = row.size
             live_run.open += not row.ended
             if row.data is not None:
-                live_run.events[number] = row.data
+                live_run.events[step_index] = row.data
         elif state == StepState.LIST:
             stored = msgspec.json.decode(row.data or "{}")
-            live_run.fan_outs[number] = FanOut(stored["items"], stored.get("event"))
+            live_run.fan_outs[step_index] = FanOut(stored["items"], stored.get("event"))
         elif state == StepState.WAITING:
-            waiting.append((number, row.at_us))
+            waiting.append((step_index, row.at_us))
         elif state == StepState.TOLD:
-            live_run.events[number] = row.data or "null"
+            live_run.events[step_index] = row.data or "null"
         elif state == StepState.SUCCEEDED:
-            live_run.data[number] = row.data or "null"
-            live_run.sizes[number] = len(row.data or "")
+            live_run.data[step_index] = row.data or "null"
+            live_run.sizes[step_index] = len(row.data or "")
     _restore_items(live_run, items)
     _count(live_run)
     return waiting
@@ -82,50 +82,50 @@ def _restore_items(live_run: LiveRun, rows: list[StepRow]) -> None:
         if row.task:
             fan_out.tasks[row.item] = -row.task if state in UNSUCCESSFUL else row.task
             live_run.sizes[row.number] = live_run.sizes.get(row.number, 0) + row.size
-    for number, fan_out in live_run.fan_outs.items():
-        started = begun.get(number, set())
+    for step_index, fan_out in live_run.fan_outs.items():
+        started = begun.get(step_index, set())
         fan_out.todo = deque(item for item in range(len(fan_out.items)) if item not in started)
         if fan_out.done == len(fan_out.items):
-            live_run.states[number] = StepState.FAILED if fan_out.bad else StepState.SUCCEEDED
+            live_run.states[step_index] = StepState.FAILED if fan_out.bad else StepState.SUCCEEDED
 
 
 def _count(live_run: LiveRun) -> None:
     """Recompute the dependency counters and the run's failure from the states of its steps."""
     steps = live_run.plan.steps
     left = live_run.left
-    for number, state in enumerate(live_run.states):
+    for step_index, state in enumerate(live_run.states):
         if state < ENDED:
             continue
         live_run.ended += 1
-        for child in live_run.plan.children[number]:
+        for child in live_run.plan.children[step_index]:
             left[child] -= 1
-    for number, state in enumerate(live_run.states):
-        fan_out = live_run.fan_outs.get(number)
+    for step_index, state in enumerate(live_run.states):
+        fan_out = live_run.fan_outs.get(step_index)
         failed = state in UNSUCCESSFUL or (fan_out is not None and fan_out.bad)
-        if failed and steps[number].on_failure == "fail" and live_run.failure is None:
+        if failed and steps[step_index].on_failure == "fail" and live_run.failure is None:
             word = StepState(state).word if state in UNSUCCESSFUL else StepState.FAILED.word
             # Needed only for runs stored by a version that recorded the failure when the run finished.
-            live_run.run.failure = Failure("StepFailed", f"step {steps[number].id!r} {word}")
+            live_run.run.failure = Failure("StepFailed", f"step {steps[step_index].id!r} {word}")
 
 
 def ready_again(live_run: LiveRun) -> list[int]:
     """Return the steps that can proceed immediately."""
     ready = []
-    for number, state in enumerate(live_run.states):
-        fan_out = live_run.fan_outs.get(number)
+    for step_index, state in enumerate(live_run.states):
+        fan_out = live_run.fan_outs.get(step_index)
         if (
-            (state == StepState.PENDING and not live_run.left[number])
+            (state == StepState.PENDING and not live_run.left[step_index])
             or state == StepState.TOLD
             or (state == StepState.LIST and fan_out is not None and fan_out.todo)
         ):
-            ready.append(number)
+            ready.append(step_index)
     return ready
 
 
 def waiting_at_once(run: Run, plan: WorkflowPlan) -> list[StepRow]:
     """Return rows for the steps that wait for an event from the start of a run, even before a scheduler loads it."""
     return [
-        StepRow(run.id, number, WHOLE, 0, StepState.WAITING, run.created_us)
-        for number, step in enumerate(plan.steps)
+        StepRow(run.id, step_index, WHOLE, 0, StepState.WAITING, run.created_us)
+        for step_index, step in enumerate(plan.steps)
         if step.wait_for is not None and not step.depends_on and not step.when
     ]

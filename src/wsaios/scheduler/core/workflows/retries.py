@@ -80,15 +80,15 @@ def _unchanged(before: NewRun, after: NewRun, language: Expressions) -> dict[int
     now = msgspec.json.decode(after.input)
     inputs = {name for name in was | now if _sorted(was.get(name)) != _sorted(now.get(name))}
     same: dict[int, int] = {}
-    for number in new.order:
-        step = new.steps[number]
-        earlier = old.index.get(new.steps[number].id)
-        if earlier is None or not all(parent in same for parent in new.parents[number]):
+    for step_index in new.order:
+        step = new.steps[step_index]
+        earlier = old.index.get(new.steps[step_index].id)
+        if earlier is None or not all(parent in same for parent in new.parents[step_index]):
             continue
         reads_changed = inputs and PreparedStep(step, language).reads_input(inputs)
         if _work(step) == _work(old.steps[earlier]) and not reads_changed:
-            same[number] = earlier
-    return {earlier: number for number, earlier in same.items()}
+            same[step_index] = earlier
+    return {earlier: step_index for step_index, earlier in same.items()}
 
 
 def _work(step: Step) -> str:

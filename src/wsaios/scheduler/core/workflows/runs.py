@@ -124,18 +124,18 @@ class Runs:
 
     def refuse(self, new: NewRun, failure: Failure) -> int:
         """Record a run that cannot start as failed, and return its id."""
-        number = self._next()
-        run = self._new_run(new, number)
+        run_id = self._next()
+        run = self._new_run(new, run_id)
         self._close(run, RunState.FAILED, failure)
-        return number
+        return run_id
 
     def unfinished(self) -> list[Run]:
         """Return the unfinished runs that have been loaded."""
         return [live_run.run for live_run in self._live_runs.values()]
 
-    def is_unfinished(self, number: int) -> bool:
+    def is_unfinished(self, run_id: int) -> bool:
         """Return whether a run is unfinished."""
-        return number in self._live_runs or number in self._recovered
+        return run_id in self._live_runs or run_id in self._recovered
 
     @property
     def loading(self) -> bool:
@@ -144,86 +144,86 @@ class Runs:
 
     def lineages(self) -> list[tuple[Run, Lineage]]:
         """Return the loaded runs that other work has started, each with its lineage."""
-        terms = [(self._live_runs.get(number), run_terms) for number, run_terms in self.accounts.by_run.items()]
+        terms = [(self._live_runs.get(run_id), run_terms) for run_id, run_terms in self.accounts.by_run.items()]
         return [
             (live_run.run, run_terms.lineage)
             for live_run, run_terms in terms
             if live_run is not None and run_terms.lineage.above
         ]
 
-    def can_continue(self, number: int) -> bool:
+    def can_continue(self, run_id: int) -> bool:
         """Return whether a run is neither finished, nor failing or being cancelled."""
-        run = self._live_runs[number].run if number in self._live_runs else self._recovered.get(number)
+        run = self._live_runs[run_id].run if run_id in self._live_runs else self._recovered.get(run_id)
         return run is not None and not run.stopping
 
-    def is_running(self, number: int) -> bool:
+    def is_running(self, run_id: int) -> bool:
         """Return whether a run can continue, and is not paused."""
-        run = self._live_runs[number].run if number in self._live_runs else self._recovered.get(number)
+        run = self._live_runs[run_id].run if run_id in self._live_runs else self._recovered.get(run_id)
         return run is not None and run.state == RunState.RUNNING and not run.stopping
 
-    def stop_at_cap(self, number: int, account: str, reason: str) -> None:
+    def stop_at_cap(self, run_id: int, account: str, reason: str) -> None:
         """Pause a run at the cap of this account, unless it is paused or cannot continue."""
-        live_run = self._live_runs.get(number)
+        live_run = self._live_runs.get(run_id)
         if live_run is not None and not (live_run.paused or live_run.stopping):
-            self.accounts.set_stop(number, account, reason)
+            self.accounts.set_stop(run_id, account, reason)
             self._table.warn("a run has paused at a cap", run=live_run.name, reason=reason)
-            self._pause_or_resume(Act(None, "pause", Scope("run", number)), live_run)
+            self._pause_or_resume(Act(None, "pause", Scope("run", run_id)), live_run)
 
     def stopped(self) -> list[tuple[int, str]]:
         """Return each loaded run that has paused at a cap, with the account."""
         loaded = (stop for stop in self.accounts.stopped.items() if stop[0] in self._live_runs)
         return [stop for stop in loaded if not self.accounts.waits_for_batch(stop[0])]
 
-    def end_stop(self, number: int) -> None:
+    def end_stop(self, run_id: int) -> None:
         """Resume a run that has paused at a cap."""
-        self.accounts.set_stop(number)
-        self._pause_or_resume(Act(None, "resume", Scope("run", number)), self._live_runs[number])
+        self.accounts.set_stop(run_id)
+        self._pause_or_resume(Act(None, "resume", Scope("run", run_id)), self._live_runs[run_id])
 
     def _follow_batches(self) -> None:
         """Keep each run paused for as long as the batch of one of its steps has stopped, for example at its cap."""
         waiting = self.accounts.stopped_batches()
-        for number, account in list(self.accounts.stopped.items()):
-            same = number in waiting and waiting[number][0] == account
-            if number in self._live_runs and self.accounts.waits_for_batch(number) and not same:
-                self.end_stop(number)
-        for number, (account, reason) in waiting.items():
-            self.stop_at_cap(number, account, reason)
+        for run_id, account in list(self.accounts.stopped.items()):
+            same = run_id in waiting and waiting[run_id][0] == account
+            if run_id in self._live_runs and self.accounts.waits_for_batch(run_id) and not same:
+                self.end_stop(run_id)
+        for run_id, (account, reason) in waiting.items():
+            self.stop_at_cap(run_id, account, reason)
 
-    def note_started_work(self, number: int) -> None:
+    def note_started_work(self, run_id: int) -> None:
         """Note that a step of a run has started other work."""
-        if self.is_unfinished(number):
-            self.accounts.note_started_work(number, loaded=number in self._live_runs)
+        if self.is_unfinished(run_id):
+            self.accounts.note_started_work(run_id, loaded=run_id in self._live_runs)
 
     def _cancel_started_work(self, run: Run) -> None:
         terms = self.accounts.by_run.get(run.id)
         if run.id not in self._live_runs or (terms is not None and terms.started_work):
             self._table.lineages.cancelled[encode(run.id, "run")] = run.created_us
 
-    def end(self, number: int, reason: str) -> None:
+    def end(self, run_id: int, reason: str) -> None:
         """Cancel an unfinished run in the current commit."""
-        run = self._recovered.get(number)
-        live_run = self._live_runs.get(number)
+        run = self._recovered.get(run_id)
+        live_run = self._live_runs.get(run_id)
         if run is not None:
-            if number in self._parked and run.state != RunState.CANCELLING:
+            if run_id in self._parked and run.state != RunState.CANCELLING:
                 self._table.ask(
-                    StepsOf(number, -1, -1, _ALL), lambda answer: self._cancel_unreadable(run, answer.steps, reason)
+                    StepsOf(run_id, -1, -1, _ALL), lambda answer: self._cancel_unreadable(run, answer.steps, reason)
                 )
             run.state = int(RunState.CANCELLING)
             self._cancel_started_work(run)
-            self._touched[number] = run
+            self._touched[run_id] = run
         elif live_run is not None and live_run.run.state != RunState.CANCELLING:
-            self._cancel(Act(None, "cancel", Scope("run", number), reason), live_run)
+            self._cancel(Act(None, "cancel", Scope("run", run_id), reason), live_run)
 
     def act(self, event: Act) -> None:
         """Cancel, pause, resume or retry a run."""
-        number = event.scope.number
-        live_run = self._live_runs.get(number)
+        run_id = event.scope.number
+        live_run = self._live_runs.get(run_id)
         if not self._serves:
             self._table.reply(event.token, error=NoOwner("this ledger", f"to {event.verb} a run"))
-        elif number in self._deferred:
-            self._deferred[number].append(event)
-        elif event.verb == "cancel" and number in self._parked and self._recovered[number].state != RunState.CANCELLING:
-            self.end(number, event.reason)
+        elif run_id in self._deferred:
+            self._deferred[run_id].append(event)
+        elif event.verb == "cancel" and run_id in self._parked and self._recovered[run_id].state != RunState.CANCELLING:
+            self.end(run_id, event.reason)
             self._table.reply(event.token, int(RunState.CANCELLING))
         elif live_run is None:
             self._absent(event)
@@ -231,9 +231,9 @@ class Runs:
             self._refuse(event, live_run.run, "it has not ended")
         elif event.verb == "cancel":
             self._cancel(event, live_run)
-        elif event.verb == "resume" and number in self.accounts.stopped:
-            how = "resume that batch" if self.accounts.waits_for_batch(number) else "raise that cap"
-            self._refuse(event, live_run.run, f"{self.accounts.by_run[number].stop}; {how}")
+        elif event.verb == "resume" and run_id in self.accounts.stopped:
+            how = "resume that batch" if self.accounts.waits_for_batch(run_id) else "raise that cap"
+            self._refuse(event, live_run.run, f"{self.accounts.by_run[run_id].stop}; {how}")
         else:
             self._pause_or_resume(event, live_run)
 
@@ -307,13 +307,13 @@ class Runs:
         requeued = self._table.requeued_steps
         self._table.requeued_steps = []
         for task in requeued:
-            number = task.body.step[0] if task.body.step is not None else 0
-            live_run = self._live_runs.get(number)
-            run = self._recovered.get(number) if live_run is None else live_run.run
+            run_id = task.body.step[0] if task.body.step is not None else 0
+            live_run = self._live_runs.get(run_id)
+            run = self._recovered.get(run_id) if live_run is None else live_run.run
             if run is None or task.id in self._table.ended_now:
                 continue
             if run.stopping:
-                self._control.cancel(task, f"{encode(number, 'run')} is stopping")
+                self._control.cancel(task, f"{encode(run_id, 'run')} is stopping")
             elif run.state == RunState.PAUSED:
                 self._pause(task, _pause_reason(run))
 
@@ -354,12 +354,12 @@ class Runs:
         The step's task must still be running. The child is cancelled when that task ends, so a child that started later
         would never be cancelled.
         """
-        number = event.run.child_of
-        task = self._table.tasks.get(number)
-        if answer.runs or self.is_unfinished(number):
-            self._table.reply(event.token, number)
+        run_id = event.run.child_of
+        task = self._table.tasks.get(run_id)
+        if answer.runs or self.is_unfinished(run_id):
+            self._table.reply(event.token, run_id)
         elif task is None or task.state != State.RUNNING:
-            self._table.reply(event.token, error=NotPossible("start a child of", encode(number), "not running", ""))
+            self._table.reply(event.token, error=NotPossible("start a child of", encode(run_id), "not running", ""))
         else:
             event.run.lineage = self._table.lineages.below(task)
             event.run.command = self._command_for_child(task, event.run)
@@ -413,36 +413,36 @@ class Runs:
 
     def _create(self, new: NewRun, pairs: list[Pair], sent: list[Pair], compiled: CompiledWorkflow) -> int:
         table = self._table
-        number = new.child_of or self._next()
+        run_id = new.child_of or self._next()
         table.active.workflows = True
-        run = self._new_run(new, number)
-        rows = [IdempotencyRow(*pair, number, new.digest, table.now_us + _WINDOW_US) for pair in pairs]
-        rows += [IdempotencyRow(*pair, number, "", table.now_us + CLIENT_WINDOW_US) for pair in sent]
+        run = self._new_run(new, run_id)
+        rows = [IdempotencyRow(*pair, run_id, new.digest, table.now_us + _WINDOW_US) for pair in pairs]
+        rows += [IdempotencyRow(*pair, run_id, "", table.now_us + CLIENT_WINDOW_US) for pair in sent]
         for row in rows:
             self._keys[row.tenant, row.key] = row
         table.commit.keys.extend(rows)
-        self._touched[number] = run
+        self._touched[run_id] = run
         if self._serves:
-            kept = [replace(row, run=number) for row in new.rows]
+            kept = [replace(row, run=run_id) for row in new.rows]
             self._steps.rows.update((row.key, row) for row in kept)
             self._open(run, compiled, kept)
         else:
             self._steps.rows.update((row.key, row) for row in waiting_at_once(run, compiled.plan))
-        return number
+        return run_id
 
     def _next(self) -> int:
-        number = self._table.ids.one(self._table.now_us)
-        self._table.id_high = max(self._table.id_high, number)
-        return number
+        run_id = self._table.ids.one(self._table.now_us)
+        self._table.id_high = max(self._table.id_high, run_id)
+        return run_id
 
-    def _new_run(self, new: NewRun, number: int) -> Run:
+    def _new_run(self, new: NewRun, run_id: int) -> Run:
         plan = new.plan
         now = self._table.now_us
-        run = Run(number, int(RunState.RUNNING), plan.version, plan.name, new.tenant, new.priority, now)
+        run = Run(run_id, int(RunState.RUNNING), plan.version, plan.name, new.tenant, new.priority, now)
         run.input = new.input
         run.callback = new.callback
-        self._steps.traces.begin(number, new.traceparent)
-        self.accounts.begin(number, new)
+        self._steps.traces.begin(run_id, new.traceparent)
+        self.accounts.begin(run_id, new)
         return run
 
     def _open(self, run: Run, compiled: CompiledWorkflow, rows: list[StepRow]) -> None:
@@ -458,20 +458,20 @@ class Runs:
         compiled.users += 1
         if self.accounts.is_unattended(run.id):
             self._table.step_outages[run.id] = StepOutages(compiled.outage_steps)
-        for number, since_us in waiting:
-            self._waits.add(live_run, number, since_us)
+        for step_index, since_us in waiting:
+            self._waits.add(live_run, step_index, since_us)
         if live_run.stopping:
             reason = live_run.failure.message if live_run.failure is not None else "cancelled"
             self._steps.stop(live_run, reason, running=run.state == RunState.CANCELLING)
         else:
-            for number in ready_again(live_run):
-                self._steps.offer(live_run, number)
+            for step_index in ready_again(live_run):
+                self._steps.offer(live_run, step_index)
             # A crash may have come between the commit of a pause or resume and the commit that applies it to the tasks.
             switch = self._pause if live_run.paused else self._resume
             self._steps.each_task(live_run.live_tasks(), partial(switch, reason=_pause_reason(live_run.run)))
             update_risky_tasks(self._steps, self._control, live_run)
-            for number, _ in waiting:
-                self._waits.check_buffer(live_run, number)
+            for step_index, _ in waiting:
+                self._waits.check_buffer(live_run, step_index)
         self._steps.finish_if_done(live_run)
 
     def _load(self) -> None:
@@ -563,17 +563,17 @@ class Runs:
 
     def _run_looked_up(self, event: Act | Signal, answer: Answer) -> None:
         """Continue a request for a run that was not in memory, using the ledger's answer."""
-        number = event.scope.number if isinstance(event, Act) else event.run
-        if number in self._live_runs or number in self._deferred:
+        run_id = event.scope.number if isinstance(event, Act) else event.run
+        if run_id in self._live_runs or run_id in self._deferred:
             self._handle(event)
         elif not answer.runs:
-            self._table.reply(event.token, error=UnknownRun(encode(number, "run")))
+            self._table.reply(event.token, error=UnknownRun(encode(run_id, "run")))
         elif isinstance(event, Act) and event.verb == "replay" and RunState(answer.runs[0].state).ended:
             self._table.active.workflows = True
-            self._deferred[number] = []
+            self._deferred[run_id] = []
             self._fetch(answer.runs[0], partial(self._retry, event, answer.runs[0]))
         else:
-            self._refuse(event, answer.runs[0], self._parked.get(number, "it has ended"))
+            self._refuse(event, answer.runs[0], self._parked.get(run_id, "it has ended"))
 
     def _retry(self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
         deferred = self._deferred.pop(run.id, [])
@@ -631,10 +631,10 @@ class Runs:
         name = event.scope.name
         if not name:
             return None
-        number = plan.index.get(name)
-        if number is None:
+        step_index = plan.index.get(name)
+        if step_index is None:
             raise InvalidInput("step", f"{encode(run.id, 'run')} has no step {name!r}")
-        return number
+        return step_index
 
     def _refuse(self, event: Act | Signal, run: Run, hint: str) -> None:
         verb: str = "signal" if isinstance(event, Signal) else event.verb
@@ -668,8 +668,8 @@ class Runs:
         else:
             held = live_run.held
             live_run.held = {}
-            for number in held:
-                self._steps.offer(live_run, number)
+            for step_index in held:
+                self._steps.offer(live_run, step_index)
             self._steps.each_task(live_run.live_tasks(), partial(self._resume, reason=reason))
             update_risky_tasks(self._steps, self._control, live_run)
         self._table.reply(event.token, live_run.run.state)

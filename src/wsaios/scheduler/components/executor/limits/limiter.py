@@ -113,10 +113,10 @@ class Limiter:
         for rate in self.rates.values():
             rate.held = 0
 
-    def forget(self, number: int) -> bool:
+    def forget(self, shard_id: int) -> bool:
         """Remove a shard from the queue; return whether it was in it."""
-        self.loose.pop(number, None)
-        return self.queue.pop(number, None) is not None
+        self.loose.pop(shard_id, None)
+        return self.queue.pop(shard_id, None) is not None
 
     @property
     def most(self) -> int:

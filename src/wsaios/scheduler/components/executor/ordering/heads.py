@@ -39,9 +39,9 @@ class Heads:
         windows = self._windows
         while heap:
             head = heap[0]
-            key, number, shard = head
+            key, task_id, shard = head
             window = windows.get(shard)
-            if window is None or window.queued != (key, number) or window.lane != self._lane:
+            if window is None or window.queued != (key, task_id) or window.lane != self._lane:
                 heappop(heap)
                 continue
             place = None if window.parked else window.place()

@@ -74,9 +74,9 @@ class TimerWindow:
         if bound is not None:
             self.bound = bound
 
-    def of_shard(self, number: int) -> Iterator[Task]:
+    def of_shard(self, shard_id: int) -> Iterator[Task]:
         """Return the shard's tasks that are in memory, in no particular order."""
-        return (task for task in self._tasks.values() if task.shard == number and self._time_of(task) is not None)
+        return (task for task in self._tasks.values() if task.shard == shard_id and self._time_of(task) is not None)
 
     def reset(self) -> list[Task]:
         """Remove and return all tasks, to force a reload after the ledger gained rows that were never in memory."""
@@ -91,10 +91,10 @@ class TimerWindow:
         """Remove and yield up to `most` tasks that are due, earliest first."""
         heap = self._heap
         while heap and heap[0][0] <= now_us and most > 0:
-            at, number = heappop(heap)
-            task = self._tasks.get(number)
+            at, task_id = heappop(heap)
+            task = self._tasks.get(task_id)
             if task is not None and self._time_of(task) == at:
-                del self._tasks[number]
+                del self._tasks[task_id]
                 most -= 1
                 yield task
 
@@ -108,11 +108,11 @@ class TimerWindow:
         """Above `HIGH_WATER` tasks, keep the earliest `REFILL`; remove and return the rest."""
         if len(self._tasks) <= HIGH_WATER:
             return []
-        times = [(self._time_of(task) or 0, number) for number, task in self._tasks.items()]
+        times = [(self._time_of(task) or 0, task_id) for task_id, task in self._tasks.items()]
         self._heap = nsmallest(REFILL, times)
         self.bound = self._heap[-1]
         self.complete = False
-        gone = [self._tasks.pop(number) for at, number in times if (at, number) > self.bound]
+        gone = [self._tasks.pop(task_id) for at, task_id in times if (at, task_id) > self.bound]
         heapify(self._heap)
         return gone
 
