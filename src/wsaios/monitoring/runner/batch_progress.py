@@ -1,7 +1,7 @@
 """Tell the batches that make progress from those that have stalled."""
 
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import lane_of
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.core import Core
 
 

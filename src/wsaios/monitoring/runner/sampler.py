@@ -8,6 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Closed, Effects
 from wsaios.kernel.ports.filters import ID_MAX
 from wsaios.kernel.states import State
@@ -15,7 +16,6 @@ from wsaios.kernel.task import Shard, lane_of
 from wsaios.monitoring.alerts.canaries import Canaries
 from wsaios.monitoring.alerts.source import LaneSample, RunningTask, Sample, Source
 from wsaios.monitoring.runner.batch_progress import BatchProgress
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.core import Core
 
 _CALLS_PER_COMMIT: Final = 8

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.limit import Limit
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports import events as ev
 from wsaios.kernel.ports.components import CoreComponents
@@ -19,7 +20,6 @@ from wsaios.kernel.trigger import TriggerSpec
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.accounts.cancellation import Cancellations
 from wsaios.scheduler.core.accounts.spared import SparedWork
 from wsaios.scheduler.core.accounts.upgrade import Upgrade

@@ -6,9 +6,9 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.alert import Degradation
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Degrade, Route
 from wsaios.kernel.views import moment
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.workflows.catalog import ALL, Catalog

@@ -4,9 +4,9 @@ from typing import Final
 
 from wsaios.kernel.batch_definition import INTERRUPTED, STOP, Stop
 from wsaios.kernel.ids import encode
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Act, Interrupt, Scope
 from wsaios.kernel.run import RunState
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over

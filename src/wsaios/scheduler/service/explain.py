@@ -12,12 +12,12 @@ from wsaios.definitions.callbacks import HOW_TO_SIGN
 from wsaios.kernel.batch_definition import stop_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TOO_MUCH, LimitBlock
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 

@@ -6,11 +6,11 @@ from collections import Counter, defaultdict
 from typing import Final
 
 from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.filters import ID_MAX
 from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.ports.telemetry import Gauges, LaneLoad, ModelLoad
 from wsaios.kernel.task import MODEL
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspect import Read

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TASKS
+from wsaios.kernel.parked import Parked
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.core import Core

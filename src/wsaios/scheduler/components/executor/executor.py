@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from wsaios.kernel.limit import TASKS, Limit
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Facts, Fcfs, Multifactor, Ordering, Plain, Priority
 from wsaios.kernel.ports.workers import Sharing
 from wsaios.kernel.retry import SUSPECT_DEATHS
@@ -16,7 +17,6 @@ from wsaios.scheduler.components.executor.ordering.fair_share import TenantShare
 from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
 from wsaios.scheduler.components.executor.ordering.timers import TimerWindow
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.preemption import Preemption
 from wsaios.scheduler.components.executor.prefetch import PrefetchAllowance
 from wsaios.scheduler.components.executor.ready_index import ReadyIndex

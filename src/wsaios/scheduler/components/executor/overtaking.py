@@ -2,11 +2,11 @@
 
 from typing import NamedTuple
 
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Fcfs
 from wsaios.kernel.task import Flag, Task
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 
 
 class WaitingCall(NamedTuple):

@@ -9,11 +9,11 @@ import msgspec
 from wsaios.definitions.cascade_options import embeds
 from wsaios.kernel.batch_definition import DEFINITION, Stop
 from wsaios.kernel.cascade import CASCADE, Cascade, CascadeRow, cascade_of
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import Answer, ById
 from wsaios.kernel.reuse import FoundRow
 from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.cascade.answers import label_in
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
 from wsaios.scheduler.core.cascade.rows import CascadeRows

@@ -7,12 +7,12 @@ from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.batch_definition import CAP_ABOVE, Stop
 from wsaios.kernel.durable import MAX_COST_REACHED
 from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
 from wsaios.kernel.task import COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
 from wsaios.kernel.usage import NOTHING, Cap, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.account_book import Book, GoalAccounts
 from wsaios.scheduler.core.dispatch.cap_account import CapAccount, reached
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows

@@ -12,6 +12,7 @@ from wsaios.kernel.accounts import ACCOUNTS, STARTED_WORK, kind_of, prefix_of, s
 from wsaios.kernel.batch_definition import DEFINITION, Stop, definition_of, handlers_of
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.limit import EACH
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.ports.ledger import Answer, RecordsBetween
 from wsaios.kernel.states import State
@@ -31,7 +32,6 @@ from wsaios.kernel.usage import (
 )
 from wsaios.kernel.views import moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.account_book import records_of
 from wsaios.scheduler.core.dispatch.account_chain import Chain
 from wsaios.scheduler.core.dispatch.cap_account import CapAccount, reached

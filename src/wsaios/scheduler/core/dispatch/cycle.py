@@ -2,9 +2,9 @@
 
 from collections.abc import Callable, Sequence
 
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import Outcome, Shard
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.account_book import GoalAccounts
 from wsaios.scheduler.core.dispatch.account_chain import Chain, PausableRuns
 from wsaios.scheduler.core.dispatch.breakers import Breakers

@@ -5,9 +5,9 @@ from typing import Final, Protocol
 import msgspec
 
 from wsaios.kernel.limit import MANY, NEVER
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import Shard
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows

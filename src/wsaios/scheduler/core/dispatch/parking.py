@@ -3,9 +3,9 @@
 from typing import Final
 
 from wsaios.kernel.limit import MANY, NEVER
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.dispatch.filters import Filters, Verdict
 from wsaios.scheduler.core.dispatch.pauses import Pauses

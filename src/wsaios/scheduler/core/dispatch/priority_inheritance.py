@@ -4,8 +4,8 @@ If a waiting task needs a limit or a concurrency key that a suspended call holds
 the call takes the task's sort key.
 """
 
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import Shard, Task
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.task_table import TaskTable

@@ -15,6 +15,7 @@ from wsaios.kernel.batch_definition import DEFINITION, BatchDefinition, Stop, de
 from wsaios.kernel.cascade import cascade_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MANY
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.job_actions import WantRows
 from wsaios.kernel.provider_batch import AT_PROVIDER, JOBS, PROVIDER_LANE, SHOWN, Job, Ref
@@ -23,7 +24,6 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, Shard, Task
 from wsaios.kernel.usage import Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, probe_rows, store_pace, switch_us
 from wsaios.scheduler.core.dispatch.stops import Stops

@@ -5,12 +5,12 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.ids import IdRange
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import AttemptRef
 from wsaios.kernel.ports.events import Reorder
 from wsaios.kernel.ports.ledger import Answer, LiveAfter
 from wsaios.kernel.task import Batch
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.values import SUSPENDED
 from wsaios.scheduler.core.state.task_table import TaskTable
 

@@ -7,11 +7,11 @@ import msgspec
 from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.batch_definition import STOP, Stop, definition_of, pauses, stop_of
 from wsaios.kernel.ids import encode
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import over
 

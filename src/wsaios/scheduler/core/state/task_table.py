@@ -10,6 +10,7 @@ from wsaios.kernel.durable import CleanUp
 from wsaios.kernel.errors import IllegalTransition
 from wsaios.kernel.ids import encode
 from wsaios.kernel.online_failures import failure_key, without_server_text
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Resumed
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.ledger import Payload, RecoveryState, StageAdvance
@@ -34,7 +35,6 @@ from wsaios.kernel.task import (
     keyed,
 )
 from wsaios.scheduler.components.executor.executor import Executor
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.commands import Commands

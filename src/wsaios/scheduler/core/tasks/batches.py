@@ -25,12 +25,12 @@ from wsaios.kernel.commands import OF_COMMAND
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.message import option
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import AbortBatch, DefineBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows, Token
 from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, NewTask, Task
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make, needs_own_call

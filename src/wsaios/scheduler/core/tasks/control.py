@@ -20,12 +20,12 @@ from wsaios.kernel.batch_definition import OPERATOR_PAUSE, STOP
 from wsaios.kernel.cascade import is_held
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.ids import IdRange, encode, of_ledger
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Act, Scope, Token
 from wsaios.kernel.ports.ledger import Answer, BatchById, ById, EndedAfter, LiveAfter
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, finished
 from wsaios.scheduler.core.tasks.stages import DROPPED

@@ -11,6 +11,7 @@ from wsaios.kernel.cascade import Place
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MANY
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.ports.events import Act, IndexEarlier, LookedUp
 from wsaios.kernel.prompt_counts import may_prove_cut, note_prompt
@@ -32,7 +33,6 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
 from wsaios.kernel.usage import NOTHING, PromptCount, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable

@@ -1,10 +1,10 @@
 """Handlers and lanes that come, go elsewhere or change while tasks wait for them."""
 
 from tests.unit.scheduler.components.executor.tasks import SHARD, ready
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec, Shard
 from wsaios.scheduler.components.executor.executor import Executor
-from wsaios.scheduler.components.executor.parked import Parked
 
 
 def test_a_handler_that_moves_to_a_lane_that_comes_later_starts_there() -> None:

@@ -8,6 +8,7 @@ from operator import itemgetter
 from typing import Final
 
 from wsaios.kernel.limit import MANY, NEVER, REQUESTS, TASKS, LimitBlock
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import PRIORITY_CLASSES, Effective, HandlerSpec, Shard, Task
 from wsaios.scheduler.components.executor.limits.backfill import (
     RunUs,
@@ -29,7 +30,6 @@ from wsaios.scheduler.components.executor.limits.reasons import behind_reason, b
 from wsaios.scheduler.components.executor.limits.wait_list import Place, WaitList
 from wsaios.scheduler.components.executor.ordering.fair_share import passes
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 from wsaios.scheduler.components.executor.reservation import Reservation
 
 _UNKNOWN_US: Final = 60_000_000

@@ -5,11 +5,11 @@ from collections.abc import Callable, Iterator, Mapping
 from math import log2
 from typing import NamedTuple
 
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import Effective, Task
 from wsaios.scheduler.components.executor.limits.limiter import Limiter
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.components.executor.parked import Parked
 
 Place = tuple[tuple[int, int], int]
 """The position of a shard's first task, and the shard id."""

@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Final
 
+from wsaios.kernel.parked import Parked
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Shard, Task
-from wsaios.scheduler.components.executor.parked import Parked
 
 _COMPACT: Final = 1024
 _FIRST: Final = (-(1 << 63), 0)
