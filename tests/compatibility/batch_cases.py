@@ -119,12 +119,17 @@ FILES = {
     "photos.jsonl": lines(PHOTOS),
     "prompts.jsonl": lines([{"prompt": "same"}, {"prompt": "same"}, {"prompt": "x", "system": "y", "max_tokens": 3}]),
     "messages.jsonl": lines([{"messages": BODY["messages"]}]),
+    "right.csv": b"id,vendor\na,Acme\nb,Bolt\n",
+    "note.md": "# Grüße\n".encode(),
+    "note.html": b"<h1>Order</h1><p>Two lamps</p>",
     "openai.jsonl": lines([{"custom_id": "a", "method": "POST", "url": "/v1/chat/completions", "body": BODY}]),
 }
 
 ASK = "--model big --prompt 'Say {text}'"
 HANDLER = "--handler pinned_job:measure"
 PARAMS = "--param temperature=0 --param top_p=1.0 --param 'stop=[\"é\"]' --param user=ann --param seed=null"
+FIELDS = ["vendor: who sells", "total number", "due date"]
+EXTRACT = " ".join(f"--field '{field}'" for field in FIELDS)
 COMMANDS = {
     "handler": f"rows.jsonl {HANDLER}",
     "handler, map": f"rows.jsonl {HANDLER} --map text=id --map id=text",
@@ -179,6 +184,12 @@ COMMANDS = {
     "sample": f"many.jsonl {ASK} --sample 4",
     "sample, expect": f"many.jsonl {ASK} --labels-file labels.txt --sample 4 --expect right",
     "expect": f"many.jsonl {ASK} --labels-file labels.txt --expect right",
+    "several labels": f"rows.jsonl {ASK} --labels-file labels.txt --multi-label",
+    "csv, quoting and skipped rows": f"rows.csv {ASK} --quoting none --skip headers",
+    "documents": f"note.md note.html {ASK}",
+    "documents, scans": f"note.md dot.png {ASK} --attach-scans",
+    "fields": f"rows.jsonl {ASK} {EXTRACT}",
+    "fields, checked": f"rows.jsonl {ASK} {EXTRACT} --verbatim vendor --id id --expect-file right.csv",
 }
 """The arguments of ``wsaios batch run``."""
 
@@ -188,6 +199,7 @@ REQUESTS = {
         *("prompt", "system", "params", "schema", "attach", "then prompt", "cheap model", "prompt column"),
         *("messages column", "declared model", "embeddings", "own model", "openai file"),
         *("labels", "labels, file", "labels, system", "sample", "sample, expect"),
+        *("several labels", "documents", "documents, scans", "fields"),
     )
 }
 """The commands whose requests are recorded too."""
@@ -220,6 +232,8 @@ CALLS = {
     "labels with descriptions": (ROWS, SAY | {"labels": LABELS}),
     "sample": (MANY, SAY | {"sample": 4}),
     "sample, expect": (MANY, SAY | {"sample": 4, "expect": "right"}),
+    "several labels": (ROWS, SAY | {"labels": LABELS, "multi_label": True}),
+    "fields": (ROWS, SAY | {"fields": FIELDS}),
 }
 """The data and options of `wsaios.map`. `batch_keys.py` replaces the words for a frame, class or function."""
 
@@ -243,6 +257,8 @@ SUBMISSIONS = {
     "embeddings": ("model/vectors", TEMPLATE),
     "labels": ("model/big", TEMPLATE | {"labels": list(LABELS)}),
     "labels with descriptions": ("model/big", TEMPLATE | {"labels": LABELS}),
+    "several labels": ("model/big", TEMPLATE | {"labels": LABELS, "multi_label": True}),
+    "fields": ("model/big", TEMPLATE | {"fields": FIELDS}),
 }
 """The handler and options with which `submit_many` and ``POST /batches`` get `ROWS`."""
 
@@ -261,5 +277,6 @@ UPLOADS = {
     "openai file": ("openai.jsonl", {"handler": "model/big"}),
     "labels": ("rows.jsonl", FORM | {"options": json.dumps({"labels": LABELS})}),
     "sample": ("many.jsonl", FORM | {"sample": "4"}),
+    "fields": ("rows.jsonl", FORM | {"options": json.dumps({"fields": FIELDS})}),
 }
 """The file and the form of ``POST /batches/upload``."""

@@ -18,10 +18,14 @@ URL = "http://provider.invalid/v1"
 
 
 def answer(request):
-    """Answer a request with labels, attachments or logprobs. None leaves the others to the fake's usual answers."""
+    """Answer a request with labels, fields, attachments or logprobs. None leaves the others to the fake."""
     fields = request.body.get("response_format", {}).get("json_schema", {}).get("schema", {}).get("properties", {})
     if choices := {name: field["enum"][0] for name, field in fields.items() if "enum" in field}:
         return chat(json.dumps(choices))
+    if "labels" in fields:
+        return chat(json.dumps({"labels": []}))
+    if "vendor" in fields:
+        return chat(json.dumps(dict.fromkeys(fields)))
     content = request.body.get("messages", [{}])[-1].get("content")
     if isinstance(content, list):
         return chat(" ".join(part.get("text") or part["image_url"]["url"][-8:] for part in content))
