@@ -1,4 +1,4 @@
-"""The tutorial's batch, killed in the middle and started again, with fewer rows."""
+"""The batch of the guide to functions, killed in the middle and started again, with fewer rows."""
 
 import os
 import signal
@@ -17,7 +17,7 @@ COMMAND = (sys.executable, "-m", "wsaios", "batch", "run", "many.csv", "--handle
 
 
 def prepared(folder: Path) -> Path:
-    for block in blocks(DOCS / "tutorials" / "first-batch.md"):
+    for block in blocks(DOCS / "how-to" / "run-a-function-on-rows.md"):
         if block.file:
             (folder / block.file).write_text(block.text, encoding="utf-8")
     (folder / "many.csv").write_text("id,review\n" + "".join(f"r{number},great and fast\n" for number in range(ROWS)))
@@ -55,7 +55,7 @@ def run(folder: Path, out: str, *options: str) -> tuple[int, str]:
     return done.returncode, done.stderr + done.stdout
 
 
-def test_the_tutorials_batch_continues_after_kill_9_and_ends_as_if_undisturbed(tmp_path: Path) -> None:
+def test_the_guides_batch_continues_after_kill_9_and_ends_as_if_undisturbed(tmp_path: Path) -> None:
     folder = prepared(tmp_path)
     told = killed_on_its_way(folder)
     assert not (folder / "many.jsonl").exists(), told

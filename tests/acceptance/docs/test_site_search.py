@@ -13,7 +13,7 @@ from tests.servers.postgres import lacking
 
 pytestmark = pytest.mark.slow
 FIRST_PAGES = {
-    "budget": "/docs/how-to/track-usage-and-cost.html",
+    "budget": "/docs/how-to/set-a-budget.html",
     "labels": "/docs/how-to/label-rows.html",
     "classify": "/docs/tutorials/label-a-spreadsheet.html",
     "accuracy": "/docs/how-to/measure-accuracy.html",

@@ -117,7 +117,7 @@ def test_a_text_beyond_the_context_points_to_the_how_to_and_not_to_a_retry(comma
     too_long = error(400, "This model's maximum context length is 8192 tokens")
     provider.script = lambda request: too_long if "two" in str(request.body) else chat("fine")
     said = command(*RUN, status=1)
-    assert "process-long-documents" in said
+    assert "send-documents" in said
     assert "--retry-failed" not in said
 
 

@@ -9,7 +9,7 @@ from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, NULL_IN_PROMPT, PARTIA
 from wsaios.tables.output.table import is_message
 
 _SHOWN_LABELS: Final = 20
-_HOW_TO: Final = '"Process long documents" in the manual (docs/how-to/process-long-documents.md)'
+_HOW_TO: Final = '"Process long documents" in the manual (docs/how-to/send-documents.md)'
 
 
 class Tally:
