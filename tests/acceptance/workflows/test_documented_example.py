@@ -1,4 +1,4 @@
-"""The near-duplicates workflow of docs/how-to/run-a-workflow.md runs with the real model."""
+"""The near-duplicates workflow of docs/reference/workflows.md runs with the real model."""
 
 import json
 import subprocess
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 
 def test_the_documented_workflow_finds_near_duplicates(tmp_path: Path) -> None:
     required_weights()
-    for block in blocks(DOCS / "how-to" / "run-a-workflow.md"):
+    for block in blocks(DOCS / "reference" / "workflows.md"):
         if block.file.startswith("near."):
             (tmp_path / block.file).write_text(block.text, encoding="utf-8")
     command = [sys.executable, "-m", "wsaios", "workflow", "run", "near.yaml", "--json"]

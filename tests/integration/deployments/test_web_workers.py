@@ -52,7 +52,7 @@ def wait_until_released(ledger, pid):
 
 @pytest.mark.slow
 def test_a_second_worker_serves_through_the_first_and_survives_its_death(tmp_path):
-    (program,) = (block.text for block in blocks(DOCS / "how-to" / "run-copies.md") if block.file == "web.py")
+    (program,) = (block.text for block in blocks(DOCS / "how-to" / "run-workers.md") if block.file == "web.py")
     (tmp_path / "web.py").write_text(program + WHO)
     ledger = str(tmp_path / "work.db")
     with socket.create_server(("127.0.0.1", 0)) as listening:

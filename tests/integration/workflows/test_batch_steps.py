@@ -216,7 +216,7 @@ def test_the_manuals_workflow_extracts_labels_and_reports_under_one_cap(tmp_path
         return chat("A report.")
 
     service.script = answer
-    for block in blocks(DOCS / "how-to" / "run-a-workflow.md"):
+    for block in blocks(DOCS / "tutorials" / "workflow-from-a-file.md"):
         if block.file in {"complaints.yaml", "reviews.csv", "wsaios.toml"}:
             (tmp_path / block.file).write_text(block.text, encoding="utf-8")
     command = [sys.executable, "-m", "wsaios", "workflow", "run", "complaints.yaml", "--json"]

@@ -50,7 +50,7 @@ def names(cell: str) -> list[str]:
 
 @pytest.fixture
 def handler() -> str:
-    return text("how-to/write-a-handler.md")
+    return text("reference/handlers.md")
 
 
 def test_retry_options_are_documented_with_their_defaults(handler: str) -> None:
@@ -102,14 +102,14 @@ def test_the_tables_of_the_ledger_are_all_described() -> None:
 
 def test_times_and_bounds_are_those_of_the_code() -> None:
     ledger, crash, guarantees = (
-        prose(name) for name in ("explanation/ledger.md", "how-to/survive-a-crash.md", "explanation/guarantees.md")
+        prose(name) for name in ("explanation/ledger.md", "reference/clients.md", "explanation/guarantees.md")
     )
     assert f"the retention time ({RETENTION_S / DAY_S:g} days)" in ledger
     assert f"its window of {IDEMPOTENCY_WINDOW_S / DAY_S:g} days" in ledger
     assert f"a history of more than {HISTORY_KEPT}" in ledger
     assert f"valid for {IDEMPOTENCY_WINDOW_S / DAY_S:g} days" in crash
-    assert f"`grace_s` ({GRACE_S:g}) seconds" in crash
-    assert f"`retry_s` ({RETRY_S:g}) seconds" in prose("how-to/use-another-process.md")
+    assert f"`grace_s` ({GRACE_S:g}) seconds" in prose("reference/workers.md")
+    assert f"`retry_s` ({RETRY_S:g}) seconds" in prose("reference/clients.md")
     assert MAX_RESULT_BYTES == MAX_PAYLOAD_BYTES == 1 << 20
     assert "JSON of at most 1 MiB" in guarantees
     assert POISON_LOSSES == SUSPECT_DEATHS == 3
