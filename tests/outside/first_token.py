@@ -1,6 +1,6 @@
 """Time a chat's first token on a real llama.cpp with four slots: idle, beside a batch, and after the server's restart.
 
-The service has the configuration of docs/how-to/serve-your-own-models.md. This fails if a chat waits for a row.
+The service has the configuration of docs/how-to/use-the-openai-api.md. This fails if a chat waits for a row.
 
 Usage: ``python -m tests.outside.first_token``
 """
@@ -19,7 +19,7 @@ from tests.outside import servers
 from tests.servers.postgres import free_port
 from tests.servers.wsaios_serve import Served
 
-HOW_TO = servers.ROOT / "docs" / "how-to" / "serve-your-own-models.md"
+HOW_TO = servers.ROOT / "docs" / "how-to" / "use-the-openai-api.md"
 SLOTS = 4
 CHATS = 5
 _ROWS = 40
