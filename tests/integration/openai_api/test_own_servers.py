@@ -11,8 +11,7 @@ from tests.integration.openai_api.test_online import ENV, ask, tasks
 from tests.servers.wsaios_serve import ROOT, Served
 
 HOW_TO = (ROOT / "docs" / "how-to" / "use-the-openai-api.md").read_text(encoding="utf-8")
-REFERENCE = (ROOT / "docs" / "reference" / "model-servers.md").read_text(encoding="utf-8")
-ONE_NAME, TWO_SERVERS, TWO_NAMES = re.findall(r"```toml\n(.*?)```", HOW_TO + REFERENCE, re.DOTALL)
+ONE_NAME, TWO_NAMES, TWO_SERVERS = re.findall(r"```toml\n(.*?)```", HOW_TO, re.DOTALL)
 
 
 @pytest.mark.slow
