@@ -13,7 +13,7 @@ _INTRODUCTION = """# Configuration
 
 Schedulers and workers read `wsaios.toml` in the working directory, or the file that `--config` or `config=` names.
 Every table is optional, and an unknown key is an error. `wsaios config check` validates a file. Keys that end in `_s`
-are in seconds. A table that reloads can be [changed while the process runs](../how-to/change-the-configuration.md).
+are in seconds. A table that reloads can be [changed while the process runs](reloading.md).
 
 For completion in an editor, run `wsaios config schema > wsaios.schema.json`, and start the file with the line
 `#:schema ./wsaios.schema.json`.
@@ -22,9 +22,9 @@ When `wsaios batch run` opens the ledger itself, it takes models, prices and lan
 and the policy that a scheduler last stored in the ledger.
 """
 _GUIDES = {
-    "models": ("[Models on a server](../how-to/call-a-model.md) or [here](../how-to/run-a-local-model.md)", "yes"),
+    "models": ("[Models on a server](../how-to/choose-a-provider.md) or [here](../how-to/run-a-local-model.md)", "yes"),
     "model_pool": ("[The memory of local models](../how-to/run-a-local-model.md)", "no"),
-    "prices": ("[Prices of tokens](../how-to/track-usage-and-cost.md)", "yes, except for models added in code"),
+    "prices": ("[Prices of tokens](../how-to/set-a-budget.md)", "yes, except for models added in code"),
     "payloads": ("The size of a model's request and answer", "no"),
     "limits": ("[Concurrency and rate limits](../how-to/limit-what-runs.md)", "yes"),
     "policy": ("[The scheduling policy and fair share](../explanation/order.md)", "yes"),
@@ -32,11 +32,11 @@ _GUIDES = {
     "ledger": ("[How long finished work is kept](../explanation/ledger.md#pruning)", "no"),
     "lanes": ("[Local and remote lanes](../how-to/run-on-a-cluster.md)", "no"),
     "celery": ("[An existing Celery application](../how-to/run-on-a-cluster.md)", "no"),
-    "cluster": ("[The etcd in which schedulers register](../how-to/coordinate-schedulers.md)", "no"),
+    "cluster": ("[The etcd in which schedulers register](failover.md)", "no"),
     "access": ("[Request limits, quotas and JWTs](../how-to/control-access.md)", "only `request_limit` and `quotas`"),
     "alerts": ("[Alerts, scaling and degraded mode](../how-to/alert-and-scale.md)", "yes"),
-    "anomalies": ("[Detectors of anomalies](../how-to/detect-anomalies.md)", "yes"),
-    "mqtt": ("[The broker from which `wsaios serve` takes work](../how-to/use-mqtt.md)", "no"),
+    "anomalies": ("[Detectors of anomalies](anomalies.md)", "yes"),
+    "mqtt": ("[The broker from which `wsaios serve` takes work](mqtt.md)", "no"),
     "traces": ("OpenTelemetry traces", "no"),
     "plugins": ("[The enabled plugins](../how-to/write-a-plugin.md)", "no"),
 }

@@ -42,7 +42,7 @@ class Settings(msgspec.Struct, frozen=True):
         limits: the maximum size of a task's arguments, and how much submitted work may wait to be written to the
             ledger. For limits on running work, see `bounds`.
         grace_s: how long running calls may take to finish when the scheduler stops.
-        retention_s: how long finished work is kept. None uses the value last set by an owner of this ledger, or 7 days.
+        retention_s: how long finished work is kept. None uses the value last set by a leader of this ledger, or 7 days.
         policy: the order in which work starts: a name such as ``"deadline"``, or a policy from `wsaios.policies`. It is
             stored in the ledger, so that every process that accepts work computes the same sort keys. None uses the
             stored policy, or ``"priority"``. After a change, waiting work is reordered incrementally.
@@ -51,13 +51,13 @@ class Settings(msgspec.Struct, frozen=True):
         only_client: only accept work; make no scheduling decisions and run nothing.
         carries: with `only_client`, still process workflow runs, for example to deliver a signal or to create the tasks
             of steps that become ready. Those tasks are not started.
-        who: the name under which other processes see this one as the ledger's owner.
+        who: the name under which other processes see this one as the leader.
         serves: False makes the scheduler work for its own process only: it accepts no clients and pursues no goals.
         http_allow_private: let actions of type ``api``, ``http`` steps and callbacks call addresses that are not
             public. ``WSAIOS_HTTP_ALLOW_PRIVATE=1`` has the same effect.
         http_private_hosts: allow such addresses only for these host names, addresses and networks, such as
             ``("hooks.internal", "10.2.0.0/16")``. ``WSAIOS_HTTP_PRIVATE_HOSTS`` adds more, separated by commas.
-        lease_s: how long the owner of a PostgreSQL ledger may fail to renew its lease before another may take over.
+        lease_s: how long the leader of a PostgreSQL ledger may fail to renew its lease before another may take over.
         bounds: `Limit` values for lanes, handlers, tenants and keys. They are stored in the ledger. Stored limits on
             other lanes, handlers, tenants and keys stay in effect.
         quotas: the caps on tokens and cost by tenant, or by ``*`` for each tenant that is not listed.

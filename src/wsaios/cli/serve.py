@@ -44,7 +44,7 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
         typer.Option("--app", metavar="MODULE:SCHEDULER", help="Serve this Scheduler, with its handlers and settings."),
     ] = None,
     copy: Annotated[
-        bool, typer.Option("--copy", help="Share the work of --app with its other copies, as `wsaios work --app` does.")
+        bool, typer.Option("--copy", help="Share the work of --app with its workers, as `wsaios work --app` does.")
     ] = False,
     watch: Annotated[
         str | None,

@@ -80,7 +80,7 @@ def list_tasks(
 def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Show the status of a task, with its arguments, its steps and its result or error.
 
-    The arguments are left out for an online call, and for a key with the role viewer.
+    The arguments are left out for a gateway request, and for a key with the role viewer.
     """
     from wsaios.cli.views import step_lines, task_fields
 

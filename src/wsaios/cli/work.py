@@ -63,7 +63,7 @@ def work(
         typer.Option(
             "--app",
             metavar="MODULE:SCHEDULER",
-            help="Run a copy of this application. Start it again for more capacity.",
+            help="Run a worker of this application. Start it again for more capacity.",
         ),
     ] = None,
     grace: Annotated[
@@ -84,7 +84,7 @@ def work(
 ) -> None:
     """Run a scheduler that executes the ledger's tasks and fires its triggers, until SIGINT or SIGTERM.
 
-    With --app, any number of copies share one ledger. One leads and fires the triggers, and all run the functions.
+    With --app, any number of workers share one ledger. One leads and fires the triggers, and all run the functions.
 
     Each model in the configuration file is the handler model/NAME.
 

@@ -11,7 +11,7 @@ class LedgerConfig(msgspec.Struct, frozen=True):
     """What the ledger keeps.
 
     Attributes:
-        retention_s: How long finished work is kept. Without it, the value that an owner of the ledger last set
+        retention_s: How long finished work is kept. Without it, the value that a leader of the ledger last set
             applies, or else 7 days.
     """
 

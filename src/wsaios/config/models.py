@@ -104,9 +104,9 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         schema_retries: How often to ask again for an answer that does not fit the schema.
         cache: Whether to answer identical requests from the ledger.
         cache_ttl_s: How long the cache keeps an answer.
-        online_reserved: How many of the `running` calls a service keeps free for online calls. By default an eighth
-            for a model on a server, and at least one if `running` is 4 or more.
-        online_wait_s: How long an online call may wait to start.
+        online_reserved: How many of the `running` calls a service keeps free for gateway requests. By default an
+            eighth for a model on a server, and at least one if `running` is 4 or more.
+        online_wait_s: How long a gateway request may wait to start.
         health: The active health check of the endpoints; by default HTTP if there are several, and otherwise none.
         api_key_header: The header that carries the key.
         headers_env: Extra headers, each with the environment variable that holds its value.

@@ -22,7 +22,7 @@ WsaiosError
 │   ├── RunFailed          `result()` of a run that did not succeed
 │   └── TaskFailed         `result()` of a task that did not succeed
 ├── OperatorError          an operator must fix the installation
-│   ├── LedgerOwned        another running scheduler owns the ledger
+│   ├── LedgerOwned        another running scheduler is the leader
 │   ├── LedgerTooNew · LedgerBroken · LedgerUnavailable
 │   ├── WrongVersion       the client and the scheduler use incompatible protocols
 │   ├── ClusterUnavailable no member of etcd answers with a quorum
@@ -386,7 +386,7 @@ class OperatorError(WsaiosError):
 
 
 class LedgerOwned(OperatorError):
-    """Another running scheduler owns the ledger."""
+    """Another running scheduler is the ledger's leader."""
 
     def __init__(self, ledger: str, owner: str, advice: str = "") -> None:
         advice = advice or "stop that scheduler, or use another ledger (" + option("ledger") + ", WSAIOS_LEDGER)"
@@ -541,7 +541,7 @@ class NotRunning(WsaiosError):
 
 
 class NoOwner(NotRunning):
-    """The request needs a running scheduler, and none owns the ledger."""
+    """The request needs a running scheduler, and the ledger has no leader."""
 
     def __init__(self, ledger: str, what: str) -> None:
         message = f"{what}, and no scheduler is running on {ledger}; start one, or wait with timeout_s"

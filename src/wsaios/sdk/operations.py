@@ -91,7 +91,7 @@ class Operations(ABC):
         return await self._send(requests.StatusOf(number_of(task_id)))
 
     async def arguments(self, task_id: str) -> dict[str, Any] | None:
-        """Return the arguments of a task, or None for an online call, which keeps none.
+        """Return the arguments of a task, or None for a gateway request, which keeps none.
 
         Once a task has moved to a handler in `then`, this is ``{"previous_result": …}``.
 

@@ -136,7 +136,12 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         bool, typer.Option("--multi-label", help="Give each row any number of the labels, and not exactly one.")
     ] = False
     cache: Annotated[
-        bool, typer.Option("--cache", help="Answer identical requests from the ledger, also those of earlier batches.")
+        bool,
+        typer.Option(
+            "--cache",
+            help="Give identical requests one shared answer, and keep it for 30 days. Without this, a repeated run "
+            "still reuses its answers, but identical rows of one file each get their own call.",
+        ),
     ] = False
     config: ConfigOption = None
     dry_run: Annotated[

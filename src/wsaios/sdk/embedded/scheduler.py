@@ -97,7 +97,7 @@ class Scheduler(
     """A durable scheduler that stores work in a ledger and runs it in this process.
 
     Use it as ``async with Scheduler("sqlite:///work.db") as scheduler:``, or call `start` and `stop`. One scheduler
-    owns a ledger; other processes reach it through `wsaios.Client`.
+    leads a ledger; other processes reach it through `wsaios.Client`.
 
     Args:
         ledger: the ledger address. Defaults to WSAIOS_LEDGER, then to ``sqlite:///wsaios.db`` in the working directory.
@@ -110,7 +110,7 @@ class Scheduler(
         fair_share: fair share between tenants; None keeps the stored setting.
         settings: all settings in one object. It can be combined only with `ledger`, `config` and `standby`.
         config: the configuration file. Defaults to ``wsaios.toml`` in the working directory, if any.
-        standby: what `start` does if another scheduler owns the ledger: True goes on standby, and False raises
+        standby: what `start` does if another scheduler is the leader: True goes on standby, and False raises
             `LedgerOwned`. Defaults to True on PostgreSQL and False on SQLite.
 
     Raises:
@@ -258,17 +258,17 @@ class Scheduler(
         return sharing
 
     async def start(self) -> None:
-        """Acquire the ledger, recover the work of a crashed owner, and start running tasks.
+        """Acquire the ledger, recover the work of a crashed leader, and start running tasks.
 
-        With `standby`, the default on PostgreSQL, it goes on standby if another scheduler owns the ledger: the call
-        returns at once, operations are forwarded to the owner, and it takes over when the owner is gone. An owner that
+        With `standby`, the default on PostgreSQL, it goes on standby if another scheduler is the leader: the call
+        returns at once, operations are forwarded to the leader, and it takes over when that is gone. A leader that
         is replaced, because it hung for longer than its lease, goes on standby too.
 
         A stopped scheduler can start again, also on another event loop. In an interactive interpreter or a notebook,
         this process's earlier scheduler on the same ledger is stopped first.
 
         Raises:
-            LedgerOwned: another running scheduler, which the error names, owns the ledger. `start` can be retried.
+            LedgerOwned: another running scheduler, which the error names, is the leader. `start` can be retried.
             Fenced, Exception: the scheduler was already started and had to stop by itself, for this reason.
             LedgerTooNew, LedgerBroken, LedgerUnavailable: the ledger cannot be opened.
             NotPossible: a `stop` has not finished yet, or its event loop is closed.
@@ -476,7 +476,7 @@ class Scheduler(
 
     @property
     def on_standby(self) -> bool:
-        """Whether another scheduler owns the ledger. If so, operations are forwarded to it and no tasks run here."""
+        """Whether another scheduler is the leader. If so, operations are forwarded to it and no tasks run here."""
         return self.standby is not None and self.standby.waiting
 
     @on_scheduler_loop

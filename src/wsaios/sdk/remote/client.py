@@ -81,7 +81,7 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
     again when it enters another ``async with`` block, also on another event loop.
 
     On SQLite, requests go to the running scheduler's socket. If no scheduler is running, the client reads the ledger
-    directly, and to write, it becomes the ledger's owner for one commit. On PostgreSQL, requests go through the
+    directly, and to write, it becomes the leader for one commit. On PostgreSQL, requests go through the
     database. The first time that the client finds no scheduler for work that it has submitted, it logs a warning.
 
     Args:
@@ -190,7 +190,7 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
             InvalidInput, UnknownLane, IdempotencyConflict: nothing was submitted.
             QueueFull: the error says when to retry.
             Unacknowledged: the scheduler did not come back, so the outcome is unknown.
-            LedgerOwned: the scheduler that owns this ledger does not accept clients.
+            LedgerOwned: this ledger's leader does not accept clients.
         """
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
         defaults = options.pop(HANDLER_DEFAULTS, None)
