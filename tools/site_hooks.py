@@ -13,6 +13,8 @@ from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 from pymdownx.slugs import slugify
 
+from tools.site_redirects import redirect_pages
+
 ROOT = Path(__file__).resolve().parent.parent
 _TOP_PAGES = ("README.md", "README.zh-CN.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 _ASSETS = ("search_options.js", "site.css")
@@ -35,14 +37,16 @@ def on_config(config: MkDocsConfig) -> None:
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Replace the files of docs/ with the repository's pages, what they link to, llms.txt and our own assets."""
+    """Replace the files of docs/ with all our pages, what they link to, redirects, llms.txt and our assets."""
     pages = _pages()
     linked = {(page.parent / target).resolve() for page in pages for _, target in _LINK.findall(_read(page))}
     paths = sorted(path.relative_to(ROOT).as_posix() for path in {*pages, *linked} if path.is_file())
     ours = [File(path, str(ROOT), config.site_dir, use_directory_urls=False) for path in paths]
     theme = [file for file in files if file.src_dir != config.docs_dir]
     assets = [File.generated(config, name, content=_read(ROOT / "tools" / name)) for name in _ASSETS]
-    return Files([*theme, *ours, *assets, File.generated(config, "llms.txt", content=_llms_txt(config))])
+    redirects = [File.generated(config, path, content=html) for path, html in redirect_pages()]
+    index = File.generated(config, "llms.txt", content=_llms_txt(config))
+    return Files([*theme, *ours, *assets, *redirects, index])
 
 
 def on_page_content(html: str, page: Page, **_: Any) -> str:

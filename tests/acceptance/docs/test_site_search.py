@@ -1,5 +1,6 @@
-"""Build the manual's site, and use its search in Chromium."""
+"""Build the manual's site, and use its search and its redirects in Chromium."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -10,6 +11,7 @@ import pytest
 
 from tests.integration.dashboard.conftest import OFFLINE
 from tests.servers.postgres import lacking
+from tools.site_redirects import MOVED
 
 pytestmark = pytest.mark.slow
 FIRST_PAGES = {
@@ -21,7 +23,7 @@ FIRST_PAGES = {
 }
 
 
-def test_the_search_puts_the_right_page_first(tmp_path):
+def test_the_search_puts_the_right_page_first_and_moved_pages_redirect(tmp_path):
     from playwright.sync_api import sync_playwright  # noqa: PLC0415  # slow to import
 
     program = shutil.which("chromium")
@@ -37,4 +39,10 @@ def test_the_search_puts_the_right_page_first(tmp_path):
         for word in FIRST_PAGES:
             page.goto(f"http://site.test/index.html?q={word}")
             found[word] = urlsplit(page.locator(".md-search-result__link").first.get_attribute("href")).path
+        page.goto("http://site.test/docs/how-to/run-copies.html", wait_until="commit")
+        page.wait_for_url("http://site.test/docs/how-to/run-workers.html")
     assert found == FIRST_PAGES
+    for old_path in MOVED:
+        redirect = (tmp_path / old_path).with_suffix(".html")
+        url = re.search(r'url=(.+)"', redirect.read_text(encoding="utf-8"))[1]
+        assert "<article" in (redirect.parent / url).read_text(encoding="utf-8"), old_path
