@@ -96,7 +96,7 @@ demo-cluster: $(CLUSTER_READY) ## embed docstrings on a local cluster, killing a
 
 test-setup: $(TEST_READY)
 	-@$(PULL)
-	@tools/apt_install.sh postgresql pgbouncer openssl redis-server etcd-server mosquitto
+	@tools/apt_install.sh postgresql pgbouncer openssl curl redis-server etcd-server mosquitto
 	@tools/conda_install.sh $(VENV) grpcurl
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
 	@$(PY) -m compileall -q -j 0 src tests benchmarks

@@ -30,8 +30,9 @@ _CHAT = "/v1/chat/completions"
 
 
 def configuration(url):
-    """Return the first configuration of the how-to, with this server's address."""
-    return re.search(r"```toml.*?\n(.*?)```", HOW_TO.read_text(), re.DOTALL)[1].replace("http://127.0.0.1:8080/v1", url)
+    """Return the how-to's configuration for one model server, with this server's address."""
+    _, section = HOW_TO.read_text(encoding="utf-8").split("## Serve your own models")
+    return re.search(r"```toml\n(.*?)```", section, re.DOTALL)[1].replace("http://127.0.0.1:8080/v1", url)
 
 
 def request(text, **fields):

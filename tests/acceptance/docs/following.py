@@ -7,11 +7,13 @@ import stat
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from itertools import zip_longest
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from tests.acceptance.docs.documents import ROOT, Block
+from tests.acceptance.docs.service import serving
 
 TIMEOUT_S: Final = 90
 _MARK: Final = "\x1e"
@@ -20,11 +22,19 @@ _ELLIPSIS: Final = "..."
 _STOP_JOBS: Final = "{ kill $(jobs -p); wait; } 2>/dev/null"
 
 _ID: Final = re.compile(r"\b(?:task|batch|run)_[0-9a-z]{13}\b")
+_KEY: Final = re.compile(r"\bwsk_[0-9a-f_…]+")
+_KEY_ID: Final = re.compile(r"\bkey_[0-9a-f]{12}\b")
+_ADDRESS: Final = re.compile(r"\b127\.0\.0\.1:\d+")
+_GENERATED: Final = (_ID, _KEY, _KEY_ID, _ADDRESS)
+"""Values that one command prints and later ones name. The document shows an example of each."""
 
 # What differs from run to run, and what stands for it in a comparison.
 _VARYING: Final = (
     (re.compile(r"^bash: line \d+: +\d+ Killed .*$", re.MULTILINE), "Killed"),
     (_ID, "ID"),
+    (_KEY, "KEY"),
+    (_KEY_ID, "KEY_ID"),
+    (_ADDRESS, "ADDRESS"),
     (re.compile(r"\b\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(\.\d+)?(\+00:00|Z)?"), "TIME"),
     (re.compile(r"\bpid \d+ on [\w.-]+"), "pid N on HOST"),
     (re.compile(r"[\d,.]+ rows/s"), "N rows/s"),
@@ -46,33 +56,62 @@ class Outcome(NamedTuple):
 def follow(blocks: Sequence[Block], folder: Path, environment: dict[str, str] | None = None) -> Iterator[Outcome]:
     """Write the files and run what is runnable, in order; every block begins in `folder`.
 
-    An id that a block printed is known from then on, so that later commands of the document can name it.
+    An id, key or address that a block printed is known from then on, so that later blocks can name it.
+    A block with only a `wsaios serve` command runs until the document ends, as if in a terminal of its own.
     The PATH of `environment` selects `python` and `wsaios`; the default runs this checkout.
     """
     environment = environment or _environment(folder)
     work = folder / "work"
     work.mkdir()
-    ids: dict[str, str] = {}
-    for block, after in zip_longest(blocks, blocks[1:]):
-        assert block is not None
-        if block.file:
-            (work / block.file).parent.mkdir(exist_ok=True)
-            (work / block.file).write_text(block.text, encoding="utf-8")
-        if "runnable" not in block.marks:
-            continue
-        if block.language == "python":
-            said = after.text if after is not None and "output" in after.marks else ""
-            outcome = _outcome(block, ["python", "-c", block.text], work, environment, said)
-        else:
-            assert block.language == "console", f"{block.place}: {block.language} cannot be run"
-            outcome = _console(block._replace(text=_with_known(block.text, ids)), work, environment)
-        # Ids of the document that are known already were replaced, so both sides have them.
-        ids |= zip(_ID.findall(outcome.said), _ID.findall(outcome.found), strict=False)
-        yield outcome
+    known: dict[str, str] = {}
+    has_service = False
+    with ExitStack() as services:
+        for block, after in zip_longest(blocks, blocks[1:]):
+            assert block is not None
+            if block.file:
+                (work / block.file).parent.mkdir(exist_ok=True)
+                (work / block.file).write_text(block.text, encoding="utf-8")
+            if "runnable" not in block.marks:
+                continue
+            if _starts_service(block):
+                outcome = _start_service(block, work, environment, services)
+                has_service = True
+            else:
+                # Such an address could belong to any other program on this machine.
+                unknown = set(_ADDRESS.findall(block.text)) - known.keys()
+                assert not (has_service and unknown), f"{block.place}: the service did not print {unknown}"
+                outcome = _run(block._replace(text=_with_known(block.text, known)), after, work, environment)
+            # Values of the document that are known already were replaced, so both sides have them.
+            for pattern in _GENERATED:
+                known |= zip(pattern.findall(outcome.said), pattern.findall(outcome.found), strict=False)
+            yield outcome
 
 
-def _with_known(text: str, ids: Mapping[str, str]) -> str:
-    return _ID.sub(lambda found: ids.get(found[0], found[0]), text)
+def _run(block: Block, after: Block | None, folder: Path, environment: dict[str, str]) -> Outcome:
+    if block.language == "python":
+        said = after.text if after is not None and "output" in after.marks else ""
+        return _outcome(block, ["python", "-c", block.text], folder, environment, said)
+    assert block.language == "console", f"{block.place}: {block.language} cannot be run"
+    return _console(block, folder, environment)
+
+
+def _starts_service(block: Block) -> bool:
+    return block.text.startswith(f"{_PROMPT}wsaios serve") and len(commands(block.text)) == 1
+
+
+def _start_service(block: Block, folder: Path, environment: dict[str, str], services: ExitStack) -> Outcome:
+    """Start the service, and compare only the lines that are shown: its log may have others on a busy machine."""
+    ((command, said),) = commands(block.text)
+    log = folder.parent / f"service-{block.line}.log"
+    printed = services.enter_context(serving(command, folder, environment, log))
+    kept = [line for line in printed.splitlines() if any(matches(shown, line) for shown in said.splitlines())]
+    return Outcome(block.place, said, "\n".join(kept), 0)
+
+
+def _with_known(text: str, known: Mapping[str, str]) -> str:
+    for pattern in _GENERATED:
+        text = pattern.sub(lambda match: known.get(match[0], match[0]), text)
+    return text
 
 
 def normalised(text: str) -> list[str]:
