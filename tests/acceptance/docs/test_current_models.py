@@ -8,6 +8,7 @@ import pytest
 
 from tests.acceptance.batch.folder import Folder
 from tests.acceptance.docs.documents import blocks
+from tests.acceptance.docs.following import commands
 from tests.integration.weights import required_weights
 from tests.servers.batch_apis import batch_service
 from tests.servers.gpt_service import GptService
@@ -15,9 +16,10 @@ from tests.servers.gpt_service import GptService
 pytestmark = pytest.mark.slow
 PAGE = Path(__file__).parents[3] / "docs" / "how-to" / "spend-less.md"
 COMMANDS = [
-    shlex.split(block.text.replace("\\\n", " "))[2:]
+    shlex.split(command.replace("\\\n", " "))[1:]
     for block in blocks(PAGE)
     if block.text.startswith("$ wsaios batch")
+    for command, _ in commands(block.text)
 ]
 RUN = ["batch", "run", "in.csv", "--model", "gpt-6-luna", "--prompt", "Mood of: {text}", "--out", "out.csv"]
 LABELS = ["--labels", "positive,negative"]

@@ -23,6 +23,7 @@ from tests.acceptance.docs.invoices import read_invoice
 from tests.acceptance.model_service import model_service
 from tests.integration.weights import required_weights
 from tests.servers.gpt_service import enforce_rules
+from tests.servers.transformers_serve import SMOL, required_model
 
 WITH_RUNNABLE = [
     # Each page starts several processes.
@@ -39,8 +40,11 @@ PYTHON = [block for document in WRITTEN_BY_PEOPLE for block in blocks(document) 
 def test_following_a_document_prints_what_it_says(
     document: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if document == ENGLISH:
+    examples = "".join(block.text for block in blocks(document) if "runnable" in block.marks)
+    if document == ENGLISH or "all-MiniLM-L6-v2" in examples:
         required_weights()
+    if f"hf:{SMOL}" in examples:
+        required_model(SMOL)
     followed = 0
     with model_service(refuses=3) as service:
         service.script = lambda request: enforce_rules(request) or read_invoice(request)
