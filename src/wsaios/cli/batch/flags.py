@@ -359,7 +359,7 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = 600.0
     keep_going: Annotated[
-        bool, typer.Option("--keep-going", help="Let rows fail, instead of holding or stopping for the provider.")
+        bool, typer.Option("--keep-going", help="Let rows fail, instead of waiting for the provider or stopping.")
     ] = False
     grace_s: Annotated[
         float,
