@@ -75,7 +75,7 @@ class Receiver(http.server.ThreadingHTTPServer):
         self._told.put(told)
 
     def __enter__(self) -> Self:
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
         return self
 
     def __exit__(self, *_: object) -> None:
