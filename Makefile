@@ -30,6 +30,7 @@ export PYTHON
 
 .PHONY: help quick setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-windows test-setup lint lint-js types arch pins reference generated proto check format
 .PHONY: test-slow-setup test-downloads test-slow-main test-rabbitmq test-openai-2 test-system-python
+.PHONY: coverage types-linux types-win32 types-darwin
 .PHONY: crash reruns chaos simulate bench soak growth docs site clean FORCE
 
 help: ## show this list
@@ -135,6 +136,9 @@ test-system-python: test-setup
 test-all: export WSAIOS_ALL_TESTS = 1
 test-all: test test-slow ## run both, with every case on the back ends where they run a sample
 
+coverage: test-setup test-slow-setup ## measure the line coverage of the fast and the slow tests together; TESTS=tests/unit for less
+	tools/line_coverage.sh $(PY) $(or $(TESTS),tests) $(PARALLEL) -k "not rabbitmq"
+
 test-install: $(DEMO_READY) ## install outside the checkout, with the newest and the lowest dependencies, and run it
 	@tools/apt_install.sh redis-server
 	$(PY) -m tools.install_check
@@ -158,10 +162,14 @@ lint: $(READY) ## check rules and formatting with ruff
 lint-js: $(READY) ## check the JavaScript's rules and formatting with Biome; needs Node.js
 	$(BIOME) check --error-on-warnings
 
-types: $(READY) ## check the types in src with mypy, also for Windows and macOS
+types: types-linux types-win32 types-darwin ## check the types in src with mypy, also for Windows and macOS
+
+# Each platform has its own target and cache, so that `make --jobs` can check them side by side.
+types-linux: $(READY)
 	$(PY) -m mypy
-	$(OTHER_TYPES) --platform win32 --cache-dir .mypy_cache/win32
-	$(OTHER_TYPES) --platform darwin --cache-dir .mypy_cache/darwin
+
+types-win32 types-darwin: types-%: $(READY)
+	$(OTHER_TYPES) --platform $* --cache-dir .mypy_cache/$*
 
 arch: $(READY) ## check the import contracts
 	$(VENV)/bin/lint-imports --no-logo
