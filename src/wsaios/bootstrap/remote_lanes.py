@@ -47,15 +47,17 @@ class RemoteLanes:
 
     A handler that is registered in this process keeps its own spec. Any other gets the spec of its workers.
 
+    Args:
+        take_offer: Gets each spec that workers offer, and returns it on the scheduler's terms.
+        on_joined: Gets the engine, id and registration of each worker that joins.
+
     Attributes:
         engine: The engine for the scheduler's loop.
         loop: That loop; set it before the start.
         offers: What workers last said about each handler. The ledger keeps a copy, for standbys and later owners.
         store: Takes the changes to that copy.
-        take_offer: Gets each spec that workers offer, and returns it on the scheduler's terms.
         pools: The lanes whose number of workers the scheduler can change.
         shared: The local lanes that copies of the application serve too, after `share`.
-        on_joined: Gets the engine, id and registration of each worker that joins.
     """
 
     loop: Loop
@@ -67,6 +69,9 @@ class RemoteLanes:
         registered: Container[str],
         specs: MutableMapping[str, HandlerSpec],
         log: Log,
+        *,
+        take_offer: Callable[[HandlerSpec], HandlerSpec],
+        on_joined: Callable[[RemoteEngine, str, Registration], None],
     ) -> None:
         self._registered = registered
         self._specs = specs
@@ -79,8 +84,8 @@ class RemoteLanes:
         """The handlers that are known only from the ledger."""
         self._listed = {handler for config in configs.values() for handler in config.handlers}
         self.pools: dict[str, WorkerPool] = {}
-        self.take_offer: Callable[[HandlerSpec], HandlerSpec] = lambda spec: spec
-        self.on_joined: Callable[[RemoteEngine, str, Registration], None] = lambda *_: None
+        self._take_offer = take_offer
+        self._on_joined = on_joined
         self.shared = SharedLanes({}, (), registered)
         self._versions = HandlerVersions(specs)
         self._identity = ""
@@ -98,7 +103,7 @@ class RemoteLanes:
         self, lane: str, config: RemoteLane, transport: SchedulerTransport, on_supply: Callable[[Supply], None]
     ) -> RemoteEngine:
         def on_joined(worker: str, registration: Registration) -> None:
-            self.on_joined(engine, worker, registration)
+            self._on_joined(engine, worker, registration)
 
         engine = self._engines[lane] = RemoteEngine(
             lane,
@@ -213,7 +218,7 @@ class RemoteLanes:
             known = self._specs.get(name)
             moved = name in self._listed and known is not None and known.lane != lane
             if lane in self._engines and name not in self._registered and not moved and offer != self.offers.get(name):
-                self._specs[name] = self.take_offer(offer.spec)
+                self._specs[name] = self._take_offer(offer.spec)
                 self.offers[name] = offer
                 self._remembered.add(name)
                 if lane in self.shared.lanes:
@@ -252,7 +257,7 @@ class RemoteLanes:
             # The limit depends on the number of workers, and says nothing about the handler.
             before = self.offers.get(name)
             self.offers[name] = replace(offer, spec=replace(offered, limit=None))
-            spec = self.take_offer(offered)
+            spec = self._take_offer(offered)
             if name in self._registered:
                 continue
             if spec != known or self.offers[name] != before:

@@ -64,7 +64,8 @@ from wsaios.scheduler.service.submit import CheckParams
 if TYPE_CHECKING:
     from wsaios.bootstrap.remote_lanes import RemoteLanes
     from wsaios.bootstrap.worker_advice import WorkerAdvisor
-    from wsaios.engines.remote.messages import Offer
+    from wsaios.engines.remote.engine import RemoteEngine
+    from wsaios.engines.remote.messages import Offer, Registration
     from wsaios.engines.remote.transport import CopyTransport
 
 TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())
@@ -103,11 +104,13 @@ class Wiring:
         importers: Importers = NO_IMPORTS,
         *,
         check_params: CheckParams | None,
+        take_offer: Callable[[HandlerSpec], HandlerSpec],
         for_run: bool = False,
     ) -> None:
         """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`.
 
         `check_params` is passed to `Service`.
+        `take_offer` gets each spec that workers offer, and returns it on the scheduler's terms.
         `for_run` says that the scheduler belongs to a ``batch run`` or a `map`.
         """
         check_settings(settings)
@@ -120,6 +123,7 @@ class Wiring:
         self.log: Log = StderrLog()
         self._handlers = handlers
         self._specs = specs
+        self._take_offer = take_offer
         self._unpriced = UnpricedModels(self.log)
         lanes = lanes_of(settings)
         self.lanes: dict[str, LaneSpec] = {} if settings.only_client else lanes
@@ -136,9 +140,7 @@ class Wiring:
         self.state_watchers = StateWatchers(self._watcher_failed)
         self.remote: RemoteLanes | None = None
         if remote and not settings.only_client:
-            from wsaios.bootstrap import remote_lanes  # noqa: PLC0415  # most schedulers have none
-
-            self.remote = remote_lanes.RemoteLanes(remote, self.engine, handlers, specs, self.log)
+            self.remote = self._create_remote_lanes(remote)
         engine = self.engine if self.remote is None else self.remote.engine
         self.loop = Loop(
             self.ledger,
@@ -203,6 +205,28 @@ class Wiring:
     def _start_fits(self, fits: list[Fit]) -> None:
         self.service.fits.start(fits)
 
+    def _create_remote_lanes(self, configs: Mapping[str, RemoteLane]) -> "RemoteLanes":
+        from wsaios.bootstrap import remote_lanes  # noqa: PLC0415  # most schedulers have no workers
+
+        return remote_lanes.RemoteLanes(
+            configs,
+            self.engine,
+            self._handlers,
+            self._specs,
+            self.log,
+            take_offer=self._take_and_check_offer,
+            on_joined=self._advise_worker,
+        )
+
+    def _take_and_check_offer(self, offered: HandlerSpec) -> HandlerSpec:
+        spec = self._take_offer(offered)
+        self._unpriced.check((spec,), self.settings.quotas)
+        return spec
+
+    def _advise_worker(self, engine: "RemoteEngine", worker: str, registration: "Registration") -> None:
+        if self._advisor is not None:
+            self._advisor.check(engine, worker, registration)
+
     def _connect_remote(self, remote: "RemoteLanes") -> None:
         remote.loop = self.loop
         remote.store = self.changes
@@ -212,14 +236,11 @@ class Wiring:
             from wsaios.bootstrap import worker_advice  # noqa: PLC0415  # most schedulers have no workers
 
             self._advisor = worker_advice.WorkerAdvisor(self.loop, self._specs, self.service.triggers.views, self.log)
-            remote.on_joined = self._advisor.check
 
     def share_lanes(self, application: Iterable[str], transport: "CopyTransport") -> "RemoteLanes":
         """Run these handlers on the workers of the application's copies. Call it before the first `start`."""
-        from wsaios.bootstrap import remote_lanes  # noqa: PLC0415  # most schedulers have no workers
-
         if self.remote is None:
-            self.remote = remote_lanes.RemoteLanes({}, self.engine, self._handlers, self._specs, self.log)
+            self.remote = self._create_remote_lanes({})
         self.remote.share(self.lanes, application, transport)
         self._connect_remote(self.remote)
         self.lifecycle.use_engine(self.remote.engine)
@@ -260,17 +281,6 @@ class Wiring:
         if self.loop.running() and self.loop.core is not None:
             self.loop.post(HandlerRegistered(spec))
             self._unpriced.check((spec,), self.settings.quotas)
-
-    def follow_workers(self, take_offer: Callable[[HandlerSpec], HandlerSpec]) -> None:
-        """Pass each spec that workers offer through `take_offer`."""
-
-        def take(offered: HandlerSpec) -> HandlerSpec:
-            spec = take_offer(offered)
-            self._unpriced.check((spec,), self.settings.quotas)
-            return spec
-
-        if self.remote is not None:
-            self.remote.take_offer = take
 
     def offer_of(self, handler: str) -> "Offer | None":
         """Return what workers last said about a handler, if anything."""

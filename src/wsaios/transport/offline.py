@@ -123,7 +123,8 @@ class OfflineAccess:
             raise NoOwner(self._name, "only a scheduler knows what belongs to a lane")
 
     def _new_wiring(self, *, on_runs: bool = False) -> Wiring:
-        wiring = Wiring(self._url, Settings(only_client=True, carries=on_runs), Handlers(), {}, check_params=None)
+        settings = Settings(only_client=True, carries=on_runs)
+        wiring = Wiring(self._url, settings, Handlers(), {}, check_params=None, take_offer=lambda spec: spec)
         connect_provider_batches(wiring, Handlers(), {})
         return wiring
 

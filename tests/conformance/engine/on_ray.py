@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.conformance.engine.local import LocalRig
-from tests.conformance.engine.remote import JoiningRouter, no_load
+from tests.conformance.engine.remote import JoiningRouter, engine_without_scheduler, no_load
 from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US
 from tests.servers.ray import served_ray
 from wsaios.config.lanes import RemoteLane
@@ -16,7 +16,6 @@ from wsaios.config.ray_lane import RayLane
 from wsaios.engines.local import LocalEngine
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.ray.transport import RayTransport
-from wsaios.engines.remote.engine import RemoteEngine
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.task import HandlerSpec
@@ -128,7 +127,9 @@ class RayRig(LocalRig):
         self._calls.seek(0, os.SEEK_END)
         self._listening = asyncio.create_task(self._listen())
         config = RemoteLane("ray", **SETTINGS)
-        engines = {lane: RemoteEngine(lane, config, end, now_us=lambda: NOW_US) for lane, end in ends.items()}
+        engines = {
+            lane: engine_without_scheduler(lane, config, end, now_us=lambda: NOW_US) for lane, end in ends.items()
+        }
         self.engine = JoiningRouter(engines, [], self._hear)
 
     def release(self):

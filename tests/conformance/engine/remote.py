@@ -61,6 +61,11 @@ async def no_load():
     return Load()
 
 
+def engine_without_scheduler(lane, config, transport, **options):
+    """Return a `RemoteEngine` that tells nobody about its workers."""
+    return RemoteEngine(lane, config, transport, on_supply=lambda _: None, on_joined=lambda *_: None, **options)
+
+
 class JoiningRouter(Router):
     """Starts the workers, and waits until they have joined."""
 
@@ -96,7 +101,7 @@ class RemoteRig(LocalRig):
             ends = self._ends(lane, config)
             names = [each.name for each in handlers if each.name.endswith(f"@{lane}")]
             offer = Registration(spec.slots, {name: Offer(HandlerSpec(name, lane)) for name in names})
-            engines[lane] = RemoteEngine(lane, config, ends[0], now_us=lambda: NOW_US)
+            engines[lane] = engine_without_scheduler(lane, config, ends[0], now_us=lambda: NOW_US)
             local = LocalEngine(
                 handlers, {lane: spec}, max_result_bytes=MAX_RESULT_BYTES, grace_s=0.05, now_us=lambda: NOW_US
             )

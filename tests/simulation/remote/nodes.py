@@ -68,7 +68,15 @@ class SchedulerNode:
         self.ledger, self.thread, self.end = _Ledger(history), VirtualThread(history.rng), SchedulerEnd(history.broker)
         self._specs = {}
         with patch.object(remote_lanes, "transports_of", lambda _: (lambda *_: self.end, None)):
-            self.lanes = remote_lanes.RemoteLanes({LANE: CONFIG}, LocalEngine(Handlers(), {}), (), self._specs, self)
+            self.lanes = remote_lanes.RemoteLanes(
+                {LANE: CONFIG},
+                LocalEngine(Handlers(), {}),
+                (),
+                self._specs,
+                self,
+                take_offer=lambda spec: spec,
+                on_joined=lambda *_: None,
+            )
         with patch.object(loop_module, "CallThread", lambda _: self.thread):
             self.loop = self.lanes.loop = loop_module.Loop(
                 self.ledger,

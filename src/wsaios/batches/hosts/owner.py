@@ -56,10 +56,16 @@ class OwnerHost(Host):
         settings = replace(settings, limits=configured_limits(settings.limits, plan.models.config))
         # The plan has checked its parameters.
         self.wiring = Wiring(
-            url, settings, plan.registry.handlers, plan.registry.specs, plan.remote, check_params=None, for_run=True
+            url,
+            settings,
+            plan.registry.handlers,
+            plan.registry.specs,
+            plan.remote,
+            check_params=None,
+            take_offer=self._take_offer,
+            for_run=True,
         )
         self._dispatcher = Dispatcher(self.wiring.service)
-        self.wiring.follow_workers(self._take_offer)
         self._joined_models = JoinedModels(plan, self.wiring, self._dispatcher)
         self._runs = JoinedRuns(self.wiring, url, self._joined_models)
         models = ChainMap(plan.models.served, self._joined_models.registry.models.served)

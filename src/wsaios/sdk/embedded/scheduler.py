@@ -153,6 +153,7 @@ class Scheduler(
             registry.remote,
             Importers(self._prepare_workflow, lambda name: registry.require((name,))),
             check_params=registry.check_params,
+            take_offer=registry.take_offer,
         )
         self._service = wiring.service
         self._service.batch_runs.describe = lambda name: describe(registry, name, wiring.offer_of(name))
@@ -189,7 +190,6 @@ class Scheduler(
         registry = self._registry
         wiring = self._wiring
         registry.connect(wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
-        wiring.follow_workers(registry.take_offer)
         connect_provider_batches(wiring, registry.handlers, registry.models.served)
         if registry.traces is not None:
             trace_loop(wiring.loop, registry.traces)

@@ -5,13 +5,13 @@ from collections import Counter
 
 import pytest
 
-from tests.conformance.engine.remote import Wire, WorkerEnd, no_load
+from tests.conformance.engine.remote import Wire, WorkerEnd, engine_without_scheduler, no_load
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.owner import OWNER
 from wsaios.engines.local import Handlers, LocalEngine
 from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.tracker import silent
-from wsaios.engines.remote.engine import Ownership, RemoteEngine
+from wsaios.engines.remote.engine import Ownership
 from wsaios.engines.remote.messages import Codec, Command, Notice, Offer, Registration, Run
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.ports.engine import Attempt, Ended, Prefetch, Work, WorkerLost
@@ -61,7 +61,7 @@ class Lane:
 
     async def owner(self, ownership, *, commits=True, config=None, joins=True, prefetches=False):
         """Start an owner, which displaces the previous one as a listener. Its reports are in `reports`."""
-        engine = RemoteEngine("lane", config or self.config, self)
+        engine = engine_without_scheduler("lane", config or self.config, self)
         engine.ownership, engine.reports = ownership, []
         engine.prefetches = prefetches
         self.owners.append(engine)
@@ -135,7 +135,7 @@ async def test_a_new_owner_listens_longer_for_an_expected_worker_and_during_an_o
         await first.stop()
         lane.wire.faults = 1.0
         lane.wire.connected = connected
-        second = RemoteEngine("lane", lane.config, lane.wire)
+        second = engine_without_scheduler("lane", lane.config, lane.wire)
         second.ownership = Ownership("ledger", 2, [(1, 1)], workers=expected)
         second.listen_s = 0.2
         lane.owners.append(second)
