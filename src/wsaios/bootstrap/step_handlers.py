@@ -35,15 +35,20 @@ class ChildFailed(GiveUp):
 
 
 class StepHandlers:
-    """Runs commands and child workflows. A task that is not a workflow step fails, however it was submitted."""
+    """Runs commands and child workflows. A task that is not a workflow step fails, however it was submitted.
 
-    def __init__(self, workflows: WorkflowService, lifecycle: Lifecycle) -> None:
+    Args:
+        check_quotas: Raises `QuotaExceeded` if a tenant has no room for a child at this depth, from 1.
+    """
+
+    def __init__(
+        self, workflows: WorkflowService, lifecycle: Lifecycle, check_quotas: Callable[[str, int], Awaitable[None]]
+    ) -> None:
         self._lifecycle = lifecycle
         self._workflows = workflows
+        self._check_quotas = check_quotas
         self._programs: dict[Execution, tuple[str, str, str]] = {}
         """The tenant, workflow and program of each running command."""
-        self.check_quotas: Callable[[str, int], Awaitable[None]] | None = None
-        """Raises `QuotaExceeded` if a tenant has no room for a child at this depth, from 1. A server sets it."""
 
     def by_name(self) -> dict[str, tuple[Callable[..., Any], dict[str, Any]]]:
         """Return each handler with its options."""
@@ -131,8 +136,8 @@ class StepHandlers:
         if len(names) - 1 > MAX_NESTING:
             raise ChildFailed(f"child workflows are nested more than {MAX_NESTING} levels deep: {' → '.join(names)}")
         # A local run of the default tenant has no quota.
-        if self.check_quotas and (parent.tenant != DEFAULT_TENANT or ":" in parent.name):
-            await self.check_quotas(parent.tenant, len(names) - 1)
+        if parent.tenant != DEFAULT_TENANT or ":" in parent.name:
+            await self._check_quotas(parent.tenant, len(names) - 1)
         options = continued({"tenant": parent.tenant, "priority": parent.priority})
         plan = await self._plan(parent, name, version)
         await self._workflows.start(plan, values, options, child_of=number, earlier=earlier)

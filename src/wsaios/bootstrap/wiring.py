@@ -31,7 +31,7 @@ from wsaios.kernel.ports.components import Changes, CoreComponents, by_component
 from wsaios.kernel.ports.events import HandlerRegistered
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.ports.quotas import TenantQuotas
+from wsaios.kernel.ports.quotas import CreatedWorkQuotas
 from wsaios.kernel.reuse import LookUp
 from wsaios.kernel.task import MODEL, HandlerSpec, LaneSpec
 from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
@@ -90,7 +90,7 @@ class DefaultComponents:
 class Wiring:
     """Creates and connects the parts of one scheduler: ledger, engine, components, loop and service."""
 
-    tenant_quotas: TenantQuotas | None = None
+    tenant_quotas: CreatedWorkQuotas | None = None
     """Set by a server, for the work that runs, triggers and events create."""
     _advisor: "WorkerAdvisor | None" = None
 
@@ -181,7 +181,7 @@ class Wiring:
         if self.remote is not None:
             self._connect_remote(self.remote)
         self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
-        self.step_handlers = StepHandlers(self.service.workflows, self.lifecycle)
+        self.step_handlers = StepHandlers(self.service.workflows, self.lifecycle, self._check_child_quotas)
         self.missing_handlers = MissingHandlerLog(self.loop, self.log)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
         self._rng = random.Random()  # noqa: S311  # used for jitter, not for secrets
@@ -204,6 +204,10 @@ class Wiring:
 
     def _start_fits(self, fits: list[Fit]) -> None:
         self.service.fits.start(fits)
+
+    async def _check_child_quotas(self, tenant: str, depth: int) -> None:
+        if self.tenant_quotas is not None:
+            await self.tenant_quotas.check_child(tenant, depth)
 
     def _create_remote_lanes(self, configs: Mapping[str, RemoteLane]) -> "RemoteLanes":
         from wsaios.bootstrap import remote_lanes  # noqa: PLC0415  # most schedulers have no workers

@@ -62,7 +62,6 @@ class Server:
         access = Access(responder, registry.specs, config=view.config.access)
         view.on_reload(checked_setting(lambda _: None, access.set_quotas, "access"))
         view.limit_created_work(access.quotas)
-        view.limit_child_workflows(access.check_child)
         self.gateway = Gateway(
             access=access,
             catalog=catalog,

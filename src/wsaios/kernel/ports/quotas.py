@@ -1,4 +1,4 @@
-"""The port through which the core counts the work that runs, triggers and events create for a tenant."""
+"""The ports through which a scheduler counts the work that runs, triggers and events create for a tenant."""
 
 from contextlib import AbstractContextManager
 from typing import Protocol
@@ -22,3 +22,10 @@ class TenantQuotas(Protocol):
 
     def storing(self, tenant: str, size_bytes: int) -> AbstractContextManager[None]:
         """Like `take`, for data that may not reach the ledger until the block ends."""
+
+
+class CreatedWorkQuotas(TenantQuotas, Protocol):
+    """All quotas that a server gives its scheduler: those of the core, and a check that may wait for a measurement."""
+
+    async def check_child(self, tenant: str, depth: int) -> None:
+        """Raise `QuotaExceeded` if the tenant may not start a child run at this depth, from 1."""

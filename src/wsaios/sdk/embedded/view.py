@@ -9,7 +9,7 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.ports.quotas import TenantQuotas
+from wsaios.kernel.ports.quotas import CreatedWorkQuotas
 from wsaios.kernel.task import MODEL
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.registry.handler_info import describe
@@ -138,12 +138,8 @@ class SchedulerView:
         """Turn fair share on at the start, unless the settings or the ledger's stored policy say otherwise."""
         self._wiring.fair_by_default = True
 
-    def limit_child_workflows(self, check: Callable[[str, int], Awaitable[None]]) -> None:
-        """Call `check` with the tenant and the depth before a child workflow starts. It may raise `QuotaExceeded`."""
-        self._wiring.step_handlers.check_quotas = check
-
-    def limit_created_work(self, quotas: TenantQuotas) -> None:
-        """Apply these quotas to the work that tenants' runs, triggers and events create."""
+    def limit_created_work(self, quotas: CreatedWorkQuotas) -> None:
+        """Apply these quotas to the work that tenants' runs, triggers and events create, including child runs."""
         self._wiring.tenant_quotas = quotas
         if (core := self._wiring.loop.core) is not None:
             core.table.quotas = quotas

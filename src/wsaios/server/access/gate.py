@@ -21,7 +21,6 @@ from wsaios.server.access.goal_quotas import enforcing
 from wsaios.server.access.guard import Guard
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.access.keys import CACHE_S, KEY, Keys
-from wsaios.server.access.meter import RUNS
 from wsaios.server.access.quotas import Quotas
 from wsaios.server.access.request_limit import LocalWindows, RedisWindows
 
@@ -147,15 +146,6 @@ class Access:
     def enforcing_quotas(self) -> AbstractAsyncContextManager[None]:
         """Return a block during which the quotas also apply to the work that goals, runs and triggers create."""
         return enforcing(self._responder, self.quotas)
-
-    async def check_child(self, tenant: str, depth: int) -> None:
-        """Raise `QuotaExceeded` if the tenant may not start a child run at this depth, from 1.
-
-        A run's own children are as many as its steps, which may exceed `waiting`. Those below them multiply.
-        """
-        await self.quotas.check_usage(tenant)
-        if depth > 1:
-            await self.quotas.count(tenant, RUNS, 1)
 
     async def ensure_key(self) -> str | None:
         """Create and return a global admin's key if no credential could be accepted otherwise."""

@@ -101,6 +101,15 @@ class Quotas:
             if unit not in {TASKS, RUNS}:
                 await meter.reserve(0)
 
+    async def check_child(self, tenant: str, depth: int) -> None:
+        """Raise `QuotaExceeded` if the tenant may not start a child run at this depth, from 1.
+
+        A run's own children are as many as its steps, which may exceed `waiting`. Those below them multiply.
+        """
+        await self.check_usage(tenant)
+        if depth > 1:
+            await self.count(tenant, RUNS, 1)
+
     def has_room(self, tenant: str, tasks: int = 1, runs: int = 0) -> bool:
         """Return whether the tenant's use is known, and this many more tasks and runs fit. It never waits."""
         meters = self._meters_of(tenant)
