@@ -25,6 +25,7 @@ from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.owner import LocalOwner
 from wsaios.engines.local.process.function_ref import refuse_while_loading
+from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.classifier import Fit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
@@ -50,6 +51,7 @@ from wsaios.scheduler.core.dispatch.limits import unlike
 from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.expressions import Cel
 from wsaios.scheduler.runtime.call_thread import CallThread
+from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
@@ -104,12 +106,13 @@ class Wiring:
         importers: Importers = NO_IMPORTS,
         *,
         check_params: CheckParams | None,
+        describe: Callable[[str], HandlerInfo] | None,
         take_offer: Callable[[HandlerSpec], HandlerSpec],
         for_run: bool = False,
     ) -> None:
         """Build the parts without starting them. `specs` may grow until `start`; after that, use `register_handler`.
 
-        `check_params` is passed to `Service`.
+        `check_params` and `describe` are passed to `Service`.
         `take_offer` gets each spec that workers offer, and returns it on the scheduler's terms.
         `for_run` says that the scheduler belongs to a ``batch run`` or a `map`.
         """
@@ -129,6 +132,7 @@ class Wiring:
         self.lanes: dict[str, LaneSpec] = {} if settings.only_client else lanes
         self.failpoint = failpoint = from_environment(os.environ.get("WSAIOS_FAILPOINT"))
         self.ledger = ledger_of(url, settings, failpoint, for_run=for_run)
+        chunks = ChunkQueues()
         self.engine = LocalEngine(
             handlers,
             self.lanes,
@@ -136,6 +140,7 @@ class Wiring:
             now_us=self.clock.now_us,
             warn=self.log.warning,
             logs_failures=not for_run,
+            deliver_chunk=chunks.deliver,
         )
         self.state_watchers = StateWatchers(self._watcher_failed)
         self.remote: RemoteLanes | None = None
@@ -148,12 +153,12 @@ class Wiring:
             self.clock,
             self._build_core,
             log=self.log,
+            chunks=chunks,
             start_look_ups=self._start_look_ups,
             start_fits=self._start_fits,
             failpoint=failpoint,
             state_watchers=self.state_watchers,
         )
-        self.engine.deliver_chunk = self.loop.chunks.deliver
         self.changes = Changes(self.loop.wake, self.clock.now_us)
         self.components = DefaultComponents(self.changes, self.state_watchers)
         self.reader = reader = CallThread("wsaios-reader")
@@ -167,6 +172,7 @@ class Wiring:
             self.clock,
             settings.limits,
             check_params=check_params,
+            describe=describe,
             pruning=self.pruning,
             specs=specs,
             parsers=TRIGGER_PARSERS,

@@ -124,7 +124,9 @@ class OfflineAccess:
 
     def _new_wiring(self, *, on_runs: bool = False) -> Wiring:
         settings = Settings(only_client=True, carries=on_runs)
-        wiring = Wiring(self._url, settings, Handlers(), {}, check_params=None, take_offer=lambda spec: spec)
+        wiring = Wiring(
+            self._url, settings, Handlers(), {}, check_params=None, describe=None, take_offer=lambda spec: spec
+        )
         connect_provider_batches(wiring, Handlers(), {})
         return wiring
 

@@ -20,6 +20,7 @@ from wsaios.kernel.policy import Ordering
 from wsaios.kernel.task import HandlerSpec, LaneSpec, Options
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.runtime import loop as loop_module
+from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.runtime.prune import Pruning
 
@@ -84,6 +85,7 @@ class SchedulerNode:
                 clock,
                 self._build,
                 log=self,
+                chunks=ChunkQueues(),
                 start_look_ups=lambda _: None,
                 start_fits=lambda _: None,
             )

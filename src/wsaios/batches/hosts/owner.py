@@ -62,6 +62,7 @@ class OwnerHost(Host):
             plan.registry.specs,
             plan.remote,
             check_params=None,
+            describe=None,
             take_offer=self._take_offer,
             for_run=True,
         )

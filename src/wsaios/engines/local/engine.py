@@ -55,6 +55,8 @@ class LocalEngine:
         grace_s: How long a timed-out coroutine may run before it counts as stuck, how long a timed-out or cancelled
             function may run before its worker process is killed, and how long `stop` waits.
         logs_failures: False for the engine of a ``batch run`` or a `map`, which report failures in their own way.
+        deliver_chunk: Passes a chunk to a caller in this process. Without it, as on a worker, chunks are reported to
+            the sink.
 
     Attributes:
         connect: Returns, at every `start`, the `Owner` that answers the requests of calls.
@@ -75,6 +77,7 @@ class LocalEngine:
         now_us: Callable[[], int] = utc_us,
         warn: Warn = silent,
         logs_failures: bool = True,
+        deliver_chunk: Callable[[Chunk], None] | None = None,
     ) -> None:
         self._handlers = handlers
         self._specs = lanes
@@ -86,8 +89,7 @@ class LocalEngine:
         self._now_us = now_us
         self._warn = warn
         self.connect: Callable[[Tracker], Owner] = lambda _: NO_OWNER
-        self.deliver_chunk: Callable[[Chunk], None] | None = None
-        """Passes a chunk to a caller in this process. Without it, as on a worker, chunks are reported to the sink."""
+        self._deliver_chunk = deliver_chunk
         self.failures = FailureLog(enabled=logs_failures)
         self._tracker: Tracker | None = None
         self._lanes: dict[str, CoroutineLane | ThreadLane | ProcessLane] = {}
@@ -102,7 +104,7 @@ class LocalEngine:
         capture_records()
         self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn, self.failures)
         tracker.owner = self.connect(tracker)
-        tracker.send_chunk = self.deliver_chunk or tracker.send_chunk
+        tracker.send_chunk = self._deliver_chunk or tracker.send_chunk
         base = contextvars.copy_context()
         base.run(OWNER.set, tracker.owner)
         for name, spec in self._specs.items():

@@ -61,6 +61,7 @@ class Loop:
         build: CoreFactory,
         *,
         log: Log,
+        chunks: ChunkQueues,
         start_look_ups: Callable[[list[LookUp]], None],
         start_fits: Callable[[list[Fit]], None],
         failpoint: Failpoint = nothing,
@@ -87,7 +88,7 @@ class Loop:
         self.waiters = Waiters()
         self._start_look_ups = start_look_ups
         self._start_fits = start_fits
-        self.chunks = ChunkQueues()
+        self.chunks = chunks
         self.provider_lane = ProviderLane()
         self.references: References | None = None
         self.recorders = Recorders(log)

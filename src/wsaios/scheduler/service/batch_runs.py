@@ -40,7 +40,7 @@ _WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
 class BatchRunService:
     """Finds and resumes the batch with a given key, so that repeating a command continues its earlier batch.
 
-    Attributes:
+    Args:
         describe: Describes a registered handler, or raises `UnknownHandler`. None if this process runs no handlers.
     """
 
@@ -52,6 +52,7 @@ class BatchRunService:
         waits: WaitService,
         control: ControlService,
         records: RecordService,
+        describe: Callable[[str], HandlerInfo] | None,
     ) -> None:
         self._loop = loop
         self._by_key = by_key
@@ -59,7 +60,7 @@ class BatchRunService:
         self._waits = waits
         self._control = control
         self._records = records
-        self.describe: Callable[[str], HandlerInfo] | None = None
+        self._describe = describe
 
     async def handler(self, name: str) -> HandlerInfo:
         """Describe a handler.
@@ -68,9 +69,9 @@ class BatchRunService:
             UnknownHandler: the scheduler does not have it.
             NoOwner: no scheduler is running.
         """
-        if self.describe is None:
+        if self._describe is None:
             raise NoOwner(self._loop.name, f"nothing offers the handler {name!r:.200}")
-        return self.describe(name)
+        return self._describe(name)
 
     async def look_up(self, key: str) -> FoundBatch | None:
         """Return the newest batch with this key, or None if there is none or it was not accepted."""

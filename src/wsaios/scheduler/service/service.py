@@ -5,6 +5,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import (
     UnknownBatch,
@@ -64,6 +65,7 @@ class Service:
         limits: Limits,
         *,
         check_params: CheckParams | None,
+        describe: Callable[[str], HandlerInfo] | None,
         pruning: Pruning | None = None,
         specs: Mapping[str, HandlerSpec] | None = None,
         parsers: TriggerParsers | None = None,
@@ -80,6 +82,7 @@ class Service:
             clock: the current time.
             limits: bounds on uncommitted work and on payload size.
             check_params: validates a batch's parameters for its model. None if this process does not check them.
+            describe: describes a handler to a client. None if this process offers no handlers to clients.
             pruning: deletes batches. None in a client that sends all writes to the owner.
             specs: the registered handlers; later additions to the mapping are seen.
             parsers: validate triggers when they are declared; without them a trigger is validated when it is loaded.
@@ -125,7 +128,7 @@ class Service:
         self.component_calls = ComponentCallService(loop, reads, read)
         self.workers = WorkerService()
         self.batch_runs = BatchRunService(
-            loop, self.batch_by_key, self.inspector, self.waits, self.control, self.records
+            loop, self.batch_by_key, self.inspector, self.waits, self.control, self.records, describe
         )
         self.batch_deletion = BatchDeletion(pruning, self.inspector, self.records)
         self.reuse = ReuseService(loop, reads, read, specs)

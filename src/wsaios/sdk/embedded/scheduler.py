@@ -145,7 +145,7 @@ class Scheduler(
         log = StderrLog()
         local = {} if chosen.only_client else lanes_of(chosen)
         self._registry = registry = Registry(configured, local, log, traces=trace_exporter(configured.traces, log))
-        self._wiring = wiring = Wiring(
+        self._wiring: Wiring = Wiring(
             self.url,
             configured_settings(chosen, configured),
             registry.handlers,
@@ -153,10 +153,11 @@ class Scheduler(
             registry.remote,
             Importers(self._prepare_workflow, lambda name: registry.require((name,))),
             check_params=registry.check_params,
+            describe=lambda name: describe(registry, name, self._wiring.offer_of(name)),
             take_offer=registry.take_offer,
         )
+        wiring = self._wiring
         self._service = wiring.service
-        self._service.batch_runs.describe = lambda name: describe(registry, name, wiring.offer_of(name))
         self._dispatcher = Dispatcher(self._service)
         self._subtasks = Subtasks(wiring)
         self._location = locate(self.url)

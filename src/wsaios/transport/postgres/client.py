@@ -153,7 +153,9 @@ class PostgresClient:
         self._link = link = self._completions.link
         reads: Any = AsyncReads(link)
         self._remote_loop = RemoteLoop(waiters)
-        service = Service(cast("Any", self._remote_loop), reads, _awaited, self._clock, limits, check_params=None)
+        service = Service(
+            cast("Any", self._remote_loop), reads, _awaited, self._clock, limits, check_params=None, describe=None
+        )
         self._dispatcher = Dispatcher(service)
         self._calls = TaskBuilder(limits.payload_bytes)
         self._results = Results(link, waiters)

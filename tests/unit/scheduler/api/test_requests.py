@@ -47,7 +47,9 @@ def test_every_request_declares_who_answers_it(kind: type[Request[Any]]) -> None
 
 
 def test_the_dispatcher_has_a_handler_for_every_request() -> None:
-    wiring = Wiring("sqlite:///:memory:", Settings(), Handlers(), {}, check_params=None, take_offer=lambda spec: spec)
+    wiring = Wiring(
+        "sqlite:///:memory:", Settings(), Handlers(), {}, check_params=None, describe=None, take_offer=lambda spec: spec
+    )
     assert set(Dispatcher(wiring.service)._routes) == set(KINDS)  # noqa: SLF001  # the table is what is tested
 
 
