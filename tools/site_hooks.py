@@ -19,7 +19,7 @@ ROOT = Path(__file__).resolve().parent.parent
 _TOP_PAGES = ("README.md", "README.zh-CN.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 _ASSETS = ("search_options.js", "site.css")
 _KEYWORDS = {
-    "docs/how-to/track-usage-and-cost.md": ["budget"],
+    "docs/how-to/set-a-budget.md": ["budget"],
     "docs/how-to/label-rows.md": ["labels"],
     "docs/tutorials/label-a-spreadsheet.md": ["classify", "classification"],
     "docs/how-to/measure-accuracy.md": ["accuracy"],
