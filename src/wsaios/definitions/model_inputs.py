@@ -39,7 +39,8 @@ def model_input(
         row = {main: row}
     if not isinstance(row, dict):
         raise InvalidInput("arguments", f"must be a string or an object with `{main}`, not {json_type_name(row)}")
-    merged = merge_params(params, check_params("params", row.get("params", {})))
+    own_params = check_params("params", row["params"]) if "params" in row else {}
+    merged = merge_params(params, own_params)
     if embeds and "schema" in row and labels_in(row["schema"]) is not None:
         return ModelInput([{"role": "user", "content": text_to_label(row)}], merged, schema=row["schema"])
     if embeds:

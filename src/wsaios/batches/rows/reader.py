@@ -164,7 +164,8 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
                     raise
                 failure = error.reason
             else:
-                _note_warning(row, arguments, selection, findings)
+                if findings is not None:
+                    _note_warning(row, arguments, selection, findings)
                 yield InputEntry(row.number, row.line, identity, arguments, columns, is_partial=row.is_partial)
                 continue
         if findings is not None:
@@ -221,20 +222,23 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
     return count
 
 
-def _note_warning(row: Row, arguments: dict[str, Any], selection: RowSelection, findings: Findings | None) -> None:
+def _note_warning(row: Row, arguments: dict[str, Any], selection: RowSelection, findings: Findings) -> None:
     """Note a row's `prompt_warning`. With attachments, a document is sent even if the prompt has no placeholder."""
-    if row.is_partial and findings is not None:
+    if row.is_partial:
         findings.prompt_warnings[row.number] = PARTIAL_TEXT
     elif selection.attachments is None or selection.kind != "documents":
         _note_blank(row, arguments, selection.prompts, findings)
 
 
-def _note_blank(row: Row, arguments: dict[str, Any], prompts: Prompts | None, findings: Findings | None) -> None:
+def _note_blank(row: Row, arguments: dict[str, Any], prompts: Prompts | None, findings: Findings) -> None:
     """Note a row whose prompt is blank or incomplete. One with a conversation or an attachment is neither."""
-    if prompts is None or findings is None or (text := arguments.get("text" if prompts.embeds else "prompt")) is None:
+    if prompts is None or (text := arguments.get("text" if prompts.embeds else "prompt")) is None:
         return
-    blank = BLANK_PROMPT if is_blank(text) else ""
-    if warning := blank if prompts.template is None else prompts.template.warning(row.values):
+    if prompts.template is None:
+        warning = BLANK_PROMPT if is_blank(text) else ""
+    else:
+        warning = prompts.template.warning(row.values)
+    if warning:
         if warning not in findings.notes:
             problem = "no text for its prompt" if warning == BLANK_PROMPT else "null for a placeholder"
             findings.add(warning, f"a row has {problem}, first in {row.place}; it is sent all the same")

@@ -1,7 +1,6 @@
 """Turn checked rows into the options and the rows to submit, so that what all rows share is stored only once."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -66,7 +65,8 @@ def stored_rows(entries: Iterable[InputEntry], selection: RowSelection) -> Itera
 
 
 def _storable(row: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    with suppress(TypeError, ValueError, RecursionError):
-        if len(_encode(row)) <= MAX_PAYLOAD_BYTES:
-            return row
-    return None
+    try:
+        size_bytes = len(_encode(row))
+    except (TypeError, ValueError, RecursionError):
+        return None
+    return row if size_bytes <= MAX_PAYLOAD_BYTES else None

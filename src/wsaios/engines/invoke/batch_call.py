@@ -56,18 +56,18 @@ class BatchCall:
         rows = len(part)
         if not isinstance(results, list):
             results = _as_list(results)
-        if inspect.iscoroutine(results):
+        if isinstance(results, list) and len(results) == rows:
+            writer = self._writer
+            self._ended += [returned(attempt, value, writer) for attempt, value in zip(part, results, strict=True)]
+        elif isinstance(results, list):
+            message = f"{name} was given {rows} rows and returned {len(results)} results; return one per row, in order"
+            self._ended += failed(part, MISMATCH, message, permanent=True)
+        elif inspect.iscoroutine(results):
             self._ended += unawaited(part, results)
-        elif not isinstance(results, list):
+        else:
             kind = type(results).__name__
             message = f"{name} was given {rows} rows and returned {kind} instead of a list of {rows} results"
             self._ended += failed(part, MISMATCH, message, permanent=True)
-        elif len(results) != rows:
-            message = f"{name} was given {rows} rows and returned {len(results)} results; return one per row, in order"
-            self._ended += failed(part, MISMATCH, message, permanent=True)
-        else:
-            writer = self._writer
-            self._ended += [returned(attempt, value, writer) for attempt, value in zip(part, results, strict=True)]
 
     def raised(self, part: Part, error: BaseException) -> None:
         """Record that the call for `part` raised, or queue its two halves to be called again."""
@@ -84,6 +84,8 @@ class BatchCall:
     def outcomes(self) -> list[Ended]:
         """Return the outcomes of all rows; unfinished rows count as cancelled or timed out."""
         done = list(self._ended)
+        if len(done) == len(self._run.attempts):
+            return done
         known = {end.task for end in done}
         return done + stopped(self._run, [attempt for attempt in self._run.attempts if attempt.task not in known])
 

@@ -99,8 +99,10 @@ class Adapter:
 
     def prepare(self, body: Body, rules: Rules, *, whole: bool = False) -> Prepared:
         """Return a request in the form that `rules` demand. The messages of a `whole` request stay as they are."""
-        # The body of most rows has no parameter to which a rule could apply.
-        if rules is UNKNOWN or "messages" not in body or (len(body) == 1 and is_short(body)):
+        if rules is UNKNOWN or "messages" not in body:
+            return Prepared(body)
+        # The body of most rows has no parameter to which a rule could apply, and gets no marker.
+        if len(body) == 1 and (not rules.breakpoints or is_short(body)):
             return Prepared(body)
         sent = apply_rules(body, rules)
         markers = list[Marker]()

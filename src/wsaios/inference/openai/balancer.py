@@ -1,12 +1,25 @@
 """Choose among the endpoints of a model by weight, with a circuit breaker for each."""
 
-from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Sequence
+from contextlib import AbstractContextManager
 from typing import Final
 
 FAILURES_TO_OPEN: Final = 5
 OPEN_S: Final = 10.0
 MAX_OPEN_S: Final = 300.0
+
+
+class _CallCount:
+    """Counts the calls in flight at one endpoint. Each of them enters it as a context manager."""
+
+    def __init__(self) -> None:
+        self.calls = 0
+
+    def __enter__(self) -> None:
+        self.calls += 1
+
+    def __exit__(self, *_: object) -> None:
+        self.calls -= 1
 
 
 class Balancer:
@@ -25,7 +38,7 @@ class Balancer:
     def __init__(self, weights: Sequence[float], models: Sequence[str], now_s: Callable[[], float]) -> None:
         self._weights = weights
         self._groups = list(zip(models, weights, strict=True))
-        self._in_flight = [0] * len(weights)
+        self._in_flight = [_CallCount() for _ in weights]
         self._now_s = now_s
         self._credit = [0.0] * len(weights)
         self._failures = [0] * len(weights)
@@ -51,18 +64,13 @@ class Balancer:
             available.sort(key=lambda index: index != first)
         return self._least_busy_first(available), unavailable
 
-    @contextmanager
-    def in_flight(self, index: int) -> Iterator[None]:
+    def in_flight(self, index: int) -> AbstractContextManager[None]:
         """Count a call at an endpoint during the block."""
-        self._in_flight[index] += 1
-        try:
-            yield
-        finally:
-            self._in_flight[index] -= 1
+        return self._in_flight[index]
 
     def has_calls(self, index: int) -> bool:
         """Return whether any call is in flight at an endpoint."""
-        return self._in_flight[index] > 0
+        return self._in_flight[index].calls > 0
 
     def started(self, index: int) -> None:
         """Record that a request is being sent. If it is a probe, other requests keep avoiding the endpoint."""
@@ -97,7 +105,7 @@ class Balancer:
     def _least_busy_first(self, order: list[int]) -> list[int]:
         """Sort the endpoints of each group among the places that the group has in `order`."""
         members: dict[tuple[str, float], list[int]] = {}
-        for index in sorted(order, key=self._in_flight.__getitem__):
+        for index in sorted(order, key=lambda index: self._in_flight[index].calls):
             members.setdefault(self._groups[index], []).append(index)
         return [members[self._groups[index]].pop(0) for index in order]
 

@@ -40,6 +40,7 @@ from wsaios.system import sockets
 _CONNECT_S: Final = 10.0
 _KEEP_ALIVE_S: Final = 4.0
 """Below the 5 s after which uvicorn and llama.cpp close an idle connection, so that no request races with that."""
+_BAD_REQUEST: Final = HTTPStatus.BAD_REQUEST.value
 _PROXY_REFUSALS: Final = (401, 403, 405, 407)
 """With another status, a proxy may only be saying that the server is down."""
 _NOT_TLS: Final = re.compile("wrong version number|record layer failure")
@@ -108,7 +109,7 @@ class HttpClient:
             server, "POST", path, data, {} if span is None else {"traceparent": span.traceparent}
         )
         self._read_limits(response)
-        may_refuse_part = response.status == HTTPStatus.BAD_REQUEST and not as_images
+        may_refuse_part = response.status == _BAD_REQUEST and not as_images
         if may_refuse_part and FILE_PART_REFUSED.search(await response.read()):
             self._refuse_file_parts.add(server.base_url)
             return await self._send(server, path, body)

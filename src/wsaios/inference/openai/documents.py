@@ -44,20 +44,30 @@ def document_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -
         message = f"{server.route} has no API at this address{advice}"
         raise ApiError(message, status, {}, {"message": message})
     document = _decode(data)
+    if not isinstance(document, dict):
+        raise _error_for_non_object(server, response, data, document)
+    if _may_report_error(data) and (error := _error_in(document)):
+        raise _api_error(server, response, error)
+    return document
+
+
+def _error_for_non_object(server: Server, response: aiohttp.ClientResponse, data: bytes, document: object) -> Exception:
+    """Return the error for a successful response whose `data` is not a JSON object, but decodes to `document`."""
     if not data.strip():
         # Under load, DeepSeek sends blank lines while a request waits, and may then give up.
         message = f"{server.label} closed the response without an answer; it may be overloaded"
-        raise ApiError(message, HTTPStatus.SERVICE_UNAVAILABLE.value, {}, {"message": message})
+        return ApiError(message, HTTPStatus.SERVICE_UNAVAILABLE.value, {}, {"message": message})
     if isinstance(document, str) and document.lstrip().startswith('{"') and response.content_length is None:
-        raise ConnectionDropped(f"the response from {server.label} ended in the middle of a JSON object")
-    if isinstance(document, list) and len(document) == 1 and _error_in(document[0]):
-        document = document[0]
-    if not isinstance(document, dict):
-        start = server.key.redact_error(data.decode(errors="replace"))[:200]
-        raise UnusableAnswer(f"{server.label} did not answer with a JSON object; check the base URL: {start!r}")
-    if error := _error_in(document):
-        raise _api_error(server, response, error)
-    return document
+        return ConnectionDropped(f"the response from {server.label} ended in the middle of a JSON object")
+    if isinstance(document, list) and len(document) == 1 and (error := _error_in(document[0])):
+        return _api_error(server, response, error)
+    start = server.key.redact_error(data.decode(errors="replace"))[:200]
+    return UnusableAnswer(f"{server.label} did not answer with a JSON object; check the base URL: {start!r}")
+
+
+def _may_report_error(data: bytes) -> bool:
+    """Return whether JSON may have the word that `_error_in` looks for, written plainly or with escapes."""
+    return b'"error"' in data or b"\\u00" in data
 
 
 def event_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -> dict[str, Any]:

@@ -78,13 +78,15 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
 
 def _stated_cost(usage: dict[str, Any]) -> float | None:
     """Return the dollars that the request costs, according to a router such as OpenRouter."""
+    if "cost" not in usage:
+        return None
     match usage:
         case {"is_byok": True, "cost": fee, "cost_details": {"upstream_inference_cost": upstream}}:
             # With the user's own key, the router bills only its fee, and the provider bills the rest.
             return (_dollars(fee) or 0) + (_dollars(upstream) or 0) or None
         case {"cost": {"total_cost": total}}:  # Perplexity
             return _dollars(total)
-    return _dollars(usage.get("cost"))
+    return _dollars(usage["cost"])
 
 
 def _dollars(cost: Any) -> float | None:

@@ -47,7 +47,7 @@ class Meter:
         self._context = context
         self._handler = handler
         self._remote = remote
-        self._pieces = defaultdict[int, list[str | bytes]](list)
+        self._pieces: defaultdict[int, list[str | bytes]] = defaultdict(list)
         self._reasons: dict[int, str] = {}
 
     async def call(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
@@ -93,20 +93,21 @@ class Meter:
         self._count(inputs, [error] * len(inputs))
 
     def _count(self, inputs: Sequence[ModelInput], outputs: Sequence[ModelOutput | BaseException]) -> None:
+        answers = list(map(_answer_in, outputs))
         # One row's share of an embeddings request may be 0, but a server that reports 0 for all has not counted.
-        reported = any(tokens_of(answer) for answer in map(_answer_in, outputs) if answer is not None)
-        for given, output in zip(inputs, outputs, strict=False):
-            answer = _answer_in(output)
+        reported = any(tokens_of(answer) for answer in answers if answer is not None)
+        for given, output, paid in zip(inputs, outputs, answers, strict=False):
             pieces = self._pieces.pop(given.row, [])
             unanswered = not isinstance(output, ModelOutput) and (
                 bool(pieces) or (self._remote and isinstance(output, _UNANSWERED))
             )
-            if answer is None and not unanswered:
+            if paid is None and not unanswered:
                 continue
-            if answer is None:
+            if paid is None:
                 answer = _counts_in(pieces)
                 known = answer.input_tokens is not None
             else:
+                answer = paid
                 known = reported
             if answer.finish_reason is not None:
                 self._reasons[given.row] = answer.finish_reason
@@ -153,8 +154,10 @@ def tokens_of(answer: ModelOutput) -> int:
 
 def _answer_in(output: ModelOutput | BaseException) -> ModelOutput | None:
     """Return an output, or what an error says was paid for."""
-    answer = getattr(output, "paid", None) if isinstance(output, BaseException) else output
-    return answer if isinstance(answer, ModelOutput) else None
+    if isinstance(output, ModelOutput):
+        return output
+    paid = getattr(output, "paid", None) if isinstance(output, BaseException) else None
+    return paid if isinstance(paid, ModelOutput) else None
 
 
 def _decoded(piece: str | bytes) -> Any:

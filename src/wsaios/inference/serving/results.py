@@ -50,26 +50,25 @@ def checked_answer(given: ModelInput, answer: Answer, *, from_provider: bool, on
     if not isinstance(answer, ModelOutput):
         return answer
     ending = ending_of(answer)
-    reason = f"finish reason: {answer.finish_reason or 'none'}"
     if ending == Ending.BROKEN_OFF and not online:
-        return BrokenOffAnswer(f"the answer was broken off ({reason}){_quoted(answer)}", answer)
+        return BrokenOffAnswer(f"the answer was broken off ({_reason(answer)}){_quoted(answer)}", answer)
     if given.request is not None or (online and not from_provider):
         return answer
     if isinstance(answer.value, str) and "think>" in answer.value:
         thinking, text = split_thinking(answer.value, given.text)
         answer = replace(answer, value=text, thinking=answer.thinking + thinking)
-    problem = _problem(answer, ending, reason, needs_text=from_provider or bool(answer.thinking))
+    problem = _problem(answer, ending, needs_text=from_provider or bool(answer.thinking))
     return answer if problem is None else UnusableAnswer(problem, answer)
 
 
-def _problem(answer: ModelOutput, ending: Ending, reason: str, *, needs_text: bool) -> str | None:
+def _problem(answer: ModelOutput, ending: Ending, *, needs_text: bool) -> str | None:
     if answer.refusal:
         return f"the model refused to answer: {answer.refusal}"
     if ending == Ending.REFUSED:
-        return f"the provider's content filter stopped the answer ({reason}){_quoted(answer)}"
+        return f"the provider's content filter stopped the answer ({_reason(answer)}){_quoted(answer)}"
     if needs_text and _is_blank(answer.value) and not (answer.tool_calls or answer.logprobs):
         hint = f"; raise the token limit{reasoning_hint(answer)}" if ending == Ending.CUT_OFF else ""
-        return f"the answer contains no text ({reason}){hint}"
+        return f"the answer contains no text ({_reason(answer)}){hint}"
     return None
 
 
@@ -109,6 +108,10 @@ def with_thinking(result: object, answer: Answer) -> object:
     if isinstance(output, ModelOutput) and output.thinking:
         return WithThinking(result, str(output.thinking)[:_THINKING_CHARS])
     return result
+
+
+def _reason(answer: ModelOutput) -> str:
+    return f"finish reason: {answer.finish_reason or 'none'}"
 
 
 def _quoted(answer: ModelOutput) -> str:

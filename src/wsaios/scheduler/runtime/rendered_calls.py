@@ -1,12 +1,15 @@
 """Complete the calls of batches whose definition renders their rows, just before an engine gets them."""
 
 from collections.abc import Mapping
+from typing import Final
 
 from wsaios.definitions.rendering import UNREADABLE, render_payload
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Report, Verdict, Work
 from wsaios.kernel.task import Codec, Failure, HandlerSpec
+
+_JSON: Final = int(Codec.JSON)
 
 
 def render_calls(
@@ -41,7 +44,7 @@ def _render(attempt: Attempt, definition: BatchDefinition, handler: str, specs: 
         expensive = specs.get(definition.expensive_handler)
         stored = attempt.payload.rsplit(RESULT_SEPARATOR, attempt.later_stages)[0]
         attempt.payload = render_payload(definition, stored, handler, spec, expensive)
-        attempt.codec = Codec.JSON.value
+        attempt.codec = _JSON
         attempt.has_fields = definition.fields is not None
     elif handler in definition.then_prompts:
         raise InvalidInput("row", "an earlier release has replaced its columns by the previous result")

@@ -29,9 +29,10 @@ def with_headers_marked(rows: Iterable[Row], names: list[str]) -> Iterator[Row]:
     headers = [_plain(names), *(_plain(row.values.values()) for row in _survey_headers(first))]
     # Comparing one cell first keeps this cheap for the rows that are data.
     ends = {header[-1] for header in headers} | {names[-1]}
+    first_count = len(first)
     for row in chain(first, rest):
         last = next(reversed(row.values.values()))
-        is_header = (last in ends or row.number <= len(first)) and _plain(row.values.values()) in headers
+        is_header = (last in ends or row.number <= first_count) and _plain(row.values.values()) in headers
         yield replace(row, extra="headers") if is_header else row
 
 

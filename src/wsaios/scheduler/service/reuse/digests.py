@@ -99,12 +99,15 @@ class ModelScope:
 
     def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:
         """Return the entry of a row's request, with the occurrence number 0."""
-        limit = self.completed(request).token_limit
-        return IndexEntry(batch, task, handler, self.digest(request, self.model), 0, limit)
+        completed = self.completed(request)
+        return IndexEntry(batch, task, handler, self._digest(completed, self.model), 0, completed.token_limit)
 
     def digest(self, request: Request, model: str) -> str:
         """Return the digest of a row's request, with this model's settings, to the model with this fingerprint."""
-        return sha256(f"{self.tenant}\0{model}\0{self.completed(request).key()}".encode()).hexdigest()[:_DIGITS]
+        return self._digest(self.completed(request), model)
+
+    def _digest(self, completed: Request, model: str) -> str:
+        return sha256(f"{self.tenant}\0{model}\0{completed.key()}".encode()).hexdigest()[:_DIGITS]
 
 
 def is_valid_under(entry: IndexEntry, token_limit: int) -> bool:

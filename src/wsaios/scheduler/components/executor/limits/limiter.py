@@ -132,6 +132,8 @@ class Limiter:
     @property
     def unused_reserve(self) -> int:
         """The number of reserved calls that are free."""
+        if not self.reserved:
+            return 0
         return max(0, min(self.reserved, self.most - self.running))
 
     @property
