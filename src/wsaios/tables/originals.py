@@ -30,8 +30,7 @@ class Originals:
     def reader(self) -> Iterator[Take]:
         """Read the input once, from its start."""
         if self._table.kind == "xlsx":
-            rows = [row.values for row in self._table.typed_sheet()]
-            cells = {column: _uniform([row[name] for row in rows]) for name, column in self._names.items()}
+            cells = self._sheet_columns()
             yield lambda numbers: {
                 column: [column_cells[at - 1] for at in numbers] for column, column_cells in cells.items()
             }
@@ -43,6 +42,13 @@ class Originals:
             renamed = wanted_names(arrow.names, self._table.wanted)
             kept = {name: self._names[key] for name in arrow.names if (key := renamed.get(name, name)) in self._names}
             yield lambda numbers: dict(zip(kept.values(), arrow.take(numbers, list(kept)), strict=True))
+
+    def _sheet_columns(self) -> dict[str, list[Any]]:
+        columns: dict[str, list[Any]] = {name: [] for name in self._names}
+        for row in self._table.typed_sheet():
+            for name, cells in columns.items():
+                cells.append(row.values[name])
+        return {column: _uniform(columns.pop(name)) for name, column in self._names.items()}
 
 
 def python_values(column: Any) -> list[Any]:

@@ -9,8 +9,6 @@ from itertools import islice
 from pathlib import Path, PurePath
 from typing import IO, Final
 
-from msgspec.structs import replace
-
 from wsaios.kernel.codec.json_errors import DECODE_ERRORS
 from wsaios.kernel.errors import InputError, InvalidInput, MissingExtra
 from wsaios.kernel.message import option
@@ -177,7 +175,7 @@ class Table:
         if self.kind == "text":
             return text_rows(self._chunks(), self.name, self._text_column)
         if self.kind == "xlsx":
-            return iter(self._parsed_sheet().rows)
+            return self._parsed_sheet().rows()
         if self.kind == "parquet":
             rows = self._parquet_rows()
         elif self._tags is not None:
@@ -194,11 +192,10 @@ class Table:
         """Open the content, decompressed."""
         return self._content.open()
 
-    def typed_sheet(self) -> list[Row]:
-        """Return a workbook's rows with Python's dates, times and durations."""
-        sheet = self._parsed_sheet()
-        rows = (replace(row, values=sheet.typed.get(row.line, row.values)) for row in sheet.rows)
-        return list(without_skipped(rows, self.name, self.options.skipped, self.wanted, Findings()))
+    def typed_sheet(self) -> Iterator[Row]:
+        """Yield a workbook's rows with Python's dates, times and durations."""
+        rows = self._parsed_sheet().typed_rows()
+        return without_skipped(rows, self.name, self.options.skipped, self.wanted, Findings())
 
     def document(self) -> bytes:
         """Return the whole content in UTF-8.

@@ -1,6 +1,7 @@
 """Workbooks are parsed once, documents in other processes, and both report their progress."""
 
 import sys
+import tracemalloc
 from datetime import date
 
 import openpyxl
@@ -55,8 +56,26 @@ def test_a_workbook_is_parsed_once_for_all_its_uses(tmp_path, monkeypatch):
     table, reports = loaded(source, "when")
     monkeypatch.delattr(openpyxl, "load_workbook")
     assert reports[-4:] == [("read_rows", 0), 1, 101, 201]
-    assert table.typed_sheet()[0].values == {"when": date(2026, 1, 1)}
+    assert next(table.typed_sheet()).values == {"when": date(2026, 1, 1)}
     assert next(loaded(source, "when")[0].rows()).values == {"when": "2026-01-01"}
+
+
+def test_a_wide_sheet_of_empty_cells_is_kept_in_little_memory(tmp_path):
+    """The limit of 50 million cells must fit into 2 GB."""
+    names = [f"column {index}" for index in range(49)]
+    with xlsxwriter.Workbook(path := tmp_path / "a.xlsx") as book:
+        sheet = book.add_worksheet()
+        sheet.write_row(0, 0, names)
+        sheet.write_column(1, 0, range(1000))
+    loaded(open_source(str(path)), names[0])  # imports what it needs
+    tracemalloc.start()
+    try:
+        table, _ = loaded(open_source(str(path)), names[0])
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert [len(row.values) for row in table.rows()] == [49] * 1000
+    assert peak_bytes < 49 * 1000 * (2 * 10**9 // 50_000_000)
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import zipfile
 from bisect import bisect_left
 from collections.abc import Collection, Generator, Iterable, Sequence
 from contextlib import closing
-from datetime import date, datetime, time, timedelta
+from datetime import datetime, time
 from functools import partial
 from itertools import dropwhile, islice
 from operator import is_
@@ -21,10 +21,9 @@ from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.kernel.views import amount
 from wsaios.tables.excel.dates import has_local_dates, values_with_local_dates
 from wsaios.tables.excel.marks import SheetMarks
-from wsaios.tables.excel.sheets import Sheet
-from wsaios.tables.formats.extra_rows import with_headers_marked
+from wsaios.tables.excel.sheets import Sheet, SheetRow, json_value
 from wsaios.tables.formats.header import SAMPLE_ROWS, Header, Record, filled_unnamed, find_header, matches, note_header
-from wsaios.tables.formats.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings, Row
+from wsaios.tables.formats.rows import MAX_ROW_BYTES, ROW_TOO_LONG, Findings
 from wsaios.tables.options import TableOptions
 from wsaios.tables.progress import ReadingPhase, ReadingProgress
 
@@ -35,7 +34,6 @@ _MAX_LINES: Final = 1 << 20
 _EXACT_INTEGERS: Final = 2**53
 _ESCAPED_CONTROL: Final = re.compile(r"_x(00[01][0-9A-F])_")
 _UNCALCULATED: Final = "open the workbook in a spreadsheet program and save it, which stores the results"
-_TIME_TYPES: Final = frozenset({date, datetime, time, timedelta})
 _Line = tuple[int, list[Any]]
 
 
@@ -73,7 +71,7 @@ def read_sheet(
         )
         raise InputError(source, "", reason) from error
     if not lines:
-        return Sheet([], {}, findings)
+        return Sheet([], [], [], findings)
     records = _records(lines)
     index = 0
     if options.header_line is None:
@@ -96,28 +94,21 @@ def read_sheet(
         note = "the value of a merged cell is read in each of its rows"
         findings.add("merged", note, adjusts=not merged.isdisjoint(used))
     findings.local_dates = not date_columns.isdisjoint(used)
-    rows, typed = _rows(data, header, marks, used)
+    rows = _rows(data, header, marks, used)
     _note_formulas(rows, marks, line_of_header=line, used=used, findings=findings)
-    return Sheet(list(with_headers_marked(rows, header.written)), typed, findings)
+    return Sheet(list(dict.fromkeys(header.names)), header.written, rows, findings)
 
 
-def _rows(
-    data: list[_Line], header: Header, marks: SheetMarks, used: set[int]
-) -> tuple[list[Row], dict[int, dict[str, Any]]]:
-    typed = {}
-    rows: list[Row] = []
+def _rows(data: list[_Line], header: Header, marks: SheetMarks, used: set[int]) -> list[SheetRow]:
+    rows: list[SheetRow] = []
+    last_values: dict[str, Any] = {}
     for line, cells in data:
         if (values := header.values(cells, len(rows) + 1, line)) is not None:
-            if not _TIME_TYPES.isdisjoint(map(type, cells)):
-                typed[line] = values
-                values = {
-                    name: _json_value(cell) if type(cell) in _TIME_TYPES else cell for name, cell in values.items()
-                }
             extra = "hidden" if line in marks.hidden else ""
-            rows.append(Row(len(rows) + 1, line, values, extra, _formula_failure(line, marks, used)))
-    if rows:
-        header.note_total(rows[-1].values, len(rows))
-    return rows, typed
+            rows.append(SheetRow(line, tuple(values.values()), extra, _formula_failure(line, marks, used)))
+            last_values = values
+    header.note_total(last_values, len(rows))
+    return rows
 
 
 def _fill_merged(data: list[_Line], marks: SheetMarks, source: str, max_bytes: int | None) -> set[int]:
@@ -149,7 +140,7 @@ def _formula_failure(line: int, marks: SheetMarks, used: set[int]) -> str:
 
 
 def _note_formulas(
-    rows: list[Row], marks: SheetMarks, *, line_of_header: int, used: set[int], findings: Findings
+    rows: list[SheetRow], marks: SheetMarks, *, line_of_header: int, used: set[int], findings: Findings
 ) -> None:
     # A line that has only such formulas is empty, and so no row.
     lines = [line for line, columns in marks.uncalculated.items() if line > line_of_header and columns & used]
@@ -236,7 +227,7 @@ def _lines(
 
 
 def _records(lines: list[_Line]) -> list[Record]:
-    return [Record(line, [str(_json_value(cell)) for cell in cells]) for line, cells in lines[:SAMPLE_ROWS]]
+    return [Record(line, [str(json_value(cell)) for cell in cells]) for line, cells in lines[:SAMPLE_ROWS]]
 
 
 def _value(cell: object) -> object:
@@ -247,12 +238,6 @@ def _value(cell: object) -> object:
     if isinstance(cell, datetime) and cell.time() == time():
         return cell.date()
     return "" if cell is None else cell
-
-
-def _json_value(cell: object) -> object:
-    if isinstance(cell, date | time):
-        return cell.isoformat()
-    return cell.total_seconds() if isinstance(cell, timedelta) else cell
 
 
 def _too_large(source: str, max_bytes: int) -> InputError:
