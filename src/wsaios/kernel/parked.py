@@ -13,8 +13,8 @@ class Parked(Enum):
         NO_LANE: Its lane is not registered.
         UPLOADING: Its batch has not been sealed yet.
         CANCELLING: Its tasks are being cancelled.
-        BATCH_PAUSED: Its batch is paused.
-        BATCH_STOPPED: Its batch has stopped, for example at its own cap.
+        BATCH_PAUSED: Its batch is paused, by a user or by a stop, for example at its own cap.
+        BATCH_STOPPED: Its batch has stopped without pausing, and its remaining rows are being failed.
         OTHER_COMMAND: It is the work of a command that was interrupted, or that this scheduler does not serve.
         DEGRADED_MODE: Degraded mode holds the bulk class.
         CASCADE_STARTING: A new cascade is putting its rows on hold.
@@ -22,7 +22,7 @@ class Parked(Enum):
         PROVIDER_BATCH: Its rows go to a provider's batch API.
         PROVIDER_FAILING: Its batch is held because the provider fails.
         NEXT_STAGE_FULL: The queue of the next handler in its chain has no room.
-        CAP: A cap has no room, counting what running calls have reserved.
+        CAP: A cap has no room, counting what running calls have reserved, or its usage is still being loaded.
         QUOTA_USED_UP: Its tenant's quota is used up for the current period.
         CONCURRENCY_KEY: Its concurrency key is taken, or is kept for an earlier task.
         LIMIT: A limit has no room.

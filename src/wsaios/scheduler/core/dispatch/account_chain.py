@@ -52,11 +52,11 @@ class Reached(NamedTuple):
     unpriced: bool = False
 
 
-class Chain:
-    """Lets a task start only while all accounts above it have room. Each works like the cap of a batch.
+class AccountChain:
+    """Lets a task start only while all accounts above it have room.
 
     The cap of an unfinished batch or run can be raised, so that work pauses at it, and the tasks below it wait. At any
-    other cap they fail.
+    other cap, such as that of a task, they fail.
 
     Attributes:
         waiting: The ids of the shards whose windows are parked for an account.
@@ -115,7 +115,7 @@ class Chain:
     def run(self) -> None:
         """Fail the tasks that no cap will let start, and let the others and the paused runs try again.
 
-        Call this before the runs and goals advance, so that they see those failures.
+        `Core` calls this, not `Cycle`: it must come before the runs and goals advance, so that they see those failures.
         """
         table = self._table
         shard_ids = self.waiting | table.lineages.admitted

@@ -33,7 +33,7 @@ from wsaios.kernel.usage import (
 from wsaios.kernel.views import moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.account_book import records_of
-from wsaios.scheduler.core.dispatch.account_chain import Chain
+from wsaios.scheduler.core.dispatch.account_chain import AccountChain
 from wsaios.scheduler.core.dispatch.cap_account import CapAccount, reached
 from wsaios.scheduler.core.dispatch.online_sizes import OnlineSizes
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
@@ -54,7 +54,8 @@ Owner = int | str
 class Caps:
     """Lets rows start only while their caps have room.
 
-    A batch that reaches its own cap stops. The work of a tenant that reaches its quota waits.
+    A batch that reaches its own cap is paused once its running calls have ended, and stays paused until it is resumed.
+    The work of a tenant that reaches its quota waits.
 
     A quota applies to models, and to other handlers once they have reported usage. An online call waits only for
     running calls. If the quota has no room without them, it fails, because its caller is waiting.
@@ -65,7 +66,7 @@ class Caps:
         above: Checks the accounts of the work that started a task.
     """
 
-    def __init__(self, table: TaskTable, stops: Stops, provider_rows: ProviderRows, above: Chain) -> None:
+    def __init__(self, table: TaskTable, stops: Stops, provider_rows: ProviderRows, above: AccountChain) -> None:
         self._table = table
         self._stops = stops
         self._provider_rows = provider_rows

@@ -6,7 +6,7 @@ from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import Outcome, Shard
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.account_book import GoalAccounts
-from wsaios.scheduler.core.dispatch.account_chain import Chain, PausableRuns
+from wsaios.scheduler.core.dispatch.account_chain import AccountChain, PausableRuns
 from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.filters import EarlierAnswers, Filters
@@ -58,7 +58,7 @@ class Cycle:
         self.probes = Probes(table, self.stops, self.first_rows, replay)
         self.breakers = Breakers(table, self.stops, self.probes, self.pauses.blocks)
         self.provider_rows = ProviderRows(table, self.stops, self.first_rows, look_up_answers)
-        accounts = Chain(table, self.stops, self.provider_rows, runs, goals)
+        accounts = AccountChain(table, self.stops, self.provider_rows, runs, goals)
         self.caps = Caps(table, self.stops, self.provider_rows, accounts)
         filters = Filters(
             table,
@@ -181,12 +181,13 @@ class Cycle:
             self._fill(lane)
 
     def next_us(self) -> int | None:
-        """Return the earliest time at which a micro-batch wait, limit, preemption, probe or quarantine timer expires.
+        """Return the earliest time at which the cycle must run again although no event arrives, or None.
 
         While dispatch is held or quarantined, only the quarantine timer counts.
         """
         if self._halted:
             return self.quarantine.again_us
+        # Most steps have no timer. Each part whose time is read below must also be listed here, or its time is ignored.
         if not (
             self.parking.fills
             or self._limiters.any

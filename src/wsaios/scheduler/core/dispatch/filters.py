@@ -63,8 +63,8 @@ class EarlierAnswers(Protocol):
 class Filters:
     """Decides whether a window may start tasks, and how many. `Parking.admit` acts on the verdict.
 
-    Each check lowers the number of rows, and the first that allows none gives the reason. The part that refuses a
-    window remembers it, and unparks it when there is room again.
+    A "row" here is any task of the window, in a batch or not. Each check lowers the number of rows, and the first that
+    allows none gives the reason. The part that refuses a window must unpark it when there is room again.
     """
 
     def __init__(
