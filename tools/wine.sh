@@ -28,11 +28,14 @@ for program in wine x86_64-w64-mingw32-ld; do
 done
 
 # Wine 8 lacks functions of the C library that NumPy calls, so Microsoft's own ucrtbase is preferred.
+# With the mount manager, every `stat` asks another process for the volume's serial number, which more than doubles
+# the CPU time of a command. Without it that number is 0.
 # Wine derives the encoding of file names from the locale. With this one, the code page is 1252.
 cat >"$folder/run" <<'END'
 #!/bin/sh
 here=$(cd "$(dirname "$0")" && pwd -P)
-export WINEPREFIX="$here/prefix" WINEDEBUG=-all WINEDLLOVERRIDES='mscoree=;mshtml=;winemenubuilder.exe=;ucrtbase=n,b'
+export WINEPREFIX="$here/prefix" WINEDEBUG=-all
+export WINEDLLOVERRIDES='mscoree=;mshtml=;winemenubuilder.exe=;mountmgr.sys=;ucrtbase=n,b'
 export WINEPATH="Z:$here/python;Z:$here/python/Scripts;Z:$here/python/Library/bin" LC_ALL=C.UTF-8
 unset DISPLAY WAYLAND_DISPLAY
 exec wine "$@"
