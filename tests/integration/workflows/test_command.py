@@ -179,6 +179,19 @@ async def test_a_step_that_waited_has_its_bar_and_its_time(shell: Shell, monkeyp
     assert re.fullmatch(r"critical path: first \(.+\) → ok \(waited .+\) → never \(waited .+\)", lines[-1])
 
 
+async def test_show_names_the_task_of_a_failed_handler(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(shell.folder)
+    flow = Workflow("sums")
+    flow.step("good", handler="workshop:square", args={"n": 2})
+    flow.step("bad", handler="workshop:square", args={"n": "two"}, depends_on="good", max_attempts=1)
+    async with Scheduler(shell.url) as scheduler:
+        run = await scheduler.run_workflow(flow)
+        await run.wait(20)
+        _, bad = await run.steps()
+    advice = re.findall(r"to see why (\w+) failed: wsaios task show (\w+)", shell("show", run.id))
+    assert advice == [("bad", bad.task)]
+
+
 async def test_a_client_begins_a_run_of_a_scheduler_in_another_process(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -151,6 +151,7 @@ def show(
         watch_run(ledger, run_id, limit=limit, as_json=as_json)
     from wsaios.cli.workflow.views import (
         element_advice,
+        failure_advice,
         log_advice,
         path_lines,
         run_fields,
@@ -169,6 +170,7 @@ def show(
         print_lines(path_lines(steps) if view.ended else ())
         print_lines(map(printable, element_advice(view, steps)))
         print_lines(map(printable, log_advice(steps[:limit], ledger)))
+        print_lines(map(printable, failure_advice(steps[:limit], ledger)))
         warn_if_unowned(ledger, view)
 
 

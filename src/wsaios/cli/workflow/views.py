@@ -197,6 +197,15 @@ def log_advice(steps: Sequence[StepView], ledger: str | None) -> Iterator[str]:
         yield f"to read what {step.id} printed: {how}"
 
 
+def failure_advice(steps: Sequence[StepView], ledger: str | None) -> Iterator[str]:
+    """Yield how to see the whole error of each failed task. `log_advice` covers the commands."""
+    for step in steps:
+        if step.failure is None or step.children or step.does.startswith("command "):
+            continue
+        if task := step.task or step.failed_task:
+            yield f"to see why {step.id} failed: wsaios task show {task}{ledger_flag(ledger)}"
+
+
 def kept_line(steps: Sequence[StepView], before: RunView) -> str:
     """Name the steps that a retry has kept. `before` is the run as it had ended."""
     kept = []
