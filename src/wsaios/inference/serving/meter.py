@@ -152,7 +152,7 @@ def tokens_of(answer: ModelOutput) -> int:
     return safe_count(answer.input_tokens) + safe_count(answer.output_tokens)
 
 
-def _answer_in(output: ModelOutput | BaseException) -> ModelOutput | None:
+def _answer_in(output: object) -> ModelOutput | None:
     """Return an output, or what an error says was paid for."""
     if isinstance(output, ModelOutput):
         return output
