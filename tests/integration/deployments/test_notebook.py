@@ -11,6 +11,7 @@ from tests.acceptance.model_service import model_service
 LIMIT_S = 120
 CELLS = [block.text for block in blocks(DOCS / "how-to" / "map-a-dataframe.md")]
 (MAP,) = (cell for cell in CELLS if 'pd.read_csv("reviews.csv")\nout = ' in cell)
+PRICED_MAP = MAP.replace("prompt=", "price=(0.1, 0.5), prompt=")  # a local server has no published price
 (START,) = (cell for cell in CELLS if "await scheduler.start()" in cell)
 (USE,) = (cell for cell in CELLS if 'scheduler.submit("double"' in cell)
 
@@ -75,15 +76,15 @@ def test_after_the_kernel_is_killed_map_repeats_only_the_calls_in_flight(tmp_pat
             monkeypatch.setenv(name, value)
         provider.script = hold
         with Notebook(tmp_path) as notebook:
-            notebook.client.execute(MAP)
+            notebook.client.execute(PRICED_MAP)
             # A call starts only once the answer that freed its slot is stored.
             assert all(waiting.acquire(timeout=LIMIT_S) for _ in range(running))
         killed.set()
         with Notebook(tmp_path) as notebook:
-            printed = notebook.run(MAP)
+            printed = notebook.run(PRICED_MAP)
             bars = [each["content"]["data"]["text/html"] for each in notebook.shown if "display" in each["msg_type"]]
             notebook.run(f"assert list(out.result) == [f'SENTIMENT OF: TEA {{n}}' for n in range({rows})]")
-            assert "nothing was run" in notebook.run(MAP)
+            assert "nothing was run" in notebook.run(PRICED_MAP)
     assert len(provider.requests) == rows + running
     assert "resuming batch_" in printed
     assert f"{rows} rows, {rows} succeeded" in printed
