@@ -181,6 +181,12 @@ def test_what_is_no_connection_is_refused_without_an_event_loop() -> None:
         submit_in(odd, "echo", {})
 
 
+def test_a_connection_of_psycopg2_is_refused_with_the_driver_to_use() -> None:
+    connection = type("connection", (), {"__module__": "psycopg2.extensions"})()
+    with pytest.raises(InvalidInput, match="use psycopg 3 in place of psycopg2"):
+        submit_in(connection, "echo", {})
+
+
 async def test_what_is_refused_leaves_the_transaction_as_it_was(
     postgres: PostgresServer, schema: str, owner: Owner, client: AsyncClient
 ) -> None:

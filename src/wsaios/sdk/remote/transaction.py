@@ -29,6 +29,7 @@ _WRONG_CONNECTION: Final = (
     "must be the asyncpg or psycopg connection that holds your transaction (with a pool: the result of asyncpg's "
     "acquire() or psycopg's connection()), or a connection of Django or a session of SQLAlchemy that uses one"
 )
+_PSYCOPG2: Final = "; use psycopg 3 in place of psycopg2 (in SQLAlchemy, begin the URL with postgresql+psycopg://)"
 _NO_TRANSACTION: Final = (
     "no transaction is open on it, so a rollback could not undo the task; begin one (with Django: "
     "transaction.atomic()), or submit with a wsaios.Client"
@@ -194,7 +195,8 @@ def _check_transaction(connection: Any) -> None:
             raise InvalidInput("connection", _NO_TRANSACTION)
     elif psycopg is None or not isinstance(connection, psycopg.Connection | psycopg.AsyncConnection):
         kind = type(connection)
-        raise InvalidInput("connection", f"{_WRONG_CONNECTION}, not {kind.__module__}.{kind.__name__}")
+        advice = _PSYCOPG2 if kind.__module__.startswith("psycopg2") else ""
+        raise InvalidInput("connection", f"{_WRONG_CONNECTION}, not {kind.__module__}.{kind.__name__}{advice}")
     elif connection.autocommit and connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE:
         raise InvalidInput("connection", _NO_TRANSACTION)
 
