@@ -220,7 +220,7 @@ class RunView(msgspec.Struct, frozen=True):
         max_cost: Its own cap, or None.
         stopped: If it has paused at a cap, whose cap that is.
         parent: The id of the task or goal that started it.
-        stopped_by: With `stopped`, the id of that work: this run, work above it, or the batch of a step.
+        stopped_by: With `stopped`, the id of that work: this run, work that started it, or the batch of a step.
         interrupted: Whether it is paused because its command was interrupted.
         waits: If a command has left it behind, why the scheduler does not continue it.
         of_command: Whether it is unfinished, and a command that acted as the scheduler has started or continued it.
