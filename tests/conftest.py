@@ -14,6 +14,7 @@ import pytest
 from tests import posix_only, selection
 from tests.servers.postgres import PostgresServer, served
 from tests.servers.rabbitmq import RabbitServer, served_rabbitmq
+from wsaios.config import secrets
 from wsaios.kernel.errors import InvalidInput
 
 _SERVERS: Final = pytest.StashKey[ExitStack]()
@@ -32,6 +33,15 @@ for _number in (signal.SIGINT, getattr(signal, "SIGHUP", signal.SIGINT)):
 @pytest.fixture(autouse=True)
 def _no_ledger_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("WSAIOS_LEDGER", raising=False)
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _secrets_forgotten():
+    """Secrets belong to the whole process. The made-up keys of one file would be redacted in the errors of the next."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(secrets, "_by_source", {})
+        patch.setattr(secrets, "_variables", set())
+        yield
 
 
 @pytest.fixture(autouse=True)
