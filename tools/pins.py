@@ -16,6 +16,7 @@ import tomllib
 from importlib import metadata
 from pathlib import Path
 
+from packaging.markers import Marker
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -24,6 +25,9 @@ VERSIONS = ROOT / "constraints" / "versions.txt"
 PROJECT = "wsaios"
 GPU_LIBRARIES = ("cuda-", "nvidia-", "triton")
 """Only some builds of torch need these, and those pin them. A pin here would conflict with the other builds."""
+NEWEST_PYTHON = "3.15"
+ON_NEWEST_PYTHON = {"numpy": "2.6.0", "scipy": "1.18.1"}
+"""No release of these has wheels for both the oldest and the newest supported Python, so each has a second pin."""
 HEADER = """\
 # Every version that is installed, exact. Rewritten by `python -m tools.pins --write`, compared by `make pins`.
 """
@@ -33,7 +37,7 @@ def main(arguments: list[str]) -> int:
     """Compare the pins with the environment, after rewriting them if asked. Return 0 if they agree."""
     installed, reachable = resolve(ROOT / "pyproject.toml")
     if arguments == ["--write"]:
-        lines = [f"{name}=={version}\n" for name, version in sorted(installed.items())]
+        lines = [pin_lines(name, version) for name, version in sorted(installed.items())]
         VERSIONS.write_text(HEADER + "".join(lines), encoding="utf-8")
     elif arguments:
         sys.exit(f"unknown arguments {' '.join(arguments)}; usage: python -m tools.pins [--write]")
@@ -43,6 +47,16 @@ def main(arguments: list[str]) -> int:
         print(problem)
     print(f"pins: {len(pinned)} versions, {len(problems)} problems")
     return 1 if problems else 0
+
+
+def pin_lines(name: str, version: str) -> str:
+    """Return the line that pins a package, or two lines if the newest Python needs another version."""
+    if name not in ON_NEWEST_PYTHON:
+        return f"{name}=={version}\n"
+    return (
+        f'{name}=={version}; python_version < "{NEWEST_PYTHON}"\n'
+        f'{name}=={ON_NEWEST_PYTHON[name]}; python_version >= "{NEWEST_PYTHON}"\n'
+    )
 
 
 def resolve(pyproject: Path) -> tuple[dict[str, str], set[str]]:
@@ -88,18 +102,18 @@ def _needs(distribution: metadata.Distribution, extra: str) -> list[Requirement]
 
 
 def read_pins(text: str) -> tuple[dict[str, str], list[str]]:
-    """Return the pins as name → version, and a message for each malformed or forbidden line."""
+    """Return this Python's pins as name → version, and a message for each malformed or forbidden line."""
     pins: dict[str, str] = {}
     problems: list[str] = []
     for number, line in enumerate(text.splitlines(), 1):
         if not line.strip() or line.startswith("#"):
             continue
-        match = re.fullmatch(r"([a-z0-9-]+)==([A-Za-z0-9.!]+)", line)
+        match = re.fullmatch(r'([a-z0-9-]+)==([A-Za-z0-9.!]+)(?:; (python_version (?:<|>=) "[0-9.]+"))?', line)
         if match is None:
             problems.append(f"{VERSIONS.name}, line {number}: {line!r} is not an exact pin of the form name==version")
         elif match[1].startswith(GPU_LIBRARIES):
             problems.append(f"{VERSIONS.name}, line {number}: {match[1]} is a GPU library, which must not be pinned")
-        else:
+        elif match[3] is None or Marker(match[3]).evaluate():
             pins[match[1]] = match[2]
     return pins, problems
 

@@ -79,6 +79,12 @@ def test_pins_must_be_exact_versions_of_required_packages(line: str) -> None:
     assert "line 2" in problems[0]
 
 
+def test_of_two_pins_of_a_package_the_one_for_this_python_counts() -> None:
+    pinned, problems = pins.read_pins(pins.pin_lines("numpy", "1.0"))
+    assert pinned == {"numpy": pins.ON_NEWEST_PYTHON["numpy"] if sys.version_info >= (3, 15) else "1.0"}
+    assert not problems
+
+
 def test_constraint_files_hold_no_address() -> None:
     texts = {path.name: path.read_text(encoding="utf-8") for path in (ROOT / "constraints").glob("*.txt")}
     assert set(texts) == {"versions.txt", "peers.txt", "curator.txt", "outside.txt"}
