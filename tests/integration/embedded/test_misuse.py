@@ -6,6 +6,7 @@ import gc
 import subprocess
 import sys
 import threading
+from fractions import Fraction
 from pathlib import Path
 from types import FunctionType
 from typing import Any
@@ -364,9 +365,9 @@ def test_a_start_that_failed_may_be_tried_again_on_another_loop(tmp_path: Path) 
 
 def test_a_method_of_a_class_may_be_registered_twice_for_processes(scheduler: Scheduler) -> None:
     for _ in range(2):
-        scheduler.add_handler("where", Path.cwd, lane="process")
+        scheduler.add_handler("fraction", Fraction.from_float, lane="process")
     with pytest.raises(errors.InvalidInput, match="is already registered"):
-        scheduler.add_handler("where", Path.home, lane="process")
+        scheduler.add_handler("fraction", Fraction.from_decimal, lane="process")
 
 
 class Text(str):
