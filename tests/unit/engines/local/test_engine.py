@@ -92,7 +92,7 @@ async def test_time_limits_that_were_not_needed_leave_nothing_behind() -> None:
             await served.submit(*[served.work("nothing", timeout_s=3_600.0) for _ in range(500)])
             assert await served.engine.drain(60)
         gc.collect()
-        kept = sum(isinstance(thing, Execution) for thing in gc.get_objects())
+        kept = sum(type(thing) is Execution for thing in gc.get_objects())
         assert kept < 2_000
 
 
