@@ -8,10 +8,11 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from os.path import commonprefix
 from typing import Any, Final, NamedTuple
 
 import msgspec
+
+from wsaios.kernel.codec.text import common_prefix
 
 Block = dict[str, Any]
 Place = tuple[str, list[Block], int]
@@ -155,7 +156,7 @@ class SharedStarts:
         else:
             self._chars -= len(before.text) + _ENTRY_CHARS
             same = text.startswith(before.text)
-            common = before.text if same else commonprefix([before.text, text])  # noqa: RUF071  # not paths
+            common = before.text if same else common_prefix(before.text, text)
             shared = _Shared(common, before.whole and text == before.text)
         self._seen[key] = shared
         self._chars += len(shared.text) + _ENTRY_CHARS

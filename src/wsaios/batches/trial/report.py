@@ -1,7 +1,6 @@
 """Grade the results of a trial, and describe them in its summary."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from os.path import commonprefix
 from typing import Final
 
 import msgspec
@@ -9,7 +8,7 @@ import msgspec
 from wsaios.batches.trial.scores import Grade, RowScore
 from wsaios.batches.trial.trial import Trial
 from wsaios.batches.trial.values import as_text
-from wsaios.kernel.codec.text import listed
+from wsaios.kernel.codec.text import common_prefix, listed
 from wsaios.kernel.trial_views import Accuracy, Confusion, ItemFigures, LabelRecall, Projection
 from wsaios.kernel.usage import format_money
 from wsaios.kernel.views import amount
@@ -157,7 +156,7 @@ def _where_they_differ(expected: str, answer: str) -> tuple[str, str]:
     """Shorten two texts. If they would then look the same, show them from shortly before their first difference."""
     if _shortened(expected) != _shortened(answer) or len(expected) <= _SHOWN_CHARS:
         return _shortened(expected), _shortened(answer)
-    start = max(0, len(commonprefix([expected, answer])) - _SHOWN_CHARS // 3)  # noqa: RUF071  # no paths
+    start = max(0, len(common_prefix(expected, answer)) - _SHOWN_CHARS // 3)
     return _shortened(f"...{expected[start:]}"), _shortened(f"...{answer[start:]}")
 
 

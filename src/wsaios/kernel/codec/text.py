@@ -20,3 +20,11 @@ def listed(names: Iterable[str]) -> str:
     text = ", ".join(map(repr, every[:_MAX_LISTED]))
     more = len(every) - _MAX_LISTED
     return f"{text} and {more} more" if more > 0 else text or "none"
+
+
+def common_prefix(first: str, second: str) -> str:
+    """Return the longest start that two texts share."""
+    for index, (one, other) in enumerate(zip(first, second, strict=False)):
+        if one != other:
+            return first[:index]
+    return first[: len(second)]
