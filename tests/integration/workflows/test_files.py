@@ -149,7 +149,7 @@ def test_a_file_that_appears_during_the_run_is_backed_up(service):
 
 
 def test_a_failed_run_writes_nothing_and_its_retry_writes_the_file(service):
-    check = {"id": "check", "handler": "os.path:getsize", "args": {"filename": "ready"}, "max_attempts": 1}
+    check = {"id": "check", "handler": "shutil:copyfile", "args": {"src": "ready", "dst": "seen"}, "max_attempts": 1}
     define(ASK, check | {"depends_on": ["ask"]})
     assert "out.jsonl was not written" in run(*READ, "--out", "out.jsonl", status=1)
     assert not Path("out.jsonl").exists()
