@@ -2,6 +2,7 @@
 
 import asyncio
 import hmac
+import logging
 import secrets
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -64,6 +65,8 @@ class LeaderLink:
     @asynccontextmanager
     async def running(self, own: OwnAddress) -> AsyncIterator[None]:
         """Record the address while this service leads, and check the leader's while it stands by."""
+        # The filter stays after the block, because asyncio logs a task's error only when the task is collected.
+        logging.getLogger("asyncio").addFilter(_is_worth_logging)
         # With a new connection for each stream, a leader that has gone is noticed before anything is sent.
         connector = aiohttp.TCPConnector(limit=0, force_close=True, ssl=_trusting(own.certificate))
         timeout = aiohttp.ClientTimeout(sock_connect=_CHECK_S, sock_read=_SILENCE_S)
@@ -118,7 +121,8 @@ class LeaderLink:
                 return await self._session.post(
                     leader.url + path, data=content(), headers={**headers, **own}, expect100=True, allow_redirects=False
                 )
-        except CONNECTION_ERRORS:
+        except (*CONNECTION_ERRORS, AttributeError):
+            # From Python 3.12 on, aiohttp 3.14 raises AttributeError if the connection closes before the headers leave.
             self._leader = None
             if is_sent:
                 raise
@@ -174,6 +178,20 @@ class LeaderLink:
 
     def _signed(self, secret: bytes, text: str) -> str:
         return hmac.new(secret + self._authentication, text.encode(), "sha256").hexdigest()
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """Return False for asyncio's report that aiohttp could not write a request to a closed connection.
+
+    With ``expect100``, aiohttp sends the headers in a task whose error it never retrieves, so asyncio logs a traceback.
+    The request itself fails too, and `LeaderLink.post` handles that.
+    """
+    if not record.exc_info:
+        return True
+    _, error, traceback = record.exc_info
+    if traceback is None or not isinstance(error, ConnectionError):
+        return True
+    return traceback.tb_frame.f_code.co_qualname != "ClientRequest.write_bytes"
 
 
 def _trusting(certificate: str | None) -> ssl.SSLContext | bool:

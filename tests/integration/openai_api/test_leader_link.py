@@ -1,0 +1,131 @@
+"""A standby's request to a leader that closes the connection, as it does when it stops."""
+
+import asyncio
+import gc
+import re
+import select
+import socket
+from contextlib import AsyncExitStack, asynccontextmanager
+from itertools import takewhile
+
+import aiohttp
+import pytest
+
+import wsaios
+from wsaios.registry.event_loop import loop_factory
+from wsaios.sdk.embedded.scheduler import view_of
+from wsaios.server.responder import GatewayResponder
+from wsaios.server.rest.leader_link import CHALLENGE, CONNECTION_ERRORS, PROOF, LeaderLink, OwnAddress
+
+BODY = b'{"model": "m"}'
+
+
+class ScriptedLeader:
+    """A leader's link with a plain socket, so that a test decides when each connection closes."""
+
+    def __init__(self, scheduler, listener):
+        self._scheduler = scheduler
+        self._listener = listener
+        self.address = OwnAddress(f"http://127.0.0.1:{listener.getsockname()[1]}")
+        self.link = self._link_as("owner")
+
+    @asynccontextmanager
+    async def standby(self):
+        """Yield the link of a standby that has found this leader."""
+        link = self._link_as("standby")
+        proving = asyncio.create_task(asyncio.to_thread(self._answer_challenge))
+        async with link.running(self.address):
+            await proving
+            assert link.may_forward({})
+            yield link
+
+    def close_after_body(self):
+        with self._listener.accept()[0] as connection, connection.makefile("rb") as request:
+            read_head(request)
+            connection.sendall(b"HTTP/1.1 100 Continue\r\n\r\n")
+            return request.read(len(BODY))
+
+    async def close_unread(self, loop_iterations):
+        """Close the next connection this many iterations of the event loop after it has arrived."""
+        while not select.select([self._listener], [], [], 0)[0]:  # noqa: ASYNC110  # an event would come too late
+            await asyncio.sleep(0)
+        with self._listener.accept()[0]:
+            for _ in range(loop_iterations):
+                await asyncio.sleep(0)
+
+    def _answer_challenge(self):
+        with self._listener.accept()[0] as connection, connection.makefile("rb") as request:
+            challenge = re.search(rf"{CHALLENGE}: (\w+)", read_head(request))[1]
+            connection.sendall(f"HTTP/1.1 204 No Content\r\n{PROOF}: {self.link.proof(challenge)}\r\n\r\n".encode())
+
+    def _link_as(self, role):
+        return LeaderLink(GatewayResponder(self._scheduler), lambda: role, b"", view_of(self._scheduler).log)
+
+
+def read_head(request):
+    return b"".join(takewhile(bytes.strip, request)).decode()
+
+
+@asynccontextmanager
+async def scripted_leader(folder):
+    async with AsyncExitStack() as stack:
+        scheduler = await stack.enter_async_context(wsaios.Scheduler(folder / "ledger.db"))
+        listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        listener.settimeout(60)
+        leader = ScriptedLeader(scheduler, listener)
+        await stack.enter_async_context(leader.link.running(leader.address))
+        yield leader
+
+
+@pytest.fixture(autouse=True)
+def _only_one_check(monkeypatch):
+    """A later check of the leader would take the connection that a test expects from a request."""
+    monkeypatch.setattr("wsaios.server.rest.leader_link._CHECK_EVERY_S", 3600)
+    monkeypatch.setattr("wsaios.server.rest.leader_link._CHECK_S", 60)
+
+
+@pytest.fixture
+def asyncio_errors(caplog):
+    """Return a function that lists the errors that asyncio has logged, without those of earlier tests."""
+    gc.collect()
+    caplog.clear()
+
+    def logged():
+        # asyncio logs a task's error when the task is collected.
+        gc.collect()
+        return [record.exc_info[1] for record in caplog.records if record.name == "asyncio" and record.exc_info]
+
+    return logged
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, loop_factory()], ids=["asyncio", "preferred"])
+def test_a_request_that_the_leader_did_not_read_is_unsent_and_logs_no_error(tmp_path, asyncio_errors, new_loop):
+    async def close_at_each_moment():
+        async with scripted_leader(tmp_path) as leader:
+            for loop_iterations in range(10):
+                async with leader.standby() as standby:
+                    posting = asyncio.create_task(standby.post("/", BODY, {}))
+                    await leader.close_unread(loop_iterations)
+                    assert await posting is None
+                    assert not standby.may_forward({})
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(close_at_each_moment())
+    assert asyncio_errors() == []
+
+
+async def test_a_request_whose_body_the_leader_has_read_fails_because_it_may_have_run(tmp_path):
+    async with scripted_leader(tmp_path) as leader, leader.standby() as standby:
+        received = asyncio.create_task(asyncio.to_thread(leader.close_after_body))
+        with pytest.raises(CONNECTION_ERRORS):
+            await standby.post("/", BODY, {})
+        assert await received == BODY
+
+
+async def test_a_connection_error_in_a_task_of_the_application_is_still_logged(tmp_path, asyncio_errors):
+    async def notify():
+        raise aiohttp.ClientConnectionResetError("from the application")
+
+    async with scripted_leader(tmp_path):
+        await asyncio.wait([asyncio.create_task(notify())])
+    assert [str(error) for error in asyncio_errors()] == ["from the application"]
