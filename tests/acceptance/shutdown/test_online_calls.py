@@ -88,7 +88,7 @@ def test_calls_that_outlast_the_drain_time_get_errors_in_the_format_of_their_api
             with unfinished.makefile("rb") as answer:
                 assert b" 503 " in answer.readline()
                 assert b"may or may not have taken effect" in answer.read()
-        assert not has_crash(server.output)
+        assert not has_crash(server.output), server.output
     with Served(tmp_path, env=ENV) as server:
         assert [task["state"] for task in all_pages(server.http, "/tasks")] == ["cancelled"] * 3
         (usage,) = ok(server.http.get("/usage"))["items"]
@@ -187,7 +187,7 @@ def restart_server(number, leaving, staying, *, is_owner, deployment, gates, poo
     gates.open[queued].set()
     calls[2].result()
     assert leaving.process.wait() == 0
-    assert not has_crash(leaving.output)
+    assert not has_crash(leaving.output), leaving.output
     until(lambda: staying.http.get(f"{staying.url}/readyz").json() == {"role": "owner"})
     return deployment.start()
 

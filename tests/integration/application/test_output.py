@@ -35,5 +35,5 @@ def test_a_failure_is_printed_with_its_cause_and_is_no_crash(log_format):
     done = subprocess.run([sys.executable, "-c", PROGRAM, log_format], capture_output=True, text=True, check=True)
     assert "of fails failed: LookupError: no such" in done.stderr
     assert "KeyError: 'order'" in done.stderr
-    assert not has_crash(done.stderr)
+    assert not has_crash(done.stderr), done.stderr
     assert has_crash(done.stderr + "Traceback (most recent call last):\n")

@@ -128,7 +128,7 @@ def test_a_replaced_worker_holds_its_keys_until_its_healthy_calls_end_even_under
 
     assert site.release("gate", [healthy, blocked]) == [old_pid, new_pid]
     assert not psutil.pid_exists(old_pid)
-    assert not has_crash(copy.output)
+    assert not has_crash(copy.output), copy.output
 
 
 def test_a_copy_is_ready_only_while_it_has_a_worker(sqlite_site):

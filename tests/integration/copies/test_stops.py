@@ -82,7 +82,7 @@ def test_a_call_that_outlasts_the_grace_period_is_queued_again(sqlite_site):
     statuses = [task.status() for task in tasks]
     assert {(status.state, status.attempt) for status in statuses} == {("ready", 0)}
     assert "failed" not in copy.output
-    assert not has_crash(copy.output)
+    assert not has_crash(copy.output), copy.output
 
 
 def test_a_drained_copy_finishes_its_calls_and_exits(sqlite_site):

@@ -86,4 +86,4 @@ def test_a_standby_serves_and_sigterm_ends_its_streams(tmp_path):
         assert standby.stop() == 0
         with refused("UNAVAILABLE", "the server is stopping"):
             list(updates)
-    assert not has_crash(standby.output)
+    assert not has_crash(standby.output), standby.output
