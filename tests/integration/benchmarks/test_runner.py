@@ -51,9 +51,10 @@ time.sleep(60)
 """
 
 BUSY = """
-import os
+import os, time
 if not os.fork():
-    sum(range(3_000_000))
+    while time.process_time() < 0.3:
+        pass
     os._exit(0)
 os.wait()
 print(flush=True)
@@ -216,6 +217,7 @@ def test_processor_time_counts_everything_below_a_process() -> None:
     with subprocess.Popen([sys.executable, "-c", BUSY], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
-        assert tree_cpu_s(process.pid) > 0.02
+        # The child has used 0.3 s on any machine, but the kernel rounds each counter down to a tick.
+        assert tree_cpu_s(process.pid) > 0.25
         assert tree_cpu_s(os.getpid()) >= tree_cpu_s(process.pid)
         process.kill()
