@@ -4,7 +4,7 @@ import os
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final, cast
 from zoneinfo import ZoneInfo
 
 import msgspec
@@ -30,7 +30,7 @@ from wsaios.kernel.classifier import Fit
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
 from wsaios.kernel.ports.events import HandlerRegistered
-from wsaios.kernel.ports.ledger import RecoveryState
+from wsaios.kernel.ports.ledger import Reads, RecoveryState
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.quotas import CreatedWorkQuotas
 from wsaios.kernel.reuse import LookUp
@@ -58,7 +58,7 @@ from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.runtime.references import References
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.search.background import BackgroundSamplers
-from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
 from wsaios.scheduler.service.service import NO_IMPORTS, Importers, Service
 from wsaios.scheduler.service.submit import CheckParams
@@ -162,13 +162,12 @@ class Wiring:
         self.changes = Changes(self.loop.wake, self.clock.now_us)
         self.components = DefaultComponents(self.changes, self.state_watchers)
         self.reader = reader = CallThread("wsaios-reader")
-        self.reads = reads = cast("Any", LazyReads(self.ledger))
-        read: Read = reader.call
+        self._lazy_reads = LazyReads(self.ledger)
+        self.reads = AsyncReads(cast("Reads", self._lazy_reads), reader.call)
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.service = Service(
             self.loop,
-            reads,
-            read,
+            self.reads,
             self.clock,
             settings.limits,
             check_params=check_params,
@@ -264,7 +263,7 @@ class Wiring:
         refuse_while_loading()
         self._declared = declared
         self._application = who.removeprefix(COPY_OF) if who.startswith(COPY_OF) else ""
-        self.reads.renew()
+        self._lazy_reads.renew()
         recovery = await self.lifecycle.start(who)
         if self.settings.serves and not self.settings.only_client:
             self.missing_handlers.start()

@@ -28,7 +28,7 @@ class LedgerOutage:
         prepare = self._ledger.prepare
         monkeypatch.setattr(self._ledger, "prepare", lambda batch: self._or(prepare(batch)))
         monkeypatch.setattr(self._ledger, "reopen", self._or(self._ledger.reopen))
-        reads = scheduler._wiring.service._reads  # noqa: SLF001  # the same
+        reads = scheduler._wiring.reads.blocking  # noqa: SLF001  # the same
         monkeypatch.setattr(reads, "ends", self._or(reads.ends))
 
     def goes(self) -> None:

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from wsaios.ledger.postgres.async_reads import AsyncReads
+from wsaios.ledger.postgres import async_reads
 from wsaios.ledger.postgres.connection import SharedConnection
 
 TIMEOUT_S = 30.0
@@ -40,7 +40,7 @@ async def cancel_a_prepared_read(link):
 async def test_the_next_read_succeeds_on_the_same_session(link):
     pid = await link.ask(server_pid)
     await cancel_a_prepared_read(link)
-    assert await AsyncReads(link).batch(1) is None
+    assert await link.ask(lambda session: async_reads.batch(session, 1)) is None
     assert await link.ask(server_pid) == pid
 
 

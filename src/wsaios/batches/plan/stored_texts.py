@@ -20,6 +20,7 @@ from wsaios.kernel.stored_text import TEXT_BYTES_PER_REQUEST, TEXTS_PER_REQUEST,
 from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES
 from wsaios.ledger.location import locate
 from wsaios.scheduler.api.requests import StoredTextsOf, StoreRunTexts, StoreTexts
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.stored_texts import find_texts
 from wsaios.tables.documents.document import Document
 from wsaios.tables.files.documents import TEXT_COLUMN, DocumentTable
@@ -56,7 +57,7 @@ class TextFinder:
             ledger = ledger_of(url, Settings())
             try:
                 reads = await asyncio.to_thread(ledger.reads)
-                return await find_texts(reads, asyncio.to_thread, DEFAULT_TENANT, request.keys)
+                return await find_texts(AsyncReads(reads, asyncio.to_thread), DEFAULT_TENANT, request.keys)
             finally:
                 await asyncio.to_thread(ledger.close)
 

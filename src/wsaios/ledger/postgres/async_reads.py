@@ -23,7 +23,6 @@ from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Outcome, Shard, Task
 from wsaios.ledger.postgres import intake, records
 from wsaios.ledger.postgres.commit import rollback
-from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.lookups import PostgresLookups
 from wsaios.ledger.prepared import payload_of
@@ -124,17 +123,6 @@ async def tenant_totals(session: Session, tenant: str, live_only: bool, sized: b
     if live_only:
         return await _in_snapshot(session, _tenant_live, tenant)
     return await _in_snapshot(session, _tenant_totals, tenant, sized)
-
-
-class AsyncReads:
-    """An awaitable version of `Reads`: each method runs this module's function of that name on a shared connection."""
-
-    def __init__(self, connection: SharedConnection) -> None:
-        self._connection = connection
-
-    def __getattr__(self, name: str) -> Any:
-        read = globals()[name]
-        return lambda *given: self._connection.ask(lambda session: read(session, *given))
 
 
 def _with_results(rows: records.Rows) -> list[tuple[Outcome, bytes]]:

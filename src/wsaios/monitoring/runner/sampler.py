@@ -138,7 +138,7 @@ class Sampler:
             else:
                 in_ledger[self._queue(lane, window.shard)].append(number)
         for queue, shards in in_ledger.items():
-            queued[queue] += await self._wiring.reader.call(self._wiring.reads.ahead, shards, ID_MAX, ID_MAX, ID_MAX)
+            queued[queue] += await self._wiring.reads.ahead(shards, ID_MAX, ID_MAX, ID_MAX)
         return queued
 
     def _latencies(self, queued: Counter[Queue], now_us: int) -> dict[Queue, float]:

@@ -1,16 +1,16 @@
 """The lineage of the work that a running call submits, and the usage of accounts."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from wsaios.kernel.accounts import ACCOUNTS, LINEAGE, MAX_CAPS, Lineage, Statement, prefix_of, statement_of
 from wsaios.kernel.errors import InvalidInput, UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.states import State
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.account_book import records_of
 from wsaios.scheduler.core.state.lineages import is_capped, lineage_of
+from wsaios.scheduler.service.async_reads import AsyncReads
 
 
 class CallOf(NamedTuple):
@@ -22,14 +22,13 @@ class CallOf(NamedTuple):
 class AccountReader:
     """Reads lineages and accounts, from the core where it has them and otherwise from the ledger."""
 
-    def __init__(self, reads: Reads, read: Callable[..., Awaitable[Any]], core: Callable[[], Core | None]) -> None:
+    def __init__(self, reads: AsyncReads, core: Callable[[], Core | None]) -> None:
         self._reads = reads
-        self._read = read
         self._core = core
 
     async def statement(self, name: str) -> Statement:
         """Return what the ledger has about an account."""
-        return statement_of((await self._read(self._reads.asked, records_of(ACCOUNTS, prefix_of(name)))).records)
+        return statement_of((await self._reads.asked(records_of(ACCOUNTS, prefix_of(name)))).records)
 
     async def resolved(self, options: Mapping[str, Any]) -> Mapping[str, Any]:
         """Return the options of a submission, with a `Lineage` in place of a `CallOf`.
@@ -55,10 +54,10 @@ class AccountReader:
         core = self._core()
         if core is not None and (task := core.table.tasks.get(task_id)) is not None:
             return core.table.lineages.below(task)
-        view = await self._read(self._reads.task_view, task_id)
+        view = await self._reads.task_view(task_id)
         if view is None:
             raise UnknownTask(encode(task_id))
-        batch = await self._read(self._reads.batch, view.shard.batch) if view.shard.batch else None
+        batch = await self._reads.batch(view.shard.batch) if view.shard.batch else None
         lineage = lineage_of(view.row.body, view.shard.batch, {} if batch is None else batch.meta)
         if view.row.state == State.CANCELLED:
             # The clean-up that a cancelled handler submits may call models.

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Any, Final
+from typing import Final
 
 from wsaios.definitions.calls import check_name
 from wsaios.kernel import blobs
@@ -10,8 +10,9 @@ from wsaios.kernel.blobs import Blob
 from wsaios.kernel.chunks import CHUNK_BYTES, chunk_key, chunk_keys, tenant_key
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, LedgerBroken
-from wsaios.kernel.ports.ledger import Reads, RecordsByKey
+from wsaios.kernel.ports.ledger import RecordsByKey
 from wsaios.kernel.record import RecordChange
+from wsaios.scheduler.service.async_reads import AsyncReads
 
 PART_BYTES: Final = 4 * CHUNK_BYTES
 """The most content in one request and in one commit."""
@@ -21,14 +22,13 @@ _NAME: Final = re.compile(blobs.NAME)
 class BlobReader:
     """Reads blobs from the ledger."""
 
-    def __init__(self, reads: Reads, read: Callable[..., Awaitable[Any]]) -> None:
+    def __init__(self, reads: AsyncReads) -> None:
         self._reads = reads
-        self._read = read
 
     async def chunks(self, keys: Iterable[str]) -> bytes | None:
         """Return the chunks with these keys joined in order, or None if one is missing."""
         wanted = tuple(keys)
-        answer = await self._read(self._reads.asked, RecordsByKey(blobs.CHUNKS, wanted, 0))
+        answer = await self._reads.asked(RecordsByKey(blobs.CHUNKS, wanted, 0))
         chunks = {record.key: record.value for record in answer.records}
         return b"".join(chunks[key] for key in wanted) if len(chunks) == len(wanted) else None
 
@@ -61,13 +61,12 @@ class BlobService(BlobReader):
 
     def __init__(
         self,
-        reads: Reads,
-        read: Callable[..., Awaitable[Any]],
+        reads: AsyncReads,
         write: Callable[[Sequence[RecordChange]], Awaitable[None]],
         clock: Clock,
         limit_bytes: int,
     ) -> None:
-        super().__init__(reads, read)
+        super().__init__(reads)
         self._write = write
         self._clock = clock
         self._limit_bytes = limit_bytes

@@ -9,11 +9,11 @@ from wsaios.kernel.errors import Unacknowledged, WsaiosError
 from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.components import ComponentSet
 from wsaios.kernel.ports.events import Barrier
-from wsaios.kernel.ports.ledger import FactLog, Reads
+from wsaios.kernel.ports.ledger import FactLog
 from wsaios.kernel.state_value import STATE, StateChange, StoredValue, parts_of
 from wsaios.kernel.views import moment
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.posting import post
 
 
@@ -23,10 +23,9 @@ class ComponentCallService:
     `components` is None in a client that only reads the ledger.
     """
 
-    def __init__(self, loop: Loop, reads: Reads, read: Read) -> None:
+    def __init__(self, loop: Loop, reads: AsyncReads) -> None:
         self._loop = loop
         self._reads = reads
-        self._read = read
         self.components: ComponentSet | None = None
 
     async def call(self, call: ComponentCall) -> bytes:
@@ -59,7 +58,7 @@ class ComponentCallService:
             await post(self._loop, Barrier)
         logs = []
         for depth, holder in enumerate(accumulate(parts, "{}.{}".format), start=1):
-            if log := (await self._read(self._reads.asked, FactLog(STATE, holder))).facts:
+            if log := (await self._reads.asked(FactLog(STATE, holder))).facts:
                 logs.append((log, parts[depth:]))
         if not logs:
             return []

@@ -8,12 +8,11 @@ from typing import Final
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.filters import ID_MAX
-from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.ports.telemetry import Gauges, LaneLoad, ModelLoad
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.workers import WorkerService
 
 _REUSE_FACTOR: Final = 50
@@ -26,10 +25,9 @@ _WAIT_S: Final = 2.0
 class GaugeReader:
     """Takes slots from the core and queue lengths from the ledger. Use it on the scheduler's event loop."""
 
-    def __init__(self, loop: Loop, reads: Reads, read: Read, workers: WorkerService) -> None:
+    def __init__(self, loop: Loop, reads: AsyncReads, workers: WorkerService) -> None:
         self._loop = loop
         self._reads = reads
-        self._read = read
         self._workers = workers
         self._queued: dict[str, int] = {}
         self._waiting: Counter[str] | None = None
@@ -81,7 +79,7 @@ class GaugeReader:
         waiting = Counter[str]()
         try:
             for (lane, model), shard_ids in shards.items():
-                count = await self._read(self._reads.ahead, shard_ids, ID_MAX, ID_MAX, ID_MAX)
+                count = await self._reads.ahead(shard_ids, ID_MAX, ID_MAX, ID_MAX)
                 queued[lane] = queued.get(lane, 0) + count
                 waiting[model] += count
         except WsaiosError:

@@ -1,8 +1,8 @@
 """Read-only views of tasks and batches, built from the ledger and the core's in-memory state."""
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Collection, Sequence
+from typing import Final
 
 import msgspec
 
@@ -29,7 +29,7 @@ from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.intake import NOT_ADMITTED
 from wsaios.kernel.model_versions import MODEL_VERSIONS, versions_in
 from wsaios.kernel.ports.filters import ALL_BATCHES, ID_MAX, BatchFilter, TaskFilter
-from wsaios.kernel.ports.ledger import PausedKeys, Payload, Reads, RecordsBetween, Rows, TaskView, Totals
+from wsaios.kernel.ports.ledger import PausedKeys, Payload, RecordsBetween, Rows, TaskView, Totals
 from wsaios.kernel.prompt_counts import PROMPT_COUNTS
 from wsaios.kernel.provider_batch import PACE, SHOWN, provider_batch_views
 from wsaios.kernel.retry import SUSPECT_DEATHS
@@ -46,6 +46,7 @@ from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.service import explain, explain_steps
 from wsaios.scheduler.service.accounts import AccountReader
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.explain import Blocker
 from wsaios.scheduler.service.overdue_calls import blocking_handlers, overdue_by_handler
@@ -58,20 +59,18 @@ AHEAD_COUNTED: Final = 10_000
 SCAN_ROWS: Final = 5000
 """The rows that one query of a filtered list examines, so that other queries can run in between."""
 _ALL_RECORDS: Final = 10_000_000
-Read = Callable[..., Awaitable[Any]]
 
 
 class Inspector:
     """Answers status, history and `why` requests. Ledger queries go through `read`, which runs them off the loop."""
 
-    def __init__(self, reads: Reads, read: Read, core: Callable[[], Core | None], clock: Clock) -> None:
+    def __init__(self, reads: AsyncReads, core: Callable[[], Core | None], clock: Clock) -> None:
         self._reads = reads
-        self._read = read
         self._core = core
         self._clock = clock
         self._sealed: Batch | None = None
-        self.blobs = BlobReader(reads, read)
-        self.accounts = AccountReader(reads, read, core)
+        self.blobs = BlobReader(reads)
+        self.accounts = AccountReader(reads, core)
 
     async def view(self, task_id: int) -> TaskView:
         """Return the ledger's record of a task.
@@ -79,7 +78,7 @@ class Inspector:
         Raises:
             UnknownTask: no task has this id.
         """
-        view = await self._read(self._reads.task_view, task_id)
+        view = await self._reads.task_view(task_id)
         if view is None:
             raise UnknownTask(encode(task_id))
         assert isinstance(view, TaskView)
@@ -87,7 +86,7 @@ class Inspector:
 
     async def payloads(self, task_ids: Sequence[int]) -> dict[int, Payload]:
         """Return the stored arguments of these tasks by id, apart from those that are still in the intake."""
-        payloads: dict[int, Payload] = await self._read(self._reads.payloads, task_ids)
+        payloads: dict[int, Payload] = await self._reads.payloads(task_ids)
         return payloads
 
     async def arguments(self, task_id: int, *, first_stage: bool = False) -> bytes:
@@ -108,7 +107,7 @@ class Inspector:
     async def _first_arguments(self, view: TaskView) -> bytes:
         """Return the arguments of a row's first handler. They are kept only if the batch stores its rows."""
         shard = view.shard
-        batch = await self._read(self._reads.batch, shard.batch) if shard.batch else None
+        batch = await self._reads.batch(shard.batch) if shard.batch else None
         if batch is None or view.payload is None or view.payload.codec != Codec.RAW:
             return NOT_KEPT
         row, _ = split_stored(view.payload.data)
@@ -128,7 +127,7 @@ class Inspector:
             payload = Payload(payload.id, payload.codec, data)
         if payload is None or payload.codec != Codec.RAW or not shard.batch:
             return arguments_json(payload)
-        batch = await self._read(self._reads.batch, shard.batch)
+        batch = await self._reads.batch(shard.batch)
         core = self._core()
         spec = None if core is None else core.executor.handlers.get(shard.handler)
         return (
@@ -199,7 +198,7 @@ class Inspector:
         if body.durable is not None and body.durable.has_waited:
             prefix = prefix_of(task_id)
             query = RecordsBetween(LATE, prefix, end_of(prefix), _ALL_RECORDS, descending=False, now_us=0)
-            for record in (await self._read(self._reads.asked, query)).records:
+            for record in (await self._reads.asked(query)).records:
                 if (late := decode_late(record.value).spend) != NOTHING:
                     spend = (spend or NOTHING) + late
         return None if spend is None else spend.view()
@@ -306,13 +305,13 @@ class Inspector:
         Raises:
             UnknownBatch: no batch has this id.
         """
-        batch = await self._read(self._reads.batch, batch_id)
+        batch = await self._reads.batch(batch_id)
         if batch is None:
             raise UnknownBatch(encode(batch_id, "batch"))
         paused = await self._paused()
         if f"batch:{batch_id}" in paused:
             # A stop may have paused the batch between the two reads. The view must then have its reason.
-            batch = await self._read(self._reads.batch, batch_id) or batch
+            batch = await self._reads.batch(batch_id) or batch
         return batch_view(batch, paused)
 
     def batches_waiting_for(self, view: BatchView) -> list[str]:
@@ -324,7 +323,7 @@ class Inspector:
 
     async def batches(self, limit: int, where: BatchFilter = ALL_BATCHES) -> list[BatchView]:
         """Return up to `limit` matching batches, newest first, each with the start of its prompt."""
-        batches = await self._read(self._reads.batch_list, limit, where)
+        batches = await self._reads.batch_list(limit, where)
         paused = await self._paused()
         return [
             msgspec.structs.replace(batch_view(batch, paused), prompt_start=_prompt_start(batch)) for batch in batches
@@ -338,7 +337,7 @@ class Inspector:
         """Return the ledger's records of the tasks that `tasks` lists."""
         if where != TaskFilter(where.states):
             return await self._scan(where, after or (ID_MAX if where.newest_first else 0), limit)
-        views: list[TaskView] = await self._read(self._reads.task_list, where.states, after, limit)
+        views: list[TaskView] = await self._reads.task_list(where.states, after, limit)
         return views
 
     async def statuses(self, views: Sequence[TaskView]) -> list[Status]:
@@ -348,7 +347,7 @@ class Inspector:
     async def _scan(self, where: TaskFilter, cursor: int, limit: int) -> list[TaskView]:
         low, high = where.bounds(cursor, None)
         if where.batch:
-            batch = await self._read(self._reads.batch, where.batch)
+            batch = await self._reads.batch(where.batch)
             ranges = [IdRange(*bounds) for bounds in batch.ranges] if batch is not None else []
             if not ranges:
                 return []
@@ -357,7 +356,7 @@ class Inspector:
         views: list[TaskView] = []
         while len(views) < limit and low <= high:
             cursor = high + 1 if where.newest_first else low - 1
-            scanned, edge = await self._read(self._reads.task_scan, where, cursor, limit - len(views), SCAN_ROWS)
+            scanned, edge = await self._reads.task_scan(where, cursor, limit - len(views), SCAN_ROWS)
             views += scanned
             if edge is None:
                 break
@@ -370,13 +369,13 @@ class Inspector:
         With `tenant`, return only its counts and, if `sized`, the size of its tasks' arguments and results.
         """
         if tenant:
-            return self._counts(await self._read(self._reads.tenant_totals, tenant, live_only, sized))
-        totals = await self._read(self._reads.totals)
+            return self._counts(await self._reads.tenant_totals(tenant, live_only, sized))
+        totals = await self._reads.totals()
         core = self._core()
-        views = await self._read(self._reads.task_list, (State.RUNNING,), 0, AHEAD_COUNTED)
+        views = await self._reads.task_list((State.RUNNING,), 0, AHEAD_COUNTED)
         if core is not None:
             for task_id in list(core.executor.suspects):
-                view = await self._read(self._reads.task_view, task_id)
+                view = await self._reads.task_view(task_id)
                 views.extend([view] if view is not None else [])
         return msgspec.structs.replace(
             self._counts(totals),
@@ -401,7 +400,7 @@ class Inspector:
 
     async def _paused(self) -> frozenset[str]:
         """Return the pause keys in effect: for everything, for lanes and for batches."""
-        return frozenset((await self._read(self._reads.asked, PausedKeys())).facts)
+        return frozenset((await self._reads.asked(PausedKeys())).facts)
 
     def _suspect(self, task: Task) -> bool:
         """Return whether a task was running during too many crashes. A ledger with no owner counts as one more."""
@@ -478,14 +477,14 @@ class Inspector:
         return count, max(0, count - together)
 
     async def _count(self, rows: Rows) -> int:
-        return int(await self._read(self._reads.ahead, rows.shards, *rows.place, rows.most)) if rows.most else 0
+        return int(await self._reads.ahead(rows.shards, *rows.place, rows.most)) if rows.most else 0
 
     async def _staged(self, view: TaskView) -> bool:
         if view.live is None or view.live.state != State.READY or not view.shard.batch:
             return False
         core = self._core()
         known = core.table.batches.get(view.shard.batch) if core is not None else None
-        batch = known or await self._read(self._reads.batch, view.shard.batch)
+        batch = known or await self._reads.batch(view.shard.batch)
         return batch is not None and batch.state == BatchState.STAGING
 
     async def _row_of(self, task_id: int, batch_number: int) -> int | None:
@@ -494,7 +493,7 @@ class Inspector:
         core = self._core()
         if batch is None or batch.id != batch_number:
             known = core.table.batches.get(batch_number) if core is not None else None
-            batch = known or await self._read(self._reads.batch, batch_number)
+            batch = known or await self._reads.batch(batch_number)
             if batch is None:
                 return None
             # Cache a sealed batch: its ranges never change, and listings ask for the same batch repeatedly.

@@ -6,10 +6,10 @@ from wsaios.definitions.calls import check_integer
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import WriteRecords
-from wsaios.kernel.ports.ledger import Reads, RecordsBetween, RecordsByKey
+from wsaios.kernel.ports.ledger import RecordsBetween, RecordsByKey
 from wsaios.kernel.record import MAX_KEY_BYTES, MAX_WRITE_BYTES, Record, RecordChange
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.posting import post
 
 _MAX_PAGE = 10_000
@@ -19,10 +19,9 @@ _LAST_CHARACTER = "\U0010ffff"
 class RecordService:
     """Writes records through the core's commits, and reads them from the ledger. Expired records are never returned."""
 
-    def __init__(self, loop: Loop, reads: Reads, read: Read, clock: Clock) -> None:
+    def __init__(self, loop: Loop, reads: AsyncReads, clock: Clock) -> None:
         self._loop = loop
         self._reads = reads
-        self._read = read
         self._clock = clock
 
     async def write(self, changes: Sequence[RecordChange]) -> None:
@@ -57,5 +56,5 @@ class RecordService:
         return await self._find(RecordsBetween(collection, low, high, limit, descending, self._clock.now_us()))
 
     async def _find(self, query: RecordsByKey | RecordsBetween) -> list[Record]:
-        records: list[Record] = (await self._read(self._reads.asked, query)).records
+        records: list[Record] = (await self._reads.asked(query)).records
         return records

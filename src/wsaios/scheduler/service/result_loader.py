@@ -2,14 +2,13 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable
-from typing import Any, Final
+from typing import Final
 
 from wsaios.kernel.blobs import STORED_RESULT
 from wsaios.kernel.errors import UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Closed
-from wsaios.kernel.ports.ledger import Reads
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.blobs import BlobReader
 
 _MAX_IDS_PER_QUERY: Final = 2000
@@ -18,11 +17,10 @@ _MAX_IDS_PER_QUERY: Final = 2000
 class ResultLoader:
     """Combines many requests for outcomes into one call of `Reads.ends`."""
 
-    def __init__(self, reads: Reads, read: Callable[..., Awaitable[Any]]) -> None:
+    def __init__(self, reads: AsyncReads) -> None:
         """Use `read` to run the methods of `reads` off the event loop."""
         self._reads = reads
-        self._read = read
-        self._blobs = BlobReader(reads, read)
+        self._blobs = BlobReader(reads)
         self._wanted: defaultdict[int, list[asyncio.Future[Closed | None]]] = defaultdict(list)
         self._loading: asyncio.Task[None] | None = None
 
@@ -74,7 +72,7 @@ class ResultLoader:
                     future.set_result(end)
 
     async def _found(self, task_ids: list[int]) -> "dict[int, Closed | BaseException]":
-        rows, unknown = await self._read(self._reads.ends, task_ids)
+        rows, unknown = await self._reads.ends(task_ids)
         ends: dict[int, Closed | BaseException] = {task_id: UnknownTask(encode(task_id)) for task_id in unknown}
         for outcome, result, handler in rows:
             whole = await self._blobs.result(result) if result.startswith(STORED_RESULT) else result

@@ -12,11 +12,12 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.ledger import Reads, Totals
+from wsaios.kernel.ports.ledger import Totals
 from wsaios.kernel.task import MODEL, Batch, HandlerSpec
 from wsaios.kernel.trigger import TriggerParsers
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.batch_deletion import BatchDeletion
 from wsaios.scheduler.service.batch_runs import BatchRunService
 from wsaios.scheduler.service.blobs import BlobService
@@ -24,7 +25,7 @@ from wsaios.scheduler.service.component_calls import ComponentCallService
 from wsaios.scheduler.service.control import ControlService
 from wsaios.scheduler.service.durable import DurableService
 from wsaios.scheduler.service.goals import GoalService
-from wsaios.scheduler.service.inspect import Inspector, Read
+from wsaios.scheduler.service.inspect import Inspector
 from wsaios.scheduler.service.learning.service import FitService
 from wsaios.scheduler.service.locks import LockService
 from wsaios.scheduler.service.posting import post
@@ -59,8 +60,7 @@ class Service:
     def __init__(
         self,
         loop: Loop,
-        reads: Reads,
-        read: Read,
+        reads: AsyncReads,
         clock: Clock,
         limits: Limits,
         *,
@@ -78,7 +78,6 @@ class Service:
         Args:
             loop: receives the events.
             reads: queries of the ledger.
-            read: runs a method of `reads` off the event loop.
             clock: the current time.
             limits: bounds on uncommitted work and on payload size.
             check_params: validates a batch's parameters for its model. None if this process does not check them.
@@ -93,12 +92,11 @@ class Service:
         specs = {} if specs is None else specs
         posted = partial(post, loop)
         self._reads = reads
-        self._read = read
-        self.inspector = Inspector(reads, read, lambda: loop.core, clock)
+        self.inspector = Inspector(reads, lambda: loop.core, clock)
         accounts = self.inspector.accounts
-        self.records = RecordService(loop, reads, read, clock)
-        self.texts = TextService(reads, read, self.records)
-        self.blobs = BlobService(reads, read, self.records.write, clock, limits.bytes_for(MODEL))
+        self.records = RecordService(loop, reads, clock)
+        self.texts = TextService(reads, self.records)
+        self.blobs = BlobService(reads, self.records.write, clock, limits.bytes_for(MODEL))
         self.submissions = SubmitService(
             loop,
             clock,
@@ -109,11 +107,10 @@ class Service:
             signs_callbacks=signs_callbacks,
             check_params=check_params,
         )
-        self.waits = WaitService(loop, reads, read, self.inspector)
+        self.waits = WaitService(loop, reads, self.inspector)
         self.workflows = WorkflowService(
             loop,
             reads,
-            read,
             clock,
             expressions,
             accounts,
@@ -125,14 +122,14 @@ class Service:
         self.subtask_replay = SubtaskReplay(accounts, self.waits, self.control)
         self.durable = DurableService(loop, self.submissions, self.records, self.inspector)
         self.settings = SettingsService(loop)
-        self.component_calls = ComponentCallService(loop, reads, read)
+        self.component_calls = ComponentCallService(loop, reads)
         self.workers = WorkerService()
         self.batch_runs = BatchRunService(
             loop, self.batch_by_key, self.inspector, self.waits, self.control, self.records, describe
         )
         self.batch_deletion = BatchDeletion(pruning, self.inspector, self.records)
-        self.reuse = ReuseService(loop, reads, read, specs)
-        self.fits = FitService(loop, reads, read)
+        self.reuse = ReuseService(loop, reads, specs)
+        self.fits = FitService(loop, reads)
         self.configs = ConfigService(self.records)
         self.rollouts = RolloutService(self.workflows, self.records, clock)
         self.goals = GoalService(loop, self.records)
@@ -146,18 +143,15 @@ class Service:
         Raises:
             UnknownBatch: no batch has this id.
         """
-        batch = await self._read(self._reads.batch, batch_id)
-        if not isinstance(batch, Batch):
+        batch = await self._reads.batch(batch_id)
+        if batch is None:
             raise UnknownBatch(encode(batch_id, "batch"))
         return batch
 
     async def batch_by_key(self, key: str) -> Batch | None:
         """Return the newest batch with this key that was not aborted, or None."""
-        batch = await self._read(self._reads.batch_by_key, key)
-        return batch if isinstance(batch, Batch) else None
+        return await self._reads.batch_by_key(key)
 
     async def totals(self) -> Totals:
         """Return the counts for the whole ledger."""
-        totals = await self._read(self._reads.totals)
-        assert isinstance(totals, Totals)
-        return totals
+        return await self._reads.totals()

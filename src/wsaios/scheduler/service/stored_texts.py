@@ -12,7 +12,7 @@ from wsaios.definitions.calls import check_integer
 from wsaios.kernel.chunks import tenant_key
 from wsaios.kernel.errors import InvalidInput, UnknownRun
 from wsaios.kernel.ids import IdRange, decode, encode
-from wsaios.kernel.ports.ledger import Reads, RecordsByKey, RunsById
+from wsaios.kernel.ports.ledger import RecordsByKey, RunsById
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.stored_text import (
     STORED_TEXTS,
@@ -22,7 +22,7 @@ from wsaios.kernel.stored_text import (
     StoredText,
 )
 from wsaios.kernel.task import Batch
-from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.task_inputs import stored_columns
 
@@ -48,9 +48,8 @@ _decode: Final = msgspec.msgpack.Decoder(_Entry).decode
 class TextService:
     """Keeps each text once for a tenant, with the batch or run that stored it last."""
 
-    def __init__(self, reads: Reads, read: Read, records: RecordService) -> None:
+    def __init__(self, reads: AsyncReads, records: RecordService) -> None:
         self._reads = reads
-        self._read = read
         self._records = records
 
     async def store(self, batch: Batch, texts: Sequence[StoredText]) -> None:
@@ -62,7 +61,7 @@ class TextService:
     async def store_with_run(self, run_id: int, input_name: str, texts: Sequence[StoredText]) -> None:
         """Store texts that an input of a run has, until the run is pruned. Raises `UnknownRun` or `InvalidInput`."""
         work = encode(run_id, "run")
-        answer = await self._read(self._reads.asked, RunsById((run_id,)))
+        answer = await self._reads.asked(RunsById((run_id,)))
         if not answer.runs:
             raise UnknownRun(work)
         await self._write(answer.runs[0].tenant, [_Entry(work, stored, input_name=input_name) for stored in texts])
@@ -79,16 +78,16 @@ class TextService:
 
     async def find(self, tenant: str, keys: Sequence[str]) -> list[StoredText | None]:
         """Return what `find_texts` does."""
-        return await find_texts(self._reads, self._read, tenant, keys)
+        return await find_texts(self._reads, tenant, keys)
 
 
-async def find_texts(reads: Reads, read: Read, tenant: str, keys: Sequence[str]) -> list[StoredText | None]:
+async def find_texts(reads: AsyncReads, tenant: str, keys: Sequence[str]) -> list[StoredText | None]:
     """Return the text or None for as many of the first keys as fit into one answer."""
     names = tuple(tenant_key(tenant, key) for key in keys[:TEXTS_PER_REQUEST])
-    answer = await read(reads.asked, RecordsByKey(STORED_TEXTS, names, 0))
+    answer = await reads.asked(RecordsByKey(STORED_TEXTS, names, 0))
     entries = {record.key: _decode(record.value) for record in answer.records}
-    payloads = await read(reads.payloads, [entry.task for entry in entries.values() if entry.task])
-    cells = await read(_cells_of_runs, reads, entries)
+    payloads = await reads.payloads([entry.task for entry in entries.values() if entry.task])
+    cells = await _cells_of_runs(reads, entries)
     texts: list[StoredText | None] = []
     size_bytes = 0
     for name in names:
@@ -106,7 +105,7 @@ async def find_texts(reads: Reads, read: Read, tenant: str, keys: Sequence[str])
     return texts
 
 
-def _cells_of_runs(reads: Reads, entries: Mapping[str, _Entry]) -> dict[str, object]:
+async def _cells_of_runs(reads: AsyncReads, entries: Mapping[str, _Entry]) -> dict[str, object]:
     """Return the cells that entries refer to in the inputs of runs. Inputs can be large, so one is read at a time."""
     by_input = defaultdict[tuple[str, str], dict[str, StoredText]](dict)
     for key, entry in entries.items():
@@ -114,9 +113,9 @@ def _cells_of_runs(reads: Reads, entries: Mapping[str, _Entry]) -> dict[str, obj
             by_input[entry.work, entry.input_name][key] = entry.stored
     cells = {}
     for (work, input_name), texts in by_input.items():
+        answer = await reads.asked(RunsById((decode(work, "run"),)))
         with suppress(LookupError, TypeError):  # the run has been pruned, or has no such rows
-            run = reads.asked(RunsById((decode(work, "run"),))).runs[0]
-            rows = msgspec.json.decode(run.input)[input_name]
+            rows = msgspec.json.decode(answer.runs[0].input)[input_name]
             for key, stored in texts.items():
                 cells[key] = rows[stored.row - 1][stored.column]
     return cells

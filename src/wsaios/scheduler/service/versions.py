@@ -14,13 +14,12 @@ from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
 from wsaios.kernel.ports.events import Event, Publish, Route
-from wsaios.kernel.ports.ledger import FactOf, FactsOf, IdempotencyOf, Reads, RunsById
+from wsaios.kernel.ports.ledger import FactOf, FactsOf, IdempotencyOf, RunsById
 from wsaios.kernel.run import NewRun, Published, StoredDefinition
 from wsaios.kernel.trigger import StartWorkflow, TriggerSpec
 from wsaios.scheduler.core.tasks.admission import CLIENT, RUN
 from wsaios.scheduler.core.workflows.catalog import ALL, WORKFLOW
-
-Read = Callable[..., Awaitable[Any]]
+from wsaios.scheduler.service.async_reads import AsyncReads
 
 
 class Post(Protocol):
@@ -35,8 +34,7 @@ class VersionService:
 
     def __init__(
         self,
-        reads: Reads,
-        read: Read,
+        reads: AsyncReads,
         post: Post,
         clock: Clock,
         plan: Callable[[str], Awaitable[WorkflowPlan]],
@@ -45,7 +43,6 @@ class VersionService:
         """Use `plan` to load a version's plan, and `ready` to reject a plan that cannot run in this process."""
         self._ready = ready
         self._reads = reads
-        self._read = read
         self._post = post
         self._clock = clock
         self._plan = plan
@@ -80,14 +77,14 @@ class VersionService:
         Raises:
             UnknownWorkflow: nothing has been published under this name.
         """
-        facts = (await self._read(self._reads.asked, FactOf(WORKFLOW, workflow_name))).facts
+        facts = (await self._reads.asked(FactOf(WORKFLOW, workflow_name))).facts
         if not facts:
             raise UnknownWorkflow(workflow_name)
         return msgspec.convert(facts[0], Published, strict=False)
 
     async def all_published(self) -> list[Published]:
         """Return every published workflow, ordered by name."""
-        facts = (await self._read(self._reads.asked, FactsOf(WORKFLOW))).facts
+        facts = (await self._reads.asked(FactsOf(WORKFLOW))).facts
         return sorted(msgspec.convert(facts, list[Published], strict=False), key=lambda published: published.name)
 
     async def check_start(self, spec: TriggerSpec) -> None:
@@ -123,8 +120,8 @@ class VersionService:
         key = (RUN + new.tenant, new.idempotency_key)
         pairs = [*([key] if new.idempotency_key else []), *([(CLIENT, sent)] if sent else [])]
         if pairs:
-            rows = (await self._read(self._reads.asked, IdempotencyOf(tuple(pairs), self._clock.now_us()))).keys
-            for run in (await self._read(self._reads.asked, RunsById(tuple(row.task for row in rows)))).runs:
+            rows = (await self._reads.asked(IdempotencyOf(tuple(pairs), self._clock.now_us()))).keys
+            for run in (await self._reads.asked(RunsById(tuple(row.task for row in rows)))).runs:
                 if run.name == workflow_name:
                     return await self._plan(run.version)
         known = await self.published(workflow_name)

@@ -21,16 +21,16 @@ from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.events import (
     Closed,
 )
-from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.waiters import BatchOrRun
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.completion_buffer import CompletionBuffer
 from wsaios.scheduler.service.id_set import IdSet
-from wsaios.scheduler.service.inspect import Inspector, Read, batch_view
+from wsaios.scheduler.service.inspect import Inspector, batch_view
 from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.scheduler.service.result_loader import ResultLoader
 from wsaios.scheduler.service.timeouts import wait_with_timeout
@@ -45,13 +45,12 @@ _NEAR: Final = 100 << 22  # the span of ids that are generated in 0.1 s
 class WaitService:
     """Waits for tasks and batches to finish, and reads their outcomes."""
 
-    def __init__(self, loop: Loop, reads: Reads, read: Read, inspector: Inspector) -> None:
+    def __init__(self, loop: Loop, reads: AsyncReads, inspector: Inspector) -> None:
         self._loop = loop
         self._reads = reads
-        self._read = read
         self._inspector = inspector
-        self._ends = ResultLoader(reads, read)
-        self._blobs = BlobReader(reads, read)
+        self._ends = ResultLoader(reads)
+        self._blobs = BlobReader(reads)
 
     async def result(self, task_id: int, timeout_s: float | None = None) -> Any:
         """Wait for a task to finish and return its result.
@@ -196,9 +195,7 @@ class WaitService:
             tasks = {} if core is None else core.table.tasks
             not_in_memory = [task_id for task_id in asked[start : start + _PAGE] if task_id not in tasks]
             _, missing = (
-                await read_with_retry(self._loop, self._read, self._reads.ends, not_in_memory)
-                if not_in_memory
-                else ((), ())
+                await read_with_retry(self._loop, self._reads.ends, not_in_memory) if not_in_memory else ((), ())
             )
             if missing:
                 raise UnknownTask(encode(missing[0]))
@@ -208,7 +205,7 @@ class WaitService:
         for part in (IdRange(*item) for item in ranges):
             first = part.first
             while part.length:
-                page = await read_with_retry(self._loop, self._read, self._reads.outcomes, first, part.last, _OUTCOMES)
+                page = await read_with_retry(self._loop, self._reads.outcomes, first, part.last, _OUTCOMES)
                 for outcome, result in page:
                     if part.place_of(outcome.id) is None:
                         continue
@@ -225,7 +222,7 @@ class WaitService:
             first = span[0]
             while True:
                 try:
-                    page = await read_with_retry(self._loop, self._read, self._reads.ended_ids, first, span[1], _PAGE)
+                    page = await read_with_retry(self._loop, self._reads.ended_ids, first, span[1], _PAGE)
                 except LedgerUnavailable as error:
                     if self._loop.running():
                         raise

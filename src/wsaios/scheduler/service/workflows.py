@@ -4,7 +4,7 @@ import asyncio
 import math
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from hashlib import blake2b
@@ -37,7 +37,7 @@ from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Barrier, CapRun, Signal, StartRun
-from wsaios.kernel.ports.ledger import ById, DefinitionOf, FactOf, Reads, ResultsOf, RunsBefore, RunsById, StepsOf
+from wsaios.kernel.ports.ledger import ById, DefinitionOf, FactOf, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.task import Failure, HandlerSpec, Outcome, Task
 from wsaios.kernel.views import RunView, StepItem, StepView
@@ -46,6 +46,7 @@ from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
 from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.accounts import AccountReader
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.read_retry import read_with_retry
@@ -59,7 +60,6 @@ from wsaios.scheduler.service.step_reader import StepReader
 from wsaios.scheduler.service.timeouts import wait_with_timeout
 from wsaios.scheduler.service.versions import VersionService
 
-Read = Callable[..., Awaitable[Any]]
 _PAGE: Final = 5000
 _OUTAGE_POLL_S: Final = 0.1
 _MAX_ID: Final = (1 << 63) - 1
@@ -82,8 +82,7 @@ class WorkflowService:
     def __init__(
         self,
         loop: Loop,
-        reads: Reads,
-        read: Read,
+        reads: AsyncReads,
         clock: Clock,
         expressions: Expressions | None,
         accounts: AccountReader,
@@ -95,9 +94,8 @@ class WorkflowService:
         """Use `prepare` to register the handlers that a plan calls; it raises if the plan cannot run here."""
         self._loop = loop
         self._reads = reads
-        self._read = read
         self._post = partial(post, loop)
-        self.versions = VersionService(reads, read, self._post, clock, self.plan, prepare)
+        self.versions = VersionService(reads, self._post, clock, self.plan, prepare)
         self._language = expressions or NoLanguage()
         self._signs = signs_callbacks
         self._prepare = prepare
@@ -335,7 +333,7 @@ class WorkflowService:
     async def _view(self, run: Run) -> RunView:
         name = encode(run.id, "run")
         view = run_view(run, await self._accounts.statement(name))
-        facts = () if view.ended else (await self._read(self._reads.asked, FactOf(COMMANDS, name))).facts
+        facts = () if view.ended else (await self._reads.asked(FactOf(COMMANDS, name))).facts
         for work in msgspec.convert(facts, list[CommandWork]):
             view = msgspec.structs.replace(
                 view, interrupted=work.interrupted, waits=work.waits or None, of_command=True
@@ -355,7 +353,7 @@ class WorkflowService:
             if word not in known:
                 raise InvalidInput("states", f"unknown run state {word!r}; the states are {', '.join(known)}")
         asked = RunsBefore(before or _MAX_ID, tuple(known[word] for word in states), limit, tenant, workflow)
-        return [await self._view(run) for run in (await self._read(self._reads.asked, asked)).runs]
+        return [await self._view(run) for run in (await self._reads.asked(asked)).runs]
 
     async def steps(self, run_id: int) -> list[StepView]:
         """Return all steps of a run, in the plan's order.
@@ -392,7 +390,7 @@ class WorkflowService:
         if position is None:
             raise InvalidInput("step", f"the run has no foreach step {step_id!r:.200}")
         after = min(first, MAX_ITEMS) - 1  # PostgreSQL stores an index in 32 bits
-        page = await self._read(self._reads.asked, StepsOf(run_id, position, after, min(limit, _PAGE)))
+        page = await self._reads.asked(StepsOf(run_id, position, after, min(limit, _PAGE)))
         rows = [row for row in page.steps if row.number == position]
         tasks = await self._tasks([row.task for row in rows if row.task])
         return [item_view(row, tasks) for row in rows]
@@ -406,7 +404,7 @@ class WorkflowService:
         ids = [row.task for row in rows if row.task]
         started: set[int] = set()
         for cursor in range(0, len(ids), _PAGE):
-            answer = await self._read(self._reads.asked, RunsById(tuple(ids[cursor : cursor + _PAGE])))
+            answer = await self._reads.asked(RunsById(tuple(ids[cursor : cursor + _PAGE])))
             started.update(run.id for run in answer.runs)
         return tuple(encode(run_id, "run") for run_id in ids if run_id in started)
 
@@ -416,7 +414,7 @@ class WorkflowService:
         Raises:
             InvalidInput: the version does not exist or cannot be read.
         """
-        definitions = (await self._read(self._reads.asked, DefinitionOf(version))).definitions
+        definitions = (await self._reads.asked(DefinitionOf(version))).definitions
         if not definitions:
             raise InvalidInput("version", f"this ledger has no definition of version {version}")
         try:
@@ -426,7 +424,7 @@ class WorkflowService:
             raise InvalidInput("version", reason) from error
 
     async def _run(self, run_id: int) -> Run:
-        runs = (await self._read(self._reads.asked, RunsById((run_id,)))).runs
+        runs = (await self._reads.asked(RunsById((run_id,)))).runs
         if not runs:
             raise UnknownRun(encode(run_id, "run"))
         run: Run = runs[0]
@@ -459,7 +457,7 @@ class WorkflowService:
     async def _rows(self, run_id: int) -> AsyncIterator[StepRow]:
         cursor = (-1, WHOLE)
         while True:
-            page = (await self._read(self._reads.asked, StepsOf(run_id, *cursor, _PAGE))).steps
+            page = (await self._reads.asked(StepsOf(run_id, *cursor, _PAGE))).steps
             for row in page:
                 yield row
             if len(page) < _PAGE:
@@ -469,7 +467,7 @@ class WorkflowService:
     async def _tasks(self, ids: list[int]) -> dict[int, Task | Outcome]:
         tasks: dict[int, Task | Outcome] = {}
         for cursor in range(0, len(ids), _PAGE):
-            answer = await self._read(self._reads.asked, ById(tuple(ids[cursor : cursor + _PAGE])))
+            answer = await self._reads.asked(ById(tuple(ids[cursor : cursor + _PAGE])))
             tasks.update((row.id, row) for row in (*answer.tasks, *answer.outcomes))
         return tasks
 
@@ -478,7 +476,7 @@ class WorkflowService:
         ids = [row.task for row in rows if row.task]
         results: dict[int, bytes] = {}
         for cursor in range(0, len(ids), _PAGE):
-            answer = await self._read(self._reads.asked, ResultsOf(tuple(ids[cursor : cursor + _PAGE])))
+            answer = await self._reads.asked(ResultsOf(tuple(ids[cursor : cursor + _PAGE])))
             results.update((stored.id, stored.data) for stored in answer.results)
         values: dict[int, Any] = dict.fromkeys(plan.ends)
         for row in rows:

@@ -47,7 +47,7 @@ async def has_ready_task(wiring: Wiring, core: Core, runs: Collection[int]) -> b
             continue
         # The core does not load the tasks that it may not start. A child run has the number of its step's task.
         children = len(core.runs.unfinished()) if shard.handler == WORKFLOW_HANDLER else 0
-        ready = await wiring.reader.call(wiring.reads.asked, ReadyAfter(shard.id, _FIRST_KEY, 0, children + 1))
+        ready = await wiring.reads.asked(ReadyAfter(shard.id, _FIRST_KEY, 0, children + 1))
         if not all(core.runs.is_unfinished(task.id) for task in ready.tasks):
             return True
     return False

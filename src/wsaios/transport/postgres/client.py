@@ -32,7 +32,6 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.task import MODEL
 from wsaios.ledger.location import locate
-from wsaios.ledger.postgres.async_reads import AsyncReads
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.errors import decode_error
@@ -64,6 +63,7 @@ from wsaios.transport.postgres.completions import CompletionListener
 from wsaios.transport.postgres.intake_reader import IntakeReader
 from wsaios.transport.postgres.intake_writer import IntakeWriter
 from wsaios.transport.postgres.notify import Notifier
+from wsaios.transport.postgres.reads import ClientReads
 from wsaios.transport.postgres.results import Results
 from wsaios.transport.retry import ConnectionLost, RetryState, already_applied
 
@@ -151,14 +151,14 @@ class PostgresClient:
         waiters = Waiters()
         self._completions = CompletionListener(url, waiters, retry_s)
         self._link = link = self._completions.link
-        reads: Any = AsyncReads(link)
+        self._reads = ClientReads(url, link)
         self._remote_loop = RemoteLoop(waiters)
         service = Service(
-            cast("Any", self._remote_loop), reads, _awaited, self._clock, limits, check_params=None, describe=None
+            cast("Any", self._remote_loop), self._reads, self._clock, limits, check_params=None, describe=None
         )
         self._dispatcher = Dispatcher(service)
         self._calls = TaskBuilder(limits.payload_bytes)
-        self._results = Results(link, waiters)
+        self._results = Results(self._reads, waiters)
         self._notifier = Notifier(lambda: link.ring("in"))
         self._writer = IntakeWriter(link, retry_s, self._notifier.notify)
         self._withdrawing: set[asyncio.Task[None]] = set()
@@ -285,6 +285,7 @@ class PostgresClient:
         await self._notifier.close()
         await self._completions.close()
         await self.offline.close()
+        self._reads.close()
         await self._link.close()
 
     async def _submit(self, request: SubmitOne) -> int:
@@ -498,10 +499,6 @@ class PostgresClient:
                 pass
         finally:
             await link.close()
-
-
-def _awaited(read: Callable[..., Awaitable[Any]], *given: object) -> Awaitable[Any]:
-    return read(*given)
 
 
 async def _nothing(_: object) -> None:

@@ -1,11 +1,8 @@
 """Task results for a client of a PostgreSQL ledger."""
 
-from typing import Any
-
 from wsaios.kernel.ports.events import Closed
-from wsaios.ledger.postgres.async_reads import AsyncReads
-from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.scheduler.runtime.waiters import Waiters
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.result_loader import ResultLoader
 from wsaios.scheduler.service.wait import result_of
 
@@ -13,10 +10,9 @@ from wsaios.scheduler.service.wait import result_of
 class Results:
     """Looks up the outcomes of tasks in the ledger, and waits for unfinished tasks."""
 
-    def __init__(self, link: SharedConnection, waiters: Waiters) -> None:
-        reads: Any = AsyncReads(link)
+    def __init__(self, reads: AsyncReads, waiters: Waiters) -> None:
         self._waiters = waiters
-        self._loader = ResultLoader(reads, lambda read, *given: read(*given))
+        self._loader = ResultLoader(reads)
 
     async def ended(self, task_id: int) -> Closed | None:
         """Return the outcome of a task, or None if it has not finished.

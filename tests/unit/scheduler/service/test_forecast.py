@@ -14,6 +14,7 @@ from wsaios.kernel.ports.events import Reorder, Reported, SetLimits
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
 from wsaios.kernel.views import Why
 from wsaios.scheduler.components.executor import ready_index
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.inspect import Inspector
 
 SECOND_US = 1_000_000
@@ -52,7 +53,7 @@ class LaneRig:
             return ask(*arguments)
 
         reads, clock = self.rig.ledger.reads(), SimClock(self.rig.now_us)
-        return await Inspector(reads, read, lambda: self.rig.core, clock).why(number)
+        return await Inspector(AsyncReads(reads, read), lambda: self.rig.core, clock).why(number)
 
     async def said(self, number: int) -> int:
         """How many `why` says will start before it."""

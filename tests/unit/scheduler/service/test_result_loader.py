@@ -12,6 +12,7 @@ from wsaios.kernel.errors import LedgerUnavailable, UnknownTask
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.commit_pipeline import CommitPipeline, PendingCommit
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.result_loader import ResultLoader
 
 
@@ -32,7 +33,7 @@ async def test_results_requested_in_one_turn_share_a_read_and_each_caller_gets_i
         await asyncio.sleep(0)
         return question(*given)
 
-    ends = ResultLoader(ledger.reads(), read)
+    ends = ResultLoader(AsyncReads(ledger.reads(), read))
     told = await asyncio.gather(*map(ends.of, (gone, live, 5, gone)), return_exceptions=True)
     assert looks == 1
     assert told[1] is None
@@ -51,7 +52,7 @@ async def test_a_failed_read_reaches_every_caller_and_is_retried_next_time() -> 
             raise failure
         return [], []
 
-    ends = ResultLoader(SimLedger().reads(), read)
+    ends = ResultLoader(AsyncReads(SimLedger().reads(), read))
     told = await asyncio.gather(ends.of(1), ends.of(2), return_exceptions=True)
     assert [type(each) for each in told] == [LedgerUnavailable] * 2
     assert await ends.of(1) is None

@@ -17,7 +17,7 @@ from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import EntriesOfRows, Reads
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.inspect import Read
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.posting import post
 
 _CHUNK_ROWS: Final = 500
@@ -34,10 +34,9 @@ def require_classifier(cheap: HandlerSpec | None) -> None:
 class FitService:
     """Runs one fit at a time, and keeps nothing between them. Only the training rows' vectors are in memory at once."""
 
-    def __init__(self, loop: Loop, reads: Reads, read: Read) -> None:
+    def __init__(self, loop: Loop, reads: AsyncReads) -> None:
         self._loop = loop
         self._reads = reads
-        self._read = read
         self._running: set[asyncio.Task[None]] = set()
         self._turn = asyncio.Lock()
 
@@ -87,7 +86,7 @@ class FitService:
     async def _vectors(self, fit: Fit, rows: Sequence[int]) -> AsyncIterator[dict[int, "array[float]"]]:
         for start in range(0, len(rows), _CHUNK_ROWS):
             query = EntriesOfRows(fit.batch, fit.handler, tuple(rows[start : start + _CHUNK_ROWS]))
-            yield await self._read(_read_vectors, self._reads, query)
+            yield await self._reads.in_thread(_read_vectors, self._reads.blocking, query)
 
 
 def _read_vectors(reads: Reads, query: EntriesOfRows) -> dict[int, "array[float]"]:

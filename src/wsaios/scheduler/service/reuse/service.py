@@ -12,12 +12,11 @@ import msgspec
 from wsaios.kernel.blobs import MODEL_BYTES, STORED_RESULT
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning, Unacknowledged, WsaiosError
 from wsaios.kernel.ports.events import IndexEarlier, LookedUp, WriteRecords
-from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.blobs import BlobReader
-from wsaios.scheduler.service.inspect import Read
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.reuse.digests import ModelScope
 from wsaios.scheduler.service.reuse.earlier_releases import EarlierAnswers
@@ -36,12 +35,11 @@ class ReuseService:
 
     fits: Callable[[object, Schema], Awaitable[bool]]
 
-    def __init__(self, loop: Loop, reads: Reads, read: Read, specs: Mapping[str, HandlerSpec]) -> None:
+    def __init__(self, loop: Loop, reads: AsyncReads, specs: Mapping[str, HandlerSpec]) -> None:
         self._loop = loop
         self._reads = reads
-        self._read = read
         self._specs = specs
-        self._blobs = BlobReader(reads, read)
+        self._blobs = BlobReader(reads)
         self._running: set[asyncio.Task[None]] = set()
         self._indexed: set[tuple[str, str]] = set()
         self._indexing = defaultdict[tuple[str, str], asyncio.Lock](asyncio.Lock)
@@ -78,8 +76,10 @@ class ReuseService:
         scope = ModelScope(tenant, fingerprints)
         if self._loop.running() and fingerprints == registered:
             await self._index_earlier(scope)
-        forecast = await self._read(partial(Forecast, self._reads, scope, provider_batch=provider_batch, out=out))
-        return list(await self._read(forecast.answered, requests))
+        forecast = await self._reads.in_thread(
+            partial(Forecast, self._reads.blocking, scope, provider_batch=provider_batch, out=out)
+        )
+        return list(await self._reads.in_thread(forecast.answered, requests))
 
     async def _run(self, look_up: LookUp) -> None:
         rows = list[FoundRow]()
@@ -102,7 +102,7 @@ class ReuseService:
         await self._index_earlier(ModelScope(look_up.shard.tenant, look_up.spec.fingerprints))
         rows = []
         size_bytes = 0
-        for row, schema in await self._read(find_rows, self._reads, look_up):
+        for row, schema in await self._reads.in_thread(find_rows, self._reads.blocking, look_up):
             if row.result.startswith(STORED_RESULT):
                 row.result = await self._blobs.result(row.result)
             if row.source is not None and schema is not None and not await self._is_valid(row.result, schema):
@@ -125,11 +125,11 @@ class ReuseService:
         async with self._indexing[key]:
             if key in self._indexed:
                 return
-            earlier = await self._read(EarlierAnswers, self._reads, scope, self._specs)
+            earlier = await self._reads.in_thread(EarlierAnswers, self._reads.blocking, scope, self._specs)
             parts = earlier.parts()
-            while (part := await self._read(next, parts, None)) is not None:
-                while entries := await self._read(earlier.entries, part):
-                    await self._read(number_entries, self._reads, entries, {})
+            while (part := await self._reads.in_thread(next, parts, None)) is not None:
+                while entries := await self._reads.in_thread(earlier.entries, part):
+                    await self._reads.in_thread(number_entries, self._reads.blocking, entries, {})
                     if await post(self._loop, partial(IndexEarlier, entries=entries)):
                         break
             if earlier.done is not None:

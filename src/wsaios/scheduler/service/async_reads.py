@@ -1,0 +1,55 @@
+"""The ledger's read-only queries, as the services await them."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Concatenate, ParamSpec, TypeVar, TypeVarTuple
+
+from wsaios.kernel.ports.ledger import Reads
+
+P = ParamSpec("P")
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
+
+
+def _awaitable(method: Callable[Concatenate[Reads, P], T]) -> Callable[Concatenate["AsyncReads", P], Awaitable[T]]:
+    """Return a method of `AsyncReads` with the parameters of this method of `Reads`."""
+    name = method.__name__
+
+    def query(reads: "AsyncReads", /, *arguments: P.args, **keywords: P.kwargs) -> Awaitable[T]:
+        return reads.query(name, *arguments, **keywords)
+
+    return query
+
+
+class AsyncReads:
+    """Has the queries of `Reads`, and runs each off the event loop.
+
+    Attributes:
+        blocking: The same queries, for a function that is given to `in_thread`.
+    """
+
+    def __init__(self, blocking: Reads, call_in_thread: Callable[..., Awaitable[Any]]) -> None:
+        self.blocking = blocking
+        self._call_in_thread = call_in_thread
+
+    def in_thread(self, function: Callable[[*Ts], T], *arguments: *Ts) -> Awaitable[T]:
+        """Call a function in a thread, where it may use `blocking`."""
+        return self._call_in_thread(function, *arguments)
+
+    def query(self, name: str, *arguments: object) -> Awaitable[Any]:
+        """Run the query of this name. A subclass with an asynchronous connection overrides it."""
+        return self._call_in_thread(getattr(self.blocking, name), *arguments)
+
+    task_view = _awaitable(Reads.task_view)
+    task_list = _awaitable(Reads.task_list)
+    task_scan = _awaitable(Reads.task_scan)
+    ahead = _awaitable(Reads.ahead)
+    batch = _awaitable(Reads.batch)
+    batch_by_key = _awaitable(Reads.batch_by_key)
+    batch_list = _awaitable(Reads.batch_list)
+    outcomes = _awaitable(Reads.outcomes)
+    ends = _awaitable(Reads.ends)
+    payloads = _awaitable(Reads.payloads)
+    ended_ids = _awaitable(Reads.ended_ids)
+    asked = _awaitable(Reads.asked)
+    totals = _awaitable(Reads.totals)
+    tenant_totals = _awaitable(Reads.tenant_totals)
