@@ -9,7 +9,14 @@ import pytest
 
 from tests.servers.wsaios_serve import ROOT
 
-COMMITS = {"0.2.0": "5a31720f", "0.3.0": "80aa3af3", "0.4.0": "18315c6d", "0.5.0": "417b8070", "0.6.0": "26e54832"}
+COMMITS = {
+    "0.2.0": "5a31720f",
+    "0.3.0": "80aa3af3",
+    "0.4.0": "18315c6d",
+    "0.5.0": "417b8070",
+    "0.6.0": "26e54832",
+    "0.7.0": "ebdf55f3",
+}
 PREVIOUS = list(COMMITS)[-1]
 
 
