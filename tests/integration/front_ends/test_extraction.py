@@ -158,6 +158,27 @@ def test_each_item_gets_a_row_in_every_format(run, provider):
     assert len(provider.requests) == 3
 
 
+def test_fields_only_leaves_out_the_whole_answer_and_costs_no_call(run, command, provider):
+    readers = {"csv": read, "xlsx": sheet, "parquet": lambda name: pq.read_table(name).to_pylist()}
+    for extension, rows_of in readers.items():
+        out = f"out.{extension}"
+        batch = run(*NESTED, "--explode", "items", "--json", out=out)["id"]
+        expected = [{name: value for name, value in row.items() if name != "result"} for row in rows_of(out)]
+        assert run(*NESTED, "--explode", "items", "--fields-only", "--json", out=out)["id"] == batch
+        assert rows_of(out) == expected
+    command("batch", "export", batch, "--out", "export.csv", "--fields-only", "--readable")
+    assert list(read("export.csv")[0])[:3] == ["path", "row", "vendor"]
+    assert "write .csv" in command("batch", "export", batch, "--out", "export.jsonl", "--fields-only", status=2)
+    assert len(provider.requests) == 3
+
+
+def test_fields_only_keeps_the_items_of_an_answer_that_is_a_list(run, provider):
+    Path("schema.json").write_text(json.dumps({"type": "array", "items": {"type": "string"}}))
+    provider.script = lambda _: chat('["tea"]')
+    run(*NESTED, "--explode", "result", "--fields-only")
+    assert read("out.csv")[0] == {"id": "a.txt", "item": "tea"}
+
+
 def test_more_items_than_a_sheet_holds_are_refused_and_stay_paid_for(run, provider, monkeypatch):
     monkeypatch.setattr("wsaios.tables.output.excel_file.MAX_ROWS", 4)
     assert "this batch needs 4" in run(*NESTED, "--explode", "items", out="out.xlsx", status=2)
@@ -211,6 +232,8 @@ def test_map_grades_and_checks_fields_but_not_against_the_right_answers(kind):
         ([*SHORT, "--verbatim", "sum"], "no field 'sum'"),
         ([*SHORT, "--verbatim", "title", "--attach", "path", "--prompt", "Read {path}"], "only an attachment"),
         ([*SHORT, "--explode", "title"], "no list 'title'; the lists are 'tags'"),
+        (["--labels", "a,b", "--fields-only"], "--fields-only: applies only to results that have fields"),
+        ([*SHORT, "--fields-only", "--out", "out.jsonl"], "write .csv, .xlsx or .parquet"),
         (["--explode", "items"], "only to results that have a schema"),
         ([*SHORT, "--expect", "title"], "put them into a table, and name it with --expect-file"),
         ([*SHORT, "--expect-file", "missing.csv"], "missing.csv: no such file"),

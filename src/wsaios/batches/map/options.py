@@ -36,6 +36,7 @@ REFUSED: Final = {
     "keep_columns": "map always returns the input's columns",
     "keep_failed": "map always returns failed rows, with the cause in the column error",
     "explode": "map returns one row for each row of the input; use your frame's explode, or `wsaios batch run`",
+    "fields_only": "map writes no file; drop the column result from the rows that it returns",
     "overwrite": "map writes no file; to replace a column, name it with into",
     "json": "map returns the rows, and prints no JSON",
 }

@@ -114,6 +114,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     retry_failed: bool = False
     keep_columns: bool = False
     keep_failed: bool = False
+    fields_only: bool = False
 
     @property
     def callee(self) -> str:

@@ -16,7 +16,7 @@ from wsaios.tables.output.nested import list_to_explode
 
 
 def plan_layout(request: BatchRequest, schema: object, kept: KeptColumns | None, trial: Trial | None) -> ResultLayout:
-    """Return the columns of results with this schema. Raises `InvalidInput` if they have no list to explode."""
+    """Return the columns of results with this schema. Raises `InvalidInput` if an option does not suit them."""
     fields = schema_fields(schema)
     answer = None if schema is None else type_of(schema, from_fields=request.results_have_fields)
     return ResultLayout.of(
@@ -29,6 +29,7 @@ def plan_layout(request: BatchRequest, schema: object, kept: KeptColumns | None,
         originals=None if kept is None else kept.originals,
         flags=(*flags_of(trial), *([NOT_IN_SOURCE] if request.verbatim else [])),
         explode=None if request.explode is None else list_to_explode(request.explode, answer, fields),
+        fields_only=request.fields_only,
     )
 
 

@@ -66,6 +66,7 @@ class BatchExport:
         keep_failed: bool = False,
         readable: bool = False,
         explode: str | None = None,
+        fields_only: bool = False,
         specs: Mapping[str, HandlerSpec] | None = None,
         original: OriginalInput | None = None,
     ) -> Self:
@@ -79,12 +80,13 @@ class BatchExport:
             readable: write the layout for people: the input's columns first, and each row's error as text in place
                 of its task's id, state and failure.
             explode: the list in the results whose items `write` gives a row each.
+            fields_only: make `write` leave out the column with the whole result.
             specs: the scheduler's handlers. A model's schema applies to a batch that has none.
             original: the input file of a batch from ``batch run``.
 
         Raises:
             Forbidden: the caller may not read arguments.
-            InvalidInput: the results have no list named `explode`.
+            InvalidInput: the results have no list named `explode`, or no fields for `fields_only`.
             NotPossible: the arguments are needed, but later stages have replaced them.
         """
         fields = await ask(requests.BatchFields(decode(batch.id, "batch")))
@@ -118,6 +120,7 @@ class BatchExport:
             originals=None if original is None else original.originals(names, "row"),
             flags=() if reader.trial is None else reader.trial.flags,
             explode=None if explode is None else list_to_explode(explode, answer, fields or ()),
+            fields_only=fields_only,
         )
         if readable:
             layout = msgspec.structs.replace(layout, leading=(*own[: own.index("row")], *layout.inputs))
@@ -139,8 +142,9 @@ class BatchExport:
 
         Raises:
             MissingExtra: the format's library is not installed.
-            InvalidInput: the format cannot hold that many rows or columns.
+            InvalidInput: the format cannot hold that many rows or columns, or has no columns for `fields_only`.
         """
+        self._layout.check_field_columns(name or path)
         write_table = writer_for(name or path, self._rows, self._layout.width)
         if write_table is None and self._layout.explode is None:
             with path.open("wb") as file:

@@ -58,8 +58,9 @@ class Paths(msgspec.Struct, frozen=True):
 
         Raises:
             MissingExtra: the format's library is not installed.
-            InvalidInput: the format cannot hold that many rows or columns.
+            InvalidInput: the format cannot hold that many rows or columns, or has no columns for `fields_only`.
         """
+        layout.check_field_columns(self.results)
         writer_for(self.results, rows, layout.width)
 
     def existing(self) -> list[Path]:
@@ -191,7 +192,7 @@ class ResultFiles:
     async def only_add_columns(self) -> bool:
         """Return whether the existing files are exactly what this batch writes without some optional columns.
 
-        That includes the files of releases that gave a schema's fields no columns.
+        That includes the files of releases that gave a schema's fields no columns, or a workbook's columns no widths.
         """
         return await in_thread(self._equal_with_fewer_columns, self._stop)
 
@@ -226,7 +227,7 @@ class ResultFiles:
             return False
         plain = temp_path(temp_path(self._paths.results))
         try:
-            for layout in self._layout.narrower():
+            for layout in self._layout.narrower(is_workbook=self._paths.results.suffix.lower() == ".xlsx"):
                 (self._write_table or write_jsonl)(self._table(layout), plain)
                 if _equal(self._paths.results, plain):
                     return True

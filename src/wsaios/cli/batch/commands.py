@@ -211,6 +211,9 @@ def export(
     explode: Annotated[
         str | None, typer.Option("--explode", metavar="FIELD", help="Write one row for each item of this list.")
     ] = None,
+    fields_only: Annotated[
+        bool, typer.Option("--fields-only", help="Leave out the column with the whole JSON answer.")
+    ] = False,
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace the --out file if it exists.")] = False,
     ledger: LedgerOption = None,
     as_json: JsonOption = False,
@@ -226,6 +229,7 @@ def export(
         keep_failed=keep_failed,
         readable=readable,
         explode=explode,
+        fields_only=fields_only,
         overwrite=overwrite,
         as_json=as_json,
     )

@@ -34,6 +34,7 @@ def export_batch(  # the options of the command
     keep_failed: bool,
     readable: bool,
     explode: str | None,
+    fields_only: bool,
     overwrite: bool,
     as_json: bool,
 ) -> None:
@@ -52,6 +53,7 @@ def export_batch(  # the options of the command
                 keep_failed=keep_failed,
                 readable=readable,
                 explode=explode,
+                fields_only=fields_only,
                 original=original,
             )
             await _write(rows, path, is_of_run=overwrite and await _is_of_run(path, client, batch))

@@ -50,6 +50,9 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         str | None,
         typer.Option("--explode", metavar="FIELD", help="Write one row for each item of this list, with its fields."),
     ] = None
+    fields_only: Annotated[
+        bool, typer.Option("--fields-only", help="Leave out the column with the whole JSON answer.")
+    ] = False
     handler: Annotated[
         str | None, typer.Option("--handler", metavar="MODULE:FUNCTION", help="Function to call with each row.")
     ] = None
@@ -414,7 +417,7 @@ class RunCommand(GroupedOptions):
             *("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet", "--quoting", "--skip"),
         ),
         "Results": (
-            *("--id", "--keep-columns", "--keep-failed", "--explode"),
+            *("--id", "--keep-columns", "--keep-failed", "--explode", "--fields-only"),
             *("--overwrite", "--fresh", "--resume", "--quiet", "--json"),
         ),
         "Speed": ("--running", "--rate", "--rpm", "--tpm", "--learn", "--batch-size", "--lane"),

@@ -153,6 +153,8 @@ def _check_without_file(flags: RunFlags) -> None:
         raise typer.BadParameter("--keep-columns and --keep-failed need a results file", param_hint="--out")
     if flags.explode is not None:
         raise typer.BadParameter("--explode needs a results file", param_hint="--out")
+    if flags.fields_only:
+        raise typer.BadParameter("--fields-only needs a results file", param_hint="--out")
 
 
 def _request_of(flags: RunFlags) -> BatchRequest:

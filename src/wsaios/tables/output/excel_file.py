@@ -10,6 +10,7 @@ from math import isinf
 from pathlib import Path
 from typing import Any, Final
 
+from rich.cells import cell_len
 from xlsxwriter import Workbook
 from xlsxwriter.exceptions import FileCreateError
 
@@ -27,7 +28,12 @@ _MAX_INTEGER: Final = 10**15 - 1
 _CREATED: Final = datetime(2000, 1, 1, tzinfo=UTC)
 _FIRST_YEAR: Final = 1901  # Excel has no dates before 1900, and counts that year's days wrongly
 _NUMBER_FORMATS: Final = {date: "yyyy-mm-dd", datetime: "yyyy-mm-dd hh:mm:ss", time: "hh:mm:ss", timedelta: "[h]:mm:ss"}
-_DATE_COLUMN_WIDTH: Final = 19
+# A column's width counts digits. A Chinese character takes two.
+_DATE_WIDTH: Final = 19  # in a narrower column, Excel shows only # signs
+_MIN_WIDTH: Final = 9
+_MAX_WIDTH: Final = 60
+_PADDING: Final = 2
+_CAPITALS_FACTOR: Final = 1.2
 
 
 class _ExactFloat(float):
@@ -69,6 +75,7 @@ def write_excel(table: Table, path: Path) -> list[str]:
             warnings.append(f"{reason}, so longer text in {name!r} continues from column '{name} (part 2)'")
     check_size(rows, len(header))
     dated: set[int] = set()
+    widths = [_widened(_MIN_WIDTH, name) for name in header]
     with _sheet(path) as (sheet, formats):
         sheet.freeze_panes(1, 0)
         for column, name in enumerate(header):
@@ -80,9 +87,24 @@ def write_excel(table: Table, path: Path) -> list[str]:
                     dated.add(column)
                 else:
                     _write_cell(sheet, row, column, value, continues_at[column])
-        for column in sorted(dated):
-            sheet.set_column(column, column, _DATE_COLUMN_WIDTH)  # in a narrower one, Excel shows only # signs
+                    widths[column] = _widened(widths[column], value)
+        for column, width in enumerate(widths):
+            if table.fits_columns:
+                sheet.set_column(column, column, max(width, _DATE_WIDTH) if column in dated else width)
+            elif column in dated:
+                sheet.set_column(column, column, _DATE_WIDTH)
     return warnings
+
+
+def _widened(width: int, value: object) -> int:
+    """Return a column's width once it also shows this value. XlsxWriter cannot fit the columns of a streamed sheet."""
+    if value is None or width == _MAX_WIDTH:
+        return width
+    text = str(value)[:_MAX_WIDTH]
+    needed = len(text) if text.isascii() else cell_len(text)
+    if text.isupper():
+        needed = round(needed * _CAPITALS_FACTOR)
+    return min(max(width, needed + _PADDING), _MAX_WIDTH)
 
 
 def _typed_rows(table: Table) -> Iterator[list[Any]]:

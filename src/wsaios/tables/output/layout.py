@@ -8,6 +8,8 @@ from typing import IO, Final
 
 import msgspec
 
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.value_type import ANY, FieldPath, ValueType
 from wsaios.tables.originals import Originals
 from wsaios.tables.output.column_types import declared_types, storable_type
@@ -26,7 +28,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
     """The columns of a results file, in this order. Create it with `of`.
 
     Attributes:
-        own: The columns that the file always has, among them ``result``.
+        own: The columns that every row has, among them ``result``.
         truncated: The column that marks results which may be incomplete. It exists only if there are any.
         thinking: The column with what a model wrote before its answer. It exists only if a row has any.
         inputs: The columns that are copied from the input.
@@ -40,6 +42,8 @@ class ResultLayout(msgspec.Struct, frozen=True):
         leading: The columns that are moved to the front.
         flags: By the name of a check, the column that lists the fields of a row which did not pass it.
         explode: The list in the results whose items get a row each, or None for one row for each result.
+        fields_only: Whether the file leaves out ``result``.
+        fits_columns: Whether a workbook's columns are as wide as their values, which they were not up to release 0.7.0.
     """
 
     own: tuple[str, ...]
@@ -56,6 +60,8 @@ class ResultLayout(msgspec.Struct, frozen=True):
     leading: tuple[str, ...] = ()
     flags: dict[str, str] = {}
     explode: FieldPath | None = None
+    fields_only: bool = False
+    fits_columns: bool = True
 
     @classmethod
     def of(
@@ -71,8 +77,17 @@ class ResultLayout(msgspec.Struct, frozen=True):
         originals: Originals | None = None,
         flags: Sequence[str] = (),
         explode: FieldPath | None = None,
+        fields_only: bool = False,
     ) -> "ResultLayout":
-        """Return the layout with these columns. `inputs` must differ from `own`."""
+        """Return the layout with these columns. `inputs` must differ from `own`.
+
+        Raises:
+            InvalidInput: `fields_only` would leave no column with a part of the result.
+        """
+        if fields_only and not fields and explode is None:
+            remedy = "give " + option("fields") + ", or a " + option("schema") + " with properties"
+            reason = "applies only to results that have fields; " + remedy
+            raise InvalidInput(option("fields_only"), reason, code="no_effect")
         optional = ("truncated", "thinking", "error", "model", "prompt_warning")
         truncated, thinking, error, model, warning = (free_name(name, inputs, _RESULT_PREFIX) for name in optional)
         return cls(
@@ -89,14 +104,22 @@ class ResultLayout(msgspec.Struct, frozen=True):
             correct=free_name("correct", inputs, _RESULT_PREFIX) if graded else None,
             flags={name: free_name(name, inputs, _RESULT_PREFIX) for name in flags},
             explode=explode,
+            fields_only=fields_only,
         )
+
+    def check_field_columns(self, path: Path) -> None:
+        """Raise `InvalidInput` if a file of this name would have neither the whole result nor its fields."""
+        if self.fields_only and self.fields and writer_for(path) is None:
+            reason = "JSON Lines has the fields only inside the result; write .csv, .xlsx or .parquet"
+            raise InvalidInput(option("fields_only"), reason, code="no_effect")
 
     @property
     def width(self) -> int:
         """The number of columns in a spreadsheet without truncated results and thinking."""
         optional = sum(name is not None for name in (self.error, self.model, self.correct))
         nested = len(nested_parts(self.answer)) + sum(bool(part.path) for part in self._item_parts())
-        return len(self.own) + len(self.inputs) + len(self.fields) + len(self.flags) + optional + nested
+        own = len(self.own) - 1 if self.fields_only else len(self.own)
+        return own + len(self.inputs) + len(self.fields) + len(self.flags) + optional + nested
 
     def table(
         self,
@@ -135,6 +158,8 @@ class ResultLayout(msgspec.Struct, frozen=True):
                 types[column] = storable_type(part.type)
             if part.type.kind == "date":
                 dates.append(column)
+        if self.fields_only:
+            columns.remove("result")
         return Table(
             columns,
             lines,
@@ -146,6 +171,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
             types=types | dict.fromkeys(self.flags.values(), FIELD_NAMES),
             dates=dates,
             originals=self.originals if self.inputs else None,
+            fits_columns=self.fits_columns,
         )
 
     def _item_parts(self) -> list[Part]:
@@ -157,10 +183,12 @@ class ResultLayout(msgspec.Struct, frozen=True):
         own = next((column for column, path in paths.items() if path == self.explode), None)
         return _add_columns(columns, parts) if own is None else {own: parts[0]} | _add_columns(columns, parts[1:])
 
-    def narrower(self) -> Iterator["ResultLayout"]:
-        """Yield each layout that lacks some of the optional columns."""
-        for inputs, fields, error in product({self.inputs, ()}, {self.fields, ()}, {self.error, None}):
-            if (other := msgspec.structs.replace(self, inputs=inputs, fields=fields, error=error)) != self:
+    def narrower(self, *, is_workbook: bool = False) -> Iterator["ResultLayout"]:
+        """Yield each layout that lacks some of the optional columns, or a workbook's column widths."""
+        fittings = (False, True) if is_workbook else (self.fits_columns,)
+        for fits, inputs, fields, error in product(fittings, {self.inputs, ()}, {self.fields, ()}, {self.error, None}):
+            other = msgspec.structs.replace(self, inputs=inputs, fields=fields, error=error, fits_columns=fits)
+            if other != self:
                 yield other
 
 

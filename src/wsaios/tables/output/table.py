@@ -32,7 +32,7 @@ class Table:
     `defaults` are the values of columns that a row lacks. `fields` maps columns to the paths in a row's ``result`` that
     fill them. Rows that have a value under the key `skip` are left out. `types` are those that a schema declares,
     by column, and `originals` has the input's columns with their own types. A workbook has the texts in the columns
-    `dates` as dates.
+    `dates` as dates, and with `fits_columns` its columns are as wide as their values.
     """
 
     def __init__(
@@ -48,10 +48,12 @@ class Table:
         types: Mapping[str, ValueType] | None = None,
         dates: Sequence[str] = (),
         originals: Originals | None = None,
+        fits_columns: bool = True,
     ) -> None:
         self.columns = columns
         self.types = types or {}
         self.dates = dates
+        self.fits_columns = fits_columns
         self._fields = fields or {}
         self._exploded = exploded
         self._label_lists = [name for name, declared in self.types.items() if declared.is_labels]

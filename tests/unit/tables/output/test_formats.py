@@ -4,6 +4,7 @@ import io
 import json
 import threading
 
+import openpyxl
 import pyarrow.parquet as pq
 import pytest
 
@@ -52,6 +53,22 @@ def test_formulas_are_stored_as_text(write, extension):
 @pytest.mark.parametrize("extension", [".csv", ".xlsx", ".parquet"])
 def test_a_table_without_rows_has_a_header(write, extension):
     assert write(extension, []) == (["result"], [], [])
+
+
+@pytest.mark.parametrize(
+    "name, values, width",
+    [
+        ("vendor", ["Nord", "Harbour Light Electrics", None], 25),
+        ("vendor", ["北京市海淀区文具有限公司"], 26),
+        ("vendor", ["BIRCH LANE PAPER"], 21),
+        ("amount before tax", [1], 19),
+        ("total", [12345678.25], 13),
+        ("text", ["word " * 500], 60),
+    ],
+)
+def test_a_column_of_a_workbook_is_as_wide_as_its_values_up_to_a_limit(write, tmp_path, name, values, width):
+    write(".xlsx", values, name)
+    assert int(openpyxl.load_workbook(tmp_path / "r.xlsx").active.column_dimensions["B"].width) == width
 
 
 def test_csv_escapes_formulas_reversibly_and_says_so(write):
