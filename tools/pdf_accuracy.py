@@ -91,7 +91,9 @@ def main(folder: Path) -> None:
         reference = subprocess.run(command, capture_output=True, text=True, check=False).stdout
         for reader, is_legacy in (("drawing order", True), ("positions", False)):
             try:
-                document = read_document(Content(path, path.name), ReadingOptions(is_legacy=is_legacy))
+                document = read_document(
+                    Content(path, path.name), ReadingOptions(release="0.6.0" if is_legacy else None)
+                )
             except InputError:
                 counts[reader]["refused"] += 1
                 continue

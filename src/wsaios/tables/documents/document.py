@@ -1,6 +1,6 @@
 """What a reader returns for one document, and the limit on its size."""
 
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -9,6 +9,8 @@ from wsaios.kernel.errors import InputError
 MAX_DOCUMENT_BYTES: Final = 64 << 20
 """The limit on a document, both as it is stored and unpacked."""
 TOO_LARGE: Final = f"the document is larger than {MAX_DOCUMENT_BYTES >> 20} MiB, as stored or unpacked; split it"
+Release = Literal["0.5.0", "0.6.0", "0.7.0"]
+"""The releases whose ledgers cannot always show that a file is unchanged. The readers can still give their texts."""
 
 
 class Document(msgspec.Struct, frozen=True, array_like=True):
@@ -44,14 +46,19 @@ class ReadingOptions(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         encoding: That of plain text and HTML, or None to detect it.
         parses_mail: Whether an e-mail gives its headers and body. Otherwise it is plain text.
-        is_legacy: Whether to give the text of release 0.6.0, by which its unfinished workflows are recognized.
+        release: The release whose text to give, or None for today's.
         avoids_pdfium: Whether to do without pdfium, because it has crashed on the file.
     """
 
     encoding: str | None = None
     parses_mail: bool = True
-    is_legacy: bool = False
+    release: Release | None = None
     avoids_pdfium: bool = False
+
+    @property
+    def is_legacy(self) -> bool:
+        """Whether to give the text of a release before 0.7.0."""
+        return self.release in {"0.5.0", "0.6.0"}
 
 
 def check_size(size_bytes: int, name: str) -> None:

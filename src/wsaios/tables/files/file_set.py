@@ -94,7 +94,9 @@ class FileSet(Source):
             table = JoinedTable(self, [*map(self._content, self._names)], options, wanted, text_column)
         else:
             encoding = options.checked().encoding
-            reading = ReadingOptions(encoding=encoding, parses_mail=self._use.parses_mail, is_legacy=self.is_legacy)
+            reading = ReadingOptions(
+                encoding=encoding, parses_mail=self._use.parses_mail, release="0.6.0" if self.is_legacy else None
+            )
             self._texts = self._texts or Texts(self._root, self._names, self._sizes, reading)
             needs_text = not only_wanted or set(wanted) != {PATH_COLUMN}
             table = DocumentTable(self, self._texts, self._use, options, wanted, needs_text=needs_text)

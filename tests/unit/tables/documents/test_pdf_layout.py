@@ -93,7 +93,7 @@ def test_raised_digits_are_marked_only_after_a_digit(base, raised, text):
     ids=["full table", "last cell empty", "columns", "addresses", "list", "page number"],
 )
 def test_a_page_that_was_right_keeps_its_text(commands):
-    assert page(commands) == page(commands, is_legacy=True)
+    assert page(commands) == page(commands, release="0.6.0")
 
 
 def test_right_to_left_text_is_never_replaced():
@@ -111,7 +111,7 @@ def test_without_pdfium_the_text_stays_and_has_a_note(monkeypatch, reason):
     else:
         monkeypatch.setattr(words, "MAX_PAGE_CHARS", 1)
     document = page(by_column(STOCK))
-    assert document.text == page(by_column(STOCK), is_legacy=True).text
+    assert document.text == page(by_column(STOCK), release="0.6.0").text
     assert reason in document.note
     assert document.is_provisional
 
