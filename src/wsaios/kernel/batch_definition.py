@@ -13,7 +13,10 @@ from wsaios.kernel.usage import Cap
 
 DEFINITION: Final = "definition"
 OPENAI_JOB: Final = "openai_job"
-"""This key in a batch's metadata marks a job of ``/v1/batches``, which is cancelled when its window ends."""
+"""This key in a batch's metadata marks a job of ``/v1/batches``, which is cancelled when its window ends.
+
+Its value is the job's endpoint.
+"""
 STOP: Final = "stop"
 CAPS: Final = ("max_cost", "token_budget")
 OPERATOR_CAPS: Final = "operator_caps"

@@ -27,6 +27,7 @@ class BatchProgress(msgspec.Struct, frozen=True):
         waiting: If asked for, the id of a waiting row while none is running; otherwise 0.
         waits_for_provider: Whether nothing can happen until a provider's batch has ended.
         awaits_others: Whether rows wait for the answers that a provider owes to other batches.
+        rate_limit: The provider's message, if the latest call that failed met a rate limit; otherwise None.
     """
 
     view: BatchView
@@ -36,6 +37,7 @@ class BatchProgress(msgspec.Struct, frozen=True):
     waiting: int = 0
     waits_for_provider: bool = False
     awaits_others: bool = False
+    rate_limit: str | None = None
 
 
 class HandlerInfo(msgspec.Struct, frozen=True):

@@ -112,6 +112,15 @@ def test_an_outage_holds_the_batch_until_the_provider_is_back(folder, provider, 
     assert [line["result"] for line in folder.lines("r.jsonl")] == [f"TEXT {row + 1}" for row in range(ROWS)]
 
 
+@pytest.mark.slow
+def test_a_run_that_gets_only_rate_limits_warns_with_the_whole_message_and_keeps_waiting(folder, provider):
+    provider.answer = lambda _: (429, "Too many requests. " * 20 + "\n* limit: 0")
+    with traced(folder, batch_arguments("in.csv", "api:ask", "--outage-timeout", "0.2", "--quiet")) as run:
+        run.wait_for_note("limit: 0")
+        provider.answer = works
+        assert run.end().status == 0
+
+
 def test_a_long_outage_stops_the_run_and_keep_going_fails_the_rows(folder, provider):
     provider.answer = lambda _: (502, "Bad Gateway")
     stopped = folder.batch("in.csv", "api:ask", "--max-attempts", "1", "--outage-timeout", "0.2", "--json")

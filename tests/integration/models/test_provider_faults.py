@@ -5,7 +5,7 @@ import pytest
 import wsaios
 from tests.acceptance.model_service import Reply, chat, error, events
 from tests.integration.models.backend import ask, loaded, question
-from wsaios.engines.provider.classify import cause_of
+from wsaios.engines.provider.classify import cause_of, lacks_route
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import ModelOutput
 
@@ -26,6 +26,23 @@ def empty(reason="stop", **fields):
 async def test_an_empty_answer_that_used_no_tokens_is_an_outage(service, reply):
     service.script = lambda _: reply
     assert cause_of(await ask(question(stream=bool(reply.headers)), base_url=service.url)) == Cause.OUTAGE
+
+
+@pytest.mark.parametrize(
+    "status, body, is_from_proxy",
+    [
+        (404, b"404 page not found\n", True),
+        (404, b"<html><title>404 Not Found</title></html>", True),
+        (404, b"", True),
+        (404, b"model m not found", False),
+        (404, {"error": "no such input"}, False),
+        (404, {"error": {"message": "no such input"}}, False),
+        (403, b"Forbidden", False),
+    ],
+)
+async def test_only_a_404_without_a_json_error_is_taken_for_a_missing_route(service, status, body, is_from_proxy):
+    service.script = lambda _: Reply(status, body)
+    assert lacks_route(await ask(base_url=service.url)) == is_from_proxy
 
 
 async def test_no_vectors_and_no_tokens_are_an_outage(service):

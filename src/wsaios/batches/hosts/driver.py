@@ -17,6 +17,7 @@ from wsaios.batches.costs.repricing import describe_repricing
 from wsaios.batches.costs.reusable_rows import answered_rows_on
 from wsaios.batches.hosts.cascade_progress import CascadeProgress
 from wsaios.batches.hosts.provider_progress import ProviderProgress
+from wsaios.batches.hosts.rate_limit_warning import RateLimitWarning
 from wsaios.batches.plan.planner import READERS, BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.stored_texts import store_texts
@@ -381,6 +382,7 @@ class BatchDriver:
         explained_s = 0.0
         stall_s = STALL_S
         unavailable = False
+        rate_limit_warning = RateLimitWarning(self._plan.warn)
         while not finished.done():
             try:
                 progress = await self._host.ask(BatchProgressOf(batch.id))
@@ -399,6 +401,7 @@ class BatchDriver:
                     self.stopped = waiting
                     return
                 self._report_outage(view, progress.outage)
+                rate_limit_warning.report(progress, now_s)
                 self._report_pause(view)
                 is_explained = self._held or self._paused or progress.waits_for_provider
                 if view.done + self.cascade.asked != done or is_explained:

@@ -9,7 +9,7 @@ from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.failures import failure_of, public_message_of
 from wsaios.engines.invoke.usage import Metered
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
-from wsaios.engines.provider.classify import ProviderError, classify, is_budget_spent
+from wsaios.engines.provider.classify import ProviderError, classify, is_budget_spent, lacks_route
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Verdict
 from wsaios.kernel.task import Failure
@@ -85,6 +85,7 @@ def raised(attempts: Iterable[Attempt], error: BaseException) -> list[Ended]:
             retry_after_s=wait_s,
             cause=cause,
             budget_spent=is_spent,
+            no_route=cause == Cause.ACCOUNT and lacks_route(error),
         )
         for attempt in attempts
     ]

@@ -17,6 +17,7 @@ from wsaios.engines.provider.retry_after import (
     parse_retry_after_ms,
 )
 from wsaios.kernel.ports.engine import Cause
+from wsaios.kernel.ports.model import ErrorResponse
 
 
 def _any_of(*patterns: str) -> re.Pattern[str]:
@@ -27,6 +28,7 @@ KEY_REFUSALS: Final = (401, 403)
 """The statuses with which a server refuses a key that is missing, wrong or expired."""
 _ERRORS_FROM: Final = 400
 _PAYMENT_REQUIRED: Final = 402
+_NOT_FOUND: Final = 404
 _BY_STATUS: Final = {
     400: Cause.REQUEST,
     401: Cause.ACCOUNT,
@@ -172,6 +174,13 @@ def is_budget_spent(error: BaseException) -> bool:
         return _SPENT_BUDGET.search(f"{response_of(source).body} {source}") is not None
     except Exception:  # noqa: BLE001  # the exception's attributes run third-party code
         return False
+
+
+def lacks_route(error: BaseException) -> bool:
+    """Return whether a model's call got status 404 in the form that a proxy gives it: as a text or a page."""
+    if not isinstance(error, ErrorResponse) or error.is_json:
+        return False
+    return error.status_code == _NOT_FOUND and not blames_model(str(error.body))
 
 
 def blames_input(error: BaseException) -> bool:

@@ -131,6 +131,7 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
     if advice := advice_for(server, status_code, body):
         text = text.removesuffix(".") + advice
     error = ApiError(text, status_code, headers, body)
+    error.is_json = not isinstance(document, str)
     error.awaits_renewal = server.key.awaits_renewal(status_code)
     return with_way_round(error)
 

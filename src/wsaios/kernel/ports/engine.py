@@ -154,6 +154,7 @@ class Ended(msgspec.Struct, gc=False):
         origin: Where a model's answer came from.
         logged: The engine has logged that the task failed, so the scheduler need not.
         budget_spent: For REFUSED, the service says that a budget is used up, which a short wait will not change.
+        no_route: A model's call got status 404 without a JSON error, as from a proxy whose server is restarting.
     """
 
     task: int
@@ -173,6 +174,7 @@ class Ended(msgspec.Struct, gc=False):
     origin: Origin | None = None
     logged: bool = False
     budget_spent: bool = False
+    no_route: bool = False
 
 
 class Freed(msgspec.Struct):

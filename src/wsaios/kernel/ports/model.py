@@ -118,10 +118,14 @@ class BrokenOffAnswer(UnusableAnswer):
 
 
 class ErrorResponse(Exception):
-    """A model's server answered with an error. The task's failure keeps the status and the body."""
+    """A model's server answered with an error. The task's failure keeps the status and the body.
+
+    `is_json` says whether the response was JSON, since the error inside such a response may be a string too.
+    """
 
     status_code: int
     body: Any
+    is_json = True
 
 
 class Model(Protocol):

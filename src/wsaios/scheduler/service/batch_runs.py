@@ -139,7 +139,10 @@ class BatchRunService:
         if not explain:
             waits = self._loop.provider_lane.waits(batch_id)
             awaits_others = batch_id in core.reuse.awaited.batches
-            return BatchProgress(view, spent, outage, waits_for_provider=waits, awaits_others=awaits_others)
+            rate_limit = core.cycle.breakers.rate_limits.get(batch_id)
+            return BatchProgress(
+                view, spent, outage, waits_for_provider=waits, awaits_others=awaits_others, rate_limit=rate_limit
+            )
         shards = core.table.shards
         rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == batch_id]
         # When many rows await a retry, only those that are due soonest are in memory.

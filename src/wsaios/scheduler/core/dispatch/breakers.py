@@ -34,6 +34,8 @@ _RECENT_US: Final = 65_000_000
 
 Other work can delay its probes, and without a recent failure the outage may already be over.
 """
+_NO_ROUTE_WAIT_US: Final = 600_000_000
+"""How long a job takes a proxy's status 404 for an outage, and not for a wrong address."""
 _NOT_SENT: Final = frozenset({"ConnectionFailed", "ConnectTimeout"})
 _PROXY_ERRORS: Final = frozenset({502, 504})
 
@@ -41,12 +43,13 @@ _PROXY_ERRORS: Final = frozenset({502, 504})
 class ProviderFault(NamedTuple):
     """Why a batch is held or stopped: an outage or an account error, and the latest failure that shows it.
 
-    If it is `certain`, no row is ever blamed for it.
+    If it is `certain`, no row is ever blamed for it. `no_route` is as in `Ended`.
     """
 
     cause: Cause
     failure: Failure
     certain: bool = False
+    no_route: bool = False
 
 
 class _FailedRow(msgspec.Struct, gc=False):
@@ -78,8 +81,11 @@ class _Breaker(msgspec.Struct):
         success_began_us: The latest start of a successful call.
         overloads: The number of consecutive calls that met an overload.
         overloaded_us: When those began.
-        check: Whether an answered request still works. It is asked for just before a stop.
+        overloaded_rows: The ids of their rows.
+        no_route_us: When a proxy began to answer every call with status 404, or 0.
+        check: Whether another request works. It is asked for just before a stop.
         check_until_us: When the batch stops without the outcome of that check.
+        model_works: For a job, the outcome of the latest check; None if there was none since a row succeeded.
     """
 
     shard: Shard
@@ -95,13 +101,21 @@ class _Breaker(msgspec.Struct):
     success_began_us: int = 0
     overloads: int = 0
     overloaded_us: int = 0
+    overloaded_rows: set[int] = set()
+    no_route_us: int = 0
     check: ProviderCheck | None = None
     check_until_us: int = 0
+    model_works: bool | None = None
 
     def close(self) -> None:
         """Let calls start again, and end the series of failures."""
-        self.failures = self.opened_us = self.probes = 0
+        self.failures = self.opened_us = self.probes = self.no_route_us = 0
         self.check = None
+
+    def end_overload(self) -> None:
+        """End the series of overloads."""
+        self.overloads = 0
+        self.overloaded_rows.clear()
 
     @property
     def rejected(self) -> bool:
@@ -124,9 +138,11 @@ class Breakers:
     again. Only the stop of a batch is stored.
 
     A job of the OpenAI API has no option for outages. If its model is known to work, it waits until its window ends.
+    In place of each stop its model is checked, and an answer blames the rows that have failed or met an overload.
 
     Attributes:
         answered_us: By handler, when its model last gave an answer.
+        rate_limits: By batch, the message of its latest failed call, if that was a rate limit.
         active: The breakers by shard; empty until a provider fails.
         again_us: When `run` has to be called again, if no event arrives.
     """
@@ -138,6 +154,7 @@ class Breakers:
         self._paused = paused
         self._blamed: dict[int, dict[tuple[int, int], int]] = {}
         self.answered_us: dict[str, int] = {}
+        self.rate_limits: dict[int, str] = {}
         self.active: dict[int, _Breaker] = {}
         self.again_us: int | None = None
 
@@ -153,6 +170,22 @@ class Breakers:
         if batch is None or OPENAI_JOB not in batch.meta:
             return False
         return shard.handler in self.answered_us or bool(batch.ended.get(State.SUCCEEDED))
+
+    def is_bad_line(self, task: Task) -> bool:
+        """Return whether a task is a row of a job that kept failing, although its model has passed a check."""
+        breaker = self.active.get(task.shard)
+        if breaker is None or not breaker.model_works:
+            return False
+        return (task.shard, task.id) in self._blamed.get(breaker.shard.batch, {})
+
+    def note_rate_limit(self, task: Task, message: str | None) -> None:
+        """Record the message of the rate limit that a task has met, or None if it has failed in another way."""
+        batch = self._table.shards[task.shard].batch
+        if message is None:
+            self.rate_limits.pop(batch, None)
+        elif batch:
+            self.rate_limits = {known: text for known, text in self.rate_limits.items() if known in self._table.batches}
+            self.rate_limits[batch] = message
 
     def holding(self, batch: int) -> ProviderFault | None:
         """Return the fault of a breaker of this batch that is open and has had a probe fail, or None."""
@@ -178,6 +211,9 @@ class Breakers:
             return False
         now_us = self._table.now_us
         breaker = self.active.setdefault(task.shard, _Breaker(shard, fault))
+        breaker.no_route_us = (breaker.no_route_us or now_us) if fault.no_route else 0
+        if fault.no_route and self._waits_for_route(breaker):
+            fault = fault._replace(cause=Cause.OUTAGE)
         row = breaker.rows.get(task.id)
         if row is None or row.cause != fault.cause:
             row = breaker.rows[task.id] = _FailedRow(fault.cause, now_us)
@@ -197,17 +233,25 @@ class Breakers:
             self._table.effects.recalls = True
         return True
 
+    def _waits_for_route(self, breaker: _Breaker) -> bool:
+        """Return whether a proxy's status 404 counts as an outage. A job's answered row shows that its URL is right."""
+        batch = self._table.batches[breaker.shard.batch]
+        if OPENAI_JOB not in batch.meta or not batch.ended.get(State.SUCCEEDED):
+            return False
+        return self._table.now_us < breaker.no_route_us + _NO_ROUTE_WAIT_US
+
     def answered(self, task: Task, *, succeeded: bool, overload: Failure | None = None) -> None:
         """Record that a running task's call ended with neither an outage nor an account error."""
-        if overload is not None and self.watches(task):
+        if overload is not None and self.watches(task) and not self.is_bad_line(task):
             self._overloaded(task, ProviderFault(Cause.OVERLOAD, overload))
         breaker = self.active.get(task.shard)
         if breaker is None:
             return
         if overload is None:
-            breaker.overloads = 0
+            breaker.end_overload()
         breaker.rows.pop(task.id, None)
         if succeeded:
+            self._forget_check(breaker)
             breaker.success_us = breaker.since_us = self._table.now_us
             breaker.success_began_us = max(breaker.success_began_us, _began_us(task))
         # A call that began before the breaker opened says nothing about new calls.
@@ -220,6 +264,7 @@ class Breakers:
         if not breaker.overloads:
             breaker.overloaded_us = self._table.now_us
         breaker.overloads += 1
+        breaker.overloaded_rows.add(task.id)
         if not breaker.opened_us or _is_probe(task, breaker):
             breaker.fault = fault
 
@@ -237,7 +282,7 @@ class Breakers:
         self.again_us = None
         for breaker in list(self.active.values()):
             batch = self._table.batches.get(breaker.shard.batch)
-            needed = breaker.failures or breaker.overloads or breaker.rows
+            needed = breaker.failures or breaker.overloads or breaker.rows or breaker.model_works
             if batch is None or not needed or not self._check(batch, breaker):
                 self.active.pop(breaker.shard.id, None)
         if not self.active:
@@ -253,18 +298,21 @@ class Breakers:
             # timeout.
             return False
         timeout_us = wait_us(definition.outage_timeout_s)
-        overloaded = breaker.overloads >= OPENING_FAILURES and not self.waits_out(breaker.shard)
-        if (breaker.failures and self._decide(batch, breaker, timeout_us)) or (
-            overloaded and self._timed_out(breaker, breaker.overloaded_us + timeout_us)
-        ):
-            cause, failure, _ = breaker.fault
-            self._stops.stop(batch, Stop("account" if cause == Cause.ACCOUNT else "outage", str(failure)))
+        must_stop = breaker.failures > 0 and self._decide(batch, breaker, timeout_us)
+        if self.waits_out(breaker.shard):
+            must_stop = must_stop or self._decide_for_job(batch, breaker, timeout_us)
+        else:
+            must_stop = must_stop or self._overload_has_lasted(breaker, timeout_us)
+        if must_stop:
+            reason = "account" if breaker.fault.cause == Cause.ACCOUNT else "outage"
+            self._stops.stop(batch, Stop(reason, str(breaker.fault.failure)))
             self.active = {shard: breaker for shard, breaker in self.active.items() if breaker.shard.batch != batch.id}
         return True
 
     def _decide(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
         """Blame the failed rows if they are the cause, and return whether the batch has to stop."""
         only_failed_rows = self._only_failed_rows_remain(batch)
+        waits_out = self.waits_out(breaker.shard)
         if breaker.fault.cause == Cause.ACCOUNT:
             all_tried = only_failed_rows and all(row.alone for row in breaker.rows.values())
             # Calls that began before the credit ran out may still succeed. So only the success of a call that began
@@ -274,18 +322,13 @@ class Breakers:
                 self._blame(breaker)
             elif (all_tried or breaker.rejected) and not self._running(breaker.shard.id):
                 return True
-        elif (
-            only_failed_rows
-            and self._reached(breaker.since_us + min(LAST_ROWS_WAIT_US, timeout_us))
-            and _rows_are_at_fault(batch, breaker, breaker.success_us, LAST_ROWS)
-            and not (self.waits_out(breaker.shard) and _is_unreachable(breaker.fault.failure))
+        elif self._suspects_last_rows(batch, breaker, timeout_us) and not (
+            waits_out and _is_unreachable(breaker.fault)
         ):
             self._blame(breaker)
-        elif breaker.check is not None or (
-            breaker.opened_us and self._timed_out(breaker, breaker.since_us + timeout_us)
-        ):
+        elif not waits_out and (breaker.check is not None or self._outage_has_lasted(breaker, timeout_us)):
             works = only_failed_rows and self._provider_works(breaker)
-            if works is False and not self._extend_wait(breaker):
+            if works is False:
                 return True
             if works:
                 self._blame(breaker)
@@ -293,23 +336,60 @@ class Breakers:
             self._reached(breaker.probe_us)
         return False
 
-    def _extend_wait(self, breaker: _Breaker) -> bool:
-        """Start the outage timeout again for a job that waits out outages, and return whether it is one.
-
-        If the model has answered other calls just before it failed a row again, there is no outage.
-        """
-        answered_us = self.answered_us.get(breaker.shard.handler, 0)
-        answers_others = max(breaker.opened_us, breaker.failed_us - _RECENT_US) < answered_us < breaker.failed_us
-        if not self.waits_out(breaker.shard) or (answers_others and not _is_unreachable(breaker.fault.failure)):
+    def _decide_for_job(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
+        """Check the model of a job that waits out outages when that is due, and return whether the job has to stop."""
+        if breaker.check is None and self._is_job_check_due(batch, breaker, timeout_us):
+            self._start_job_check(batch, breaker)
+        works = None if breaker.check is None else breaker.check.works
+        if works is None:
             return False
-        breaker.since_us = self._table.now_us
-        breaker.check = None
-        return True
+        if works:
+            for task_id in breaker.overloaded_rows:
+                breaker.rows.setdefault(task_id, _FailedRow(Cause.OVERLOAD, breaker.overloaded_us))
+            breaker.end_overload()
+            self._blame(breaker)
+        elif self._outage_has_lasted(breaker, timeout_us) and self._answers_others(breaker):
+            return True
+        else:
+            self._forget_check(breaker)
+            breaker.check = None
+            breaker.since_us = breaker.overloaded_us = self._table.now_us
+        breaker.model_works = works
+        return False
+
+    def _is_job_check_due(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
+        if breaker.fault.cause == Cause.ACCOUNT:
+            return False
+        if breaker.model_works is None and breaker.failures and self._suspects_last_rows(batch, breaker, timeout_us):
+            return True
+        # One timeout tries only some rows of a large job. If those were at fault, the next ones do not wait again.
+        duration_us = 0 if breaker.model_works else timeout_us
+        return self._outage_has_lasted(breaker, duration_us) or self._overload_has_lasted(breaker, duration_us)
+
+    def _start_job_check(self, batch: Batch, breaker: _Breaker) -> None:
+        task = self._failed_task(breaker)
+        if task is not None and batch.ended.get(State.SUCCEEDED) and self._only_failed_rows_remain(batch):
+            breaker.check = self._probes.check(task)
+        else:
+            breaker.check = self._probes.check_with_small_request(breaker.shard)
+        breaker.probe_us = self._table.now_us
+
+    def _forget_check(self, breaker: _Breaker) -> None:
+        """Withdraw the blame that a job's check has given, since it may have passed just as a real outage ended."""
+        if breaker.model_works:
+            self._blamed.pop(breaker.shard.batch, None)
+        breaker.model_works = None
+
+    def _answers_others(self, breaker: _Breaker) -> bool:
+        """Return whether the model has answered other calls just before its server failed a row again."""
+        answered_us = self.answered_us.get(breaker.shard.handler, 0)
+        is_recent = max(breaker.opened_us, breaker.failed_us - _RECENT_US) < answered_us < breaker.failed_us
+        return is_recent and not _is_unreachable(breaker.fault)
 
     def _provider_works(self, breaker: _Breaker) -> bool | None:
         """Return whether a request that was answered before still succeeds; None until that is known."""
         if breaker.check is None:
-            task = next(filter(None, map(self._table.tasks.get, breaker.rows)), None)
+            task = self._failed_task(breaker)
             if task is None:
                 return False
             breaker.check = self._probes.check(task)
@@ -318,6 +398,22 @@ class Breakers:
         if breaker.check.works is None and self._reached(breaker.check_until_us):
             return False
         return breaker.check.works
+
+    def _failed_task(self, breaker: _Breaker) -> Task | None:
+        return next(filter(None, map(self._table.tasks.get, breaker.rows)), None)
+
+    def _suspects_last_rows(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
+        return (
+            self._only_failed_rows_remain(batch)
+            and self._reached(breaker.since_us + min(LAST_ROWS_WAIT_US, timeout_us))
+            and _rows_are_at_fault(batch, breaker, breaker.success_us, LAST_ROWS)
+        )
+
+    def _outage_has_lasted(self, breaker: _Breaker, duration_us: int) -> bool:
+        return breaker.opened_us > 0 and self._timed_out(breaker, breaker.since_us + duration_us)
+
+    def _overload_has_lasted(self, breaker: _Breaker, duration_us: int) -> bool:
+        return breaker.overloads >= OPENING_FAILURES and self._timed_out(breaker, breaker.overloaded_us + duration_us)
 
     def _timed_out(self, breaker: _Breaker, at_us: int) -> bool:
         return self._reached(at_us) and self._table.now_us <= breaker.failed_us + _RECENT_US
@@ -358,10 +454,10 @@ def _rows_are_at_fault(batch: Batch, breaker: _Breaker, served_us: int, most: in
     return sum(row.first_us >= served_us for row in breaker.rows.values()) <= most
 
 
-def _is_unreachable(failure: Failure) -> bool:
+def _is_unreachable(fault: ProviderFault) -> bool:
     """Return whether a request did not reach the server, or a proxy answered in the server's place."""
-    status, _ = response_in(failure) or (0, None)
-    return failure.kind in _NOT_SENT or status in _PROXY_ERRORS
+    status, _ = response_in(fault.failure) or (0, None)
+    return fault.no_route or fault.failure.kind in _NOT_SENT or status in _PROXY_ERRORS
 
 
 def _is_probe(task: Task, breaker: _Breaker) -> bool:

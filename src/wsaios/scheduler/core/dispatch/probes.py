@@ -14,9 +14,10 @@ from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Verdict
 from wsaios.kernel.ports.ledger import Answer, ById, EndedAfter
 from wsaios.kernel.ports.model import RESPONSE_LABEL
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, Failure, Outcome, Shard, Task
+from wsaios.kernel.task import MODEL, Batch, Codec, Failure, Outcome, Shard, Task
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows, masked
+from wsaios.scheduler.core.dispatch.small_request import small_request
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
@@ -34,7 +35,7 @@ _NO_REQUEST: Final = (
     "With store_columns, the batch would stop if the provider is at fault"
 )
 _FIRST_FENCE: Final = 1 << 30
-"""A probe is an attempt of a row that has succeeded, under a fence that no attempt of its own can have."""
+"""A probe is an attempt of one of the batch's rows, under a fence that no attempt of its own can have."""
 _FENCES_PER_EPOCH: Final = 1 << 15
 _PAGE_ROWS: Final = 200
 _Key = tuple[int, str]
@@ -79,7 +80,8 @@ class _Series:
 
     Attributes:
         likeness: That of the failure which has become too frequent.
-        request: The row whose request the probe repeats, and how many stages it has passed since.
+        request: The row whose request the probe repeats, and how many stages it has passed since. None if the probe
+            is a `small_request`.
         stages_left: How many stages follow the model.
         check: Set while the probe is one that a circuit breaker has asked for.
     """
@@ -90,7 +92,7 @@ class _Series:
         self.held: list[_HeldRow] = []
         self.phase = _Phase.COUNTING
         self.likeness = 0
-        self.request = (0, 0)
+        self.request: tuple[int, int] | None = None
         self.stages_left = 0
         self.check: ProviderCheck | None = None
 
@@ -153,6 +155,15 @@ class Probes:
         self._look_for_request(key, series, task)
         return check
 
+    def check_with_small_request(self, shard: Shard) -> ProviderCheck:
+        """Probe the model of a job of the OpenAI API, which need not have an answered row."""
+        series = self.series.setdefault((shard.batch, shard.handler), _Series())
+        if series.phase == _Phase.COUNTING:
+            series.check = ProviderCheck()
+            series.request = None
+            series.phase = _Phase.READY
+        return series.check or ProviderCheck(works=False)
+
     def succeeded(self, task: Task) -> None:
         """Forget the rows that had failed when a running task's successful call began."""
         shard = self._table.shards[task.shard]
@@ -177,18 +188,21 @@ class Probes:
         key = (shard.batch, shard.handler)
         series = self.series[key]
         series.phase = _Phase.SENT
-        task_id, later_stages = series.request
+        task_id, later_stages = series.request or (head.id, 0)
         self._count += 1
         fence = _FIRST_FENCE + (table.epoch * _FENCES_PER_EPOCH + self._count) % _FIRST_FENCE
         self.sent[task_id, fence] = key
         table.lineages.outliving[task_id, fence] = table.lineages.of(head)
+        if series.request is None:
+            payload = small_request(table.batches[shard.batch], table.executor.handlers[shard.handler].model, fence)
+            return Attempt(task_id, fence, 1, int(Codec.JSON), payload, shard.tenant, shard.batch, fresh=True)
         table.commit.fetch.append(task_id)
         if (definition := definition_of(table.batches[shard.batch].meta)).renders:
             table.effects.definitions[shard.batch] = definition
         return Attempt(task_id, fence, 1, -1, b"", shard.tenant, shard.batch, fresh=True, later_stages=later_stages)
 
     def ended(self, report: Ended) -> None:
-        """Judge a probe that is in `sent`. Its answer is dropped, because its row already has one."""
+        """Judge a probe that is in `sent`. Its answer is dropped."""
         ref = (report.task, report.fence)
         key = self.sent.pop(ref)
         if report.freed:
@@ -197,7 +211,10 @@ class Probes:
         if series is None or series.phase != _Phase.SENT:
             return
         failure = None if report.verdict == Verdict.SUCCEEDED else report.failure
-        if series.check is not None or report.cause in _SAYS_NOTHING:
+        if series.request is None and report.cause == Cause.REQUEST:
+            # A model that reasons may refuse so low a token limit.
+            self._search_rows(key, series)
+        elif series.check is not None or report.cause in _SAYS_NOTHING:
             self._go_on(series, works=report.verdict == Verdict.SUCCEEDED)
         elif failure is not None and _likeness(failure) == series.likeness:
             series.phase = _Phase.READING
@@ -253,7 +270,6 @@ class Probes:
     def _look_for_request(self, key: _Key, series: _Series, failed: Task) -> None:
         """Begin to look for an answered request to the model that has `failed` a row."""
         batch = self._table.batches[key[0]]
-        series.phase = _Phase.READING
         series.stages_left = len(failed.body.then)
         # Unless a batch stores its rows' columns, each stage replaces the arguments of the one before.
         if series.stages_left and not definition_of(batch.meta).renders:
@@ -261,7 +277,14 @@ class Probes:
                 self._table.warn(_NO_REQUEST, batch=encode(batch.id, "batch"))
             self._go_on_without_probe(key, series)
             return
-        unread = [(first - 1, IdRange(first, length).last) for first, length in batch.ranges]
+        self._search_rows(key, series)
+
+    def _search_rows(self, key: _Key, series: _Series) -> None:
+        """Look for an answered row among those in memory, and then in the ledger."""
+        series.phase = _Phase.READING
+        batch = self._table.batches.get(key[0])
+        ranges = [] if batch is None else batch.ranges
+        unread = [(first - 1, IdRange(first, length).last) for first, length in ranges]
         self._choose_request(key, series, self._table.tasks.values(), unread)
 
     def _choose_request(self, key: _Key, series: _Series, rows: Iterable[Task | Outcome], unread: list[_Span]) -> None:

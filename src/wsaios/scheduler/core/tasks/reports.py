@@ -308,12 +308,13 @@ class Reports:
         if task.body.flags & Flag.TRANSIENT:
             # A caller who is waiting needs the error at once; an open circuit would hold the next call.
             return False
+        self._breakers.note_rate_limit(task, failure.message if report.cause == Cause.RATE_LIMIT else None)
         if report.cause not in _FOR_ALL_ROWS:
             if report.verdict not in {Verdict.TIMED_OUT, Verdict.CANCELLED}:
                 overload = failure if report.cause == Cause.OVERLOAD else None
                 self._breakers.answered(task, succeeded=False, overload=overload)
             return False
-        fault = ProviderFault(report.cause, failure, certain=report.budget_spent)
+        fault = ProviderFault(report.cause, failure, certain=report.budget_spent, no_route=report.no_route)
         alone = report.verdict != Verdict.FAILED_TOGETHER
         if not self._breakers.failed(task, fault, alone=alone) or self._options(task).at_most_once:
             return False
@@ -360,6 +361,8 @@ class Reports:
         task.key = max(new, task.key + 1)
 
     def _refusal_counts(self, task: Task, report: Ended) -> bool:
+        if report.cause == Cause.OVERLOAD and self._breakers.is_bad_line(task):
+            return True
         if report.cause == Cause.OVERLOAD and not report.retry_after_s and not self._breakers.watches(task):
             return task.fence % OVERLOADS_AN_ATTEMPT == 0
         return refusal_counts(task.fence) and not self._breakers.waits_out(self._table.shards[task.shard])

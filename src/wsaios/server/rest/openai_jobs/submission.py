@@ -5,6 +5,7 @@ from contextlib import suppress
 from tempfile import TemporaryFile
 
 from wsaios.engines.turns import in_turn
+from wsaios.inference.formats.batch_lines import standard_url
 from wsaios.kernel.batch_definition import OPENAI_JOB
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, QuotaExceeded, WsaiosError
 from wsaios.kernel.task import BULK_TO, MODEL, Batch
@@ -57,10 +58,9 @@ async def _upload(job: Job, guard: Guard, lines: InputLines, lock: LockHolder) -
         "expires_at": job.deadline,
     }
     options["traceparent"] = job.traceparent
+    meta = {"name": job.batch.id, OPENAI_JOB: standard_url(job.batch.endpoint)}
     # The rows are kept until their results are in the output file, however short the ledger's retention is.
-    opening = requests.BatchOpen(
-        f"{MODEL}{lines.model}", options, keep=True, meta={"name": job.batch.id, OPENAI_JOB: True}, key=batch_key(job)
-    )
+    opening = requests.BatchOpen(f"{MODEL}{lines.model}", options, keep=True, meta=meta, key=batch_key(job))
     guard.expect_upload(len(lines.lines), 0)
     handle = await guard.ask(opening)
     chunks = lines.chunks()
