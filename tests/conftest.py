@@ -21,7 +21,8 @@ _SERVERS: Final = pytest.StashKey[ExitStack]()
 collect_ignore = posix_only.IGNORED
 
 # Timing on a shared machine says nothing about behaviour; pytest's own timeout catches what hangs.
-hypothesis.settings.register_profile("wsaios", deadline=None, print_blob=True)
+# Only `make test-all` tries new examples, so that no other run fails by chance.
+hypothesis.settings.register_profile("wsaios", deadline=None, print_blob=True, derandomize=not selection.runs_all())
 hypothesis.settings.load_profile("wsaios")
 
 # Under nohup, or in the background of a script, every child process would ignore these.

@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import time
 
-TIMEOUT_S = 90
+TIMEOUT_S = 110
 """Below pytest's own limit, so that a failure shows what was last seen."""
 _FIRST_PAUSE_S = 0.002
 _LONGEST_PAUSE_S = 0.02

@@ -7,7 +7,8 @@ import pytest
 
 from tests.compatibility.accounts_workload import new_scheduler
 from tests.compatibility.stored import LEDGERS, SETTINGS, restore
-from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.durable.conftest import LIMIT_S
+from tests.polling import eventually
 from wsaios import errors
 
 
@@ -28,7 +29,7 @@ async def test_functions_and_goals_spend_exactly_what_was_left_of_their_caps(sto
             with pytest.raises(errors.TaskFailed, match="MaxCostReached"):
                 await scheduler.result(ids[name], timeout_s=LIMIT_S)
             assert (await scheduler.status(ids[name])).usage.cost == cap
-        await until(expired)
+        await eventually(expired)
         (middle,) = await scheduler.tasks(handler="middle")
         assert (middle.usage.cost, scheduler.goals.get(ids["goal"])["spent"]["cost"]) == (8, 5)
     assert Counter(paid_for) == {"stuck": 1, "row": 1, "nested": 3, "failed": 1, "unstarted": 4, "goal": 3}

@@ -11,7 +11,8 @@ import pytest
 
 from tests.acceptance.model_service import model_service
 from tests.compatibility.releases import COMMITS, PREVIOUS, environment_of
-from tests.integration.cluster.helpers import Cluster, joined, until
+from tests.integration.cluster.helpers import Cluster, joined
+from tests.polling import eventually
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import ROOT, Served
 from wsaios import Client
@@ -98,11 +99,11 @@ async def test_a_worker_without_the_responses_api_gets_no_such_request(cluster, 
         async def is_explained():
             return "has the Responses API; upgrade the workers" in (await scheduler.why(waiting)).detail
 
-        await until(is_explained)
+        await eventually(is_explained)
         with Client(cluster.ledger) as client:
             assert "has release 0.2.0" in (await asyncio.to_thread(worker_lines, client, 1))[-1]
         cluster.worker(*HANDLERS, env=service.environment)
-        await until(lambda: len(service.requests) > 0)
+        await eventually(lambda: len(service.requests) > 0)
 
 
 @pytest.mark.parametrize("previous", ["0.6.0"], indirect=True)
@@ -118,6 +119,6 @@ async def test_a_worker_that_would_return_vectors_gets_no_labels(cluster, servic
             assert not service.requests
             return "upgrade the workers of release 0.6.0" in (await scheduler.why(task)).detail
 
-        await until(is_explained)
+        await eventually(is_explained)
         cluster.worker("--handler", "model/embed", env=service.environment)
         assert await task.result() == "tea"

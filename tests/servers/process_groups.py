@@ -1,24 +1,19 @@
 """A shell script that hangs with a child process, and waits for its start and its end."""
 
-import asyncio
 import subprocess
+
+from tests.polling import eventually
 
 HANGING = "trap '' TERM; sleep 600 & echo $$ $! > pids.new; mv pids.new pids; wait"
 
 
-async def until(holds):
-    async with asyncio.timeout(60):
-        while not holds():  # noqa: ASYNC110  # another process gives no event
-            await asyncio.sleep(0.01)
-
-
 async def pids_in(folder):
-    await until((folder / "pids").exists)
+    await eventually((folder / "pids").exists)
     return [int(each) for each in (folder / "pids").read_text().split()]
 
 
 async def gone(pids):
-    await until(lambda: not any(map(_alive, pids)))
+    await eventually(lambda: not any(map(_alive, pids)))
 
 
 def _alive(pid):

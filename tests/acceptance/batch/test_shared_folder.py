@@ -1,7 +1,6 @@
 """A running `batch run` or `map` takes commands, and other runs in its folder join it or wait for it."""
 
 import signal
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -9,6 +8,7 @@ import pytest
 import wsaios
 from tests.acceptance.batch.three_runs import TIMEOUT_S, HeldCalls, check_three_runs, command, results, texts
 from tests.acceptance.model_service import KEY, chat, model_service
+from tests.polling import until
 from tests.posix_only import skip_on_windows
 from tests.windows.wine import running_program
 from wsaios.kernel.errors import LedgerOwned, NoOwner
@@ -35,13 +35,6 @@ def started(folder, service):
 def client(folder):
     with wsaios.Client(str(folder.path / "wsaios.db"), retry_s=0.1) as opened:
         yield opened
-
-
-def until(condition):
-    until_s = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < until_s
-        time.sleep(0.02)
 
 
 def upper(name, rows):

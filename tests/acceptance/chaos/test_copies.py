@@ -12,7 +12,7 @@ import apsw
 import pytest
 
 import wsaios
-from tests.integration.copies.helpers import until
+from tests.polling import until
 from tests.servers.wsaios_copy import TIMEOUT_S, CopyProcess
 from wsaios.bootstrap.ledgers import live_owner
 

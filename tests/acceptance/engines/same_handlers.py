@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 import wsaios
-from tests.integration.cluster.helpers import until
+from tests.polling import eventually
 from tests.servers.ray import check_isolated
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import Served
@@ -78,4 +78,4 @@ async def test_tasks_a_batch_a_workflow_and_a_model_need_only_another_configurat
         served.process.kill()
     if engine == "ray":
         # A local instance ends even with a scheduler that is killed.
-        await until(lambda: not other_processes())
+        await eventually(lambda: not other_processes())

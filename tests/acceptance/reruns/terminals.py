@@ -5,12 +5,12 @@ import multiprocessing
 import os
 import signal
 import sys
-import time
 from contextlib import contextmanager
 from itertools import count
 from threading import Event, Lock
 
 from tests.acceptance.model_service import Reply, chat, error, model_service
+from tests.polling import until
 from wsaios import Client
 from wsaios.cli import main
 
@@ -24,13 +24,6 @@ PROCESSES.set_forkserver_preload(
     ["tests.acceptance.reruns.front_ends", __name__, "wsaios.sdk.map_function", *_PRELOADED]
 )
 _numbers = count()
-
-
-def until(condition):
-    until_s = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < until_s
-        time.sleep(0.02)
 
 
 def declare(folder, model="small"):

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.acceptance.reruns.terminals import two_terminals, until
+from tests.acceptance.reruns.terminals import two_terminals
+from tests.polling import until
 
 pytestmark = pytest.mark.slow
 REFERENCE = Path(__file__).parents[3] / "docs/reference/repeated-runs.md"

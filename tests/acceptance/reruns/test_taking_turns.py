@@ -5,8 +5,9 @@ import signal
 
 import pytest
 
-from tests.acceptance.reruns.terminals import two_terminals, until
+from tests.acceptance.reruns.terminals import two_terminals
 from tests.acceptance.reruns.test_workflow_commands import EACH, batch, workflow
+from tests.polling import until
 from wsaios import AsyncClient
 from wsaios.scheduler.api.requests import AskForLedger
 

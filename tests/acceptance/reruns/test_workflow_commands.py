@@ -7,7 +7,8 @@ import sys
 
 import pytest
 
-from tests.acceptance.reruns.terminals import answer, declare, two_terminals, until
+from tests.acceptance.reruns.terminals import answer, declare, two_terminals
+from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY
 
 pytestmark = pytest.mark.slow

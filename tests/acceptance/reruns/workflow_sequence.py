@@ -6,7 +6,8 @@ import signal
 from collections import Counter
 from itertools import count
 
-from tests.acceptance.reruns.terminals import COST, RUNNING, answer, two_terminals, until
+from tests.acceptance.reruns.terminals import COST, RUNNING, answer, two_terminals
+from tests.polling import until
 
 STEPS = 6
 _TEXTS = 6

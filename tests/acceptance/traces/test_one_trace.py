@@ -4,7 +4,6 @@ import json
 import re
 import secrets
 import socket
-import time
 from contextlib import ExitStack
 from datetime import datetime
 from types import SimpleNamespace
@@ -14,6 +13,7 @@ import pytest
 
 from tests.acceptance.model_service import error, model_service
 from tests.integration.telemetry.scraping import parse
+from tests.polling import until
 from tests.servers.otlp import collecting, tree
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
@@ -45,14 +45,6 @@ def system(tmp_path_factory):
         served = stack.enter_context(Served(folder, *app, env=env))
         until(lambda: served.http.get("/workers").json()["items"])
         yield SimpleNamespace(collector=collector, model=model, worker=worker, served=served)
-
-
-def until(check):
-    until_s = time.monotonic() + 90
-    while not (found := check()):
-        assert time.monotonic() < until_s
-        time.sleep(0.02)
-    return found
 
 
 def new_trace(flags="01"):

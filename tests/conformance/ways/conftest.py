@@ -10,7 +10,7 @@ import pytest
 from anyio.from_thread import start_blocking_portal
 
 from tests.conformance.ways import app
-from tests.integration.copies.helpers import until
+from tests.polling import until
 from tests.servers.wsaios_copy import CopyProcess
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client

@@ -84,11 +84,3 @@ async def started(url, config="", **settings):
 
 def flow(name="flow", **step):
     return {"name": name, "steps": [{"id": "only", **(step or {"handler": "echo"})}]}
-
-
-async def until(check):
-    """Return the first true value of an async function."""
-    async with asyncio.timeout(30):
-        while not (found := await check()):  # noqa: ASYNC110  # the ledger offers no signal for these states
-            await asyncio.sleep(0.005)
-    return found

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.access.service import Service, started, until
+from tests.integration.access.service import Service, started
+from tests.polling import eventually
 from wsaios import ModelOutput, Scheduler
 from wsaios.kernel.errors import Forbidden, QuotaExceeded
 from wsaios.scheduler.api import requests
@@ -37,7 +38,7 @@ async def test_a_server_pauses_the_goals_of_a_tenant_whose_quota_is_used_up(unit
         async def paused():
             return scheduler.goals.get(limited)["state"] == "paused"
 
-        await until(paused)
+        await eventually(paused)
         assert f"quota of {unit} is used up" in scheduler.goals.get(limited)["reason"]
         assert scheduler.goals.get(free)["state"] == "active"
         # A new `Access` has no earlier measurement.

@@ -3,7 +3,8 @@ import sys
 
 import pytest
 
-from tests.integration.access.service import echo, flow, started, until
+from tests.integration.access.service import echo, flow, started
+from tests.polling import eventually
 from wsaios import Scheduler, Settings
 from wsaios.kernel.errors import Forbidden, InvalidDefinition, InvalidInput, NotPossible, TaskFailed, UnknownHandler
 from wsaios.scheduler.api import requests
@@ -82,7 +83,7 @@ async def test_a_later_owner_imports_nothing_that_came_over_the_network(url, imp
         async def all_started():
             return len(await local.tasks(["ready"])) == 3
 
-        await until(all_started)
+        await eventually(all_started)
         assert {(await local.why(each.id)).waits_for for each in await local.tasks(["ready"])} == {"handler"}
         with pytest.raises(UnknownHandler):
             await local.run_workflow("flow")

@@ -5,7 +5,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.integration.access.service import flow, hold, started, until
+from tests.integration.access.service import flow, hold, started
+from tests.polling import eventually
 from tests.servers.redis import MISSING, RedisServer
 from wsaios import ModelOutput, Rate
 from wsaios.config.access import AccessConfig
@@ -38,7 +39,7 @@ async def test_concurrent_submissions_fill_the_waiting_quota_exactly(url):
             assert caught.value.retry_after_s > 0
         await service.b.submit()
         await a.cancel(tasks[0])
-        await until(lambda: _accepted(a.submit(delay_s=60)))
+        await eventually(lambda: _accepted(a.submit(delay_s=60)))
 
 
 async def test_a_batch_that_can_never_fit_is_refused_whole():
@@ -50,7 +51,7 @@ async def test_a_batch_that_can_never_fit_is_refused_whole():
             await a.ask(requests.BatchRows(handle, [b"{}"] * 3))
         with pytest.raises(InvalidInput, match="not open"):
             await a.ask(requests.BatchSeal(handle))
-        assert (await until(lambda: _accepted(a.upload(5)))).rows == 5
+        assert (await eventually(lambda: _accepted(a.upload(5)))).rows == 5
 
 
 async def test_stored_bytes_count_arguments_and_results():
@@ -92,7 +93,7 @@ async def test_quotas_on_running_work_are_the_schedulers_limits(quota):
     async with started(URL, f'[access.quotas."*"]\n{quota}\n[access.quotas.a]\nwaiting = 9') as service:
         service.scheduler.add_handler("big", hold, resources={"cpu": 2, "memory_mb": 100})
         tasks = [await service.a.submit("big") for _ in range(3)]
-        await until(lambda: service.a.tasks(["running"], after=tasks[0]))
+        await eventually(lambda: service.a.tasks(["running"], after=tasks[0]))
         why = await service.a.why(tasks[2])
         assert "limit 'tenant:a'" in why.detail
         assert (why.cause, why.limit) == ("limit", "tenant:a")

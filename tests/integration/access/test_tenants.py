@@ -2,7 +2,8 @@ import asyncio
 
 import pytest
 
-from tests.integration.access.service import echo, flow, started, until
+from tests.integration.access.service import echo, flow, started
+from tests.polling import eventually
 from wsaios import FairShare, Limit
 from wsaios.kernel import errors
 from wsaios.kernel.ids import IdRange, decode, encode
@@ -96,7 +97,7 @@ async def test_keys_and_tokens_of_two_tenants_do_not_meet(service):
     assert (await a.ask(requests.BatchFind("k"))).id == batch.id
     assert await b.ask(requests.BatchFind("k")) is None
     held = await a.submit("hold", concurrency_key="db")
-    await until(lambda: a.tasks(["running"], handler="hold"))
+    await eventually(lambda: a.tasks(["running"], handler="hold"))
     assert await b.result(await b.submit(arguments={"value": 1}, concurrency_key="db")) == 1
     assert held in (await a.why(await a.submit(concurrency_key="db"))).detail
 
@@ -181,7 +182,7 @@ async def test_why_limits_and_policy_name_no_other_tenant(service):
     await root.limit(*(Limit(on, {"tasks": 1}) for on in ("handler:hold", "tenant:a", "tenant:b")))
     await root.order_by(fair_share=FairShare({"a": 2, "b": 3}))
     holder = await b.submit("hold")
-    await until(lambda: b.tasks(["running"]))
+    await eventually(lambda: b.tasks(["running"]))
     waiting = await a.submit("hold")
     assert holder in (await root.why(waiting)).detail
     why = await a.why(waiting)

@@ -8,7 +8,8 @@ import pytest
 
 from tests.integration.accounts.conftest import asking
 from tests.integration.accounts.handlers import WAYS, start, with_keys, with_keys_elsewhere
-from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.durable.conftest import LIMIT_S
+from tests.polling import eventually
 from wsaios import Context, GiveUp, Scheduler, errors
 
 UNFINISHED = ("pending", "ready", "running", "retrying", "paused")
@@ -31,9 +32,9 @@ async def cancel_at_first_call(scheduler, service, work):
     async def all_ended():
         return not await scheduler.tasks(UNFINISHED)
 
-    await until(called)
+    await eventually(called)
     await scheduler.cancel(work.id)
-    await until(all_ended)
+    await eventually(all_ended)
 
 
 @pytest.mark.parametrize("way, kind", [*((way, "run") for way in WAYS), ("submit_many", "task"), ("submit", "batch")])
@@ -78,7 +79,7 @@ async def test_a_retry_finishes_the_subtasks_with_keys_that_were_cancelled_with_
 
     scheduler.add_handler("parent", here if lane == "default" else with_keys_elsewhere, lane=lane)
     run = await scheduler.run_workflow(RUN, max_cost=50)
-    await until(all_submitted)
+    await eventually(all_submitted)
     await cancel_at_first_call(scheduler, service, run)
     await run.wait(LIMIT_S)
     answers.set()
@@ -115,7 +116,7 @@ async def waiting_after_parent(scheduler):
     async def waiting():
         return (await run.steps())[1].state == "waiting"
 
-    await until(waiting)
+    await eventually(waiting)
     return run
 
 
@@ -123,7 +124,7 @@ async def cancellations_done(scheduler):
     async def done():
         return not scheduler._wiring.loop.core._cancellations.pending  # noqa: SLF001  # nothing else shows it
 
-    await until(done)
+    await eventually(done)
 
 
 async def test_below_a_task_that_succeeded_only_model_calls_batches_and_runs_are_cancelled(scheduler):
@@ -157,10 +158,10 @@ async def test_below_a_task_that_succeeded_only_model_calls_batches_and_runs_are
         return "its call" in started
 
     run = await waiting_after_parent(scheduler)
-    await until(all_started)
+    await eventually(all_started)
     await run.cancel()
     await cancellations_done(scheduler)
-    await until(call_failed)
+    await eventually(call_failed)
     del started["its call"]
     cancelled = {name for name, work in started.items() if (await work.status()).state == "cancelled"}
     assert cancelled == {"model", "stage", "row", "run"}
@@ -187,7 +188,7 @@ async def test_a_cancelled_batch_keeps_the_follow_ups_of_its_finished_rows_only(
     else:
         scheduler.add_handler("charge", charge_several, batch_size=batch_size)
     batch = await scheduler.submit_many("charge", [{"order": order} for order in range(4)])
-    await until(all_scheduled)
+    await eventually(all_scheduled)
     await asyncio.gather(*(row.result(LIMIT_S) for row in list(batch)[:2]))
     await scheduler.cancel(batch.id)
     await cancellations_done(scheduler)
@@ -223,7 +224,7 @@ async def test_a_cancelled_batch_keeps_a_follow_up_with_a_key_that_a_finished_ro
     gate = await scheduler.submit("later", delay_s=3600)
     batch = await scheduler.submit_many("charge", [{"order": 0}, {"order": 1}])
     await list(batch)[1].result(LIMIT_S)
-    await until(all_started)
+    await eventually(all_started)
     await scheduler.cancel(batch.id)
     await cancellations_done(scheduler)
     cancelled = {name for name, work in started.items() if (await work.status()).state == "cancelled"}
@@ -257,7 +258,7 @@ class SharedIndex:
     async def join(self):
         task = await self._scheduler.submit("answer")
         await self._joined.get()
-        await until(lambda: self._scheduler.tasks(UNFINISHED, handler="model/chat"))
+        await eventually(lambda: self._scheduler.tasks(UNFINISHED, handler="model/chat"))
         return task
 
     async def cancel(self, task):
@@ -304,5 +305,5 @@ async def test_a_run_ends_when_the_budget_of_the_goal_above_it_stops_its_batch(s
         await (await scheduler.run_workflow({"name": "job", "steps": [step]})).result()
 
     scheduler.goals.add("ask", budget={"cost": 1}, strategies=[{"actions": ["action"]}])
-    (run,) = await until(scheduler.runs)
+    (run,) = await eventually(scheduler.runs)
     assert (await scheduler.run_end(run.id, timeout_s=LIMIT_S)).state in {"cancelled", "failed"}

@@ -6,7 +6,8 @@ import pytest
 
 from tests.integration.accounts.conftest import PRICE, asking, questions
 from tests.integration.accounts.handlers import WAYS, start
-from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.durable.conftest import LIMIT_S
+from tests.polling import eventually
 from wsaios import AsyncClient, Context, Scheduler, Settings, errors
 from wsaios.kernel.accounts import ACCOUNTS
 from wsaios.kernel.usage import Cap
@@ -27,7 +28,7 @@ async def stopped(run):
         view = await run.status()
         return view if view.stopped else None
 
-    return await until(check)
+    return await eventually(check)
 
 
 @pytest.mark.usefixtures("parent")
@@ -199,7 +200,7 @@ async def test_a_task_says_which_cap_holds_the_work_that_it_waits_for(scheduler,
         return why.detail if why.cause == "cap" else None
 
     task = await scheduler.submit("waits")
-    detail = await until(explained)
+    detail = await eventually(explained)
     assert f"it has started {kind}_" in detail
     assert "reaches its max_cost of 2" in detail
 
@@ -214,7 +215,7 @@ async def test_the_children_of_rows_count_towards_their_batchs_cap(scheduler, se
         return (await scheduler.batch_status(batch.id)).stopped
 
     batch = await scheduler.submit_many("row", [{}] * 4, max_cost=5)
-    assert (await until(has_stopped)).reason == "cap"
+    assert (await eventually(has_stopped)).reason == "cap"
     assert len(service.bill) == 5
     await scheduler.update_batch(batch.id, max_cost=100)
     await scheduler.resume(batch.id)
@@ -230,7 +231,7 @@ async def test_a_goals_budget_stops_its_running_cycle(scheduler, service, strate
 
     await scheduler.publish(asking(20))
     goal = scheduler.goals.add("ask", budget={"cost": 4}, strategies=[strategy])
-    await until(expired)
+    await eventually(expired)
     (cycle,) = await scheduler.goal_cycles(goal)
     assert len(service.bill) == cycle.cost == scheduler.goals.get(goal)["spent"]["cost"] == 4
     assert "reaches its budget of 4" in cycle.error
@@ -255,7 +256,7 @@ async def test_a_triggers_cap_is_for_each_firing_and_an_event_passes_no_account_
     for _ in range(2):
         task = await scheduler.submit("emits", max_cost=1)
         await task.result(LIMIT_S)
-    await until(all_stopped)
+    await eventually(all_stopped)
     assert (len(service.bill), (await task.status()).usage) == (6, None)
 
 
@@ -306,7 +307,7 @@ async def test_pruning_deletes_the_accounts_of_pruned_work_and_keeps_caps_for_a_
         flow = {"name": "flow", "steps": [{"id": "one", "handler": "paid"}]}
         await (await scheduler.run_workflow(flow)).result(LIMIT_S)
         await (capped := await scheduler.run_workflow(flow, max_cost=5)).result(LIMIT_S)
-        await until(only_the_cap_is_left)
+        await eventually(only_the_cap_is_left)
 
 
 @pytest.mark.parametrize("later_cap", [None, 2])
@@ -339,5 +340,5 @@ async def test_a_goal_counts_the_rows_of_its_workflows_batch_once(scheduler, ser
     step = {"id": "ask", "model": "chat", "foreach": "[1, 2, 3]", "prompt": "on {item}"}
     await scheduler.publish({"name": "rows", "steps": [step]})
     goal = scheduler.goals.add("ask", budget={"cost": 3}, strategies=[{"workflow": "rows"}])
-    await until(expired)
+    await eventually(expired)
     assert len(service.bill) == scheduler.goals.get(goal)["spent"]["cost"] == 3

@@ -6,8 +6,9 @@ from tests.integration.accounts.conftest import PRICE, asking
 from tests.integration.accounts.handlers import WAYS, elsewhere
 from tests.integration.cluster.conftest import cluster, redis_server  # noqa: F401  # fixtures
 from tests.integration.cluster.helpers import joined
-from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.durable.conftest import LIMIT_S
 from tests.integration.front_ends.lanes import worker_here
+from tests.polling import eventually
 from wsaios import Scheduler, errors
 from wsaios.sdk.embedded.scheduler import view_of
 
@@ -33,9 +34,9 @@ async def check_every_way(scheduler, service, url):
     service.reset()
     step = {"id": "step", "handler": "elsewhere", "args": {"way": "submit_many", "count": 20, "ledger": url}}
     run = await scheduler.run_workflow({"name": "job", "steps": [step]}, max_cost=4)
-    await until(stopped)
+    await eventually(stopped)
     await run.cancel()
-    await until(all_ended)
+    await eventually(all_ended)
     assert len(service.bill) == (await run.status()).usage.cost == 4
 
 

@@ -8,7 +8,8 @@ import pytest
 from tests.integration.accounts.conftest import PRICE, asking, questions
 from tests.integration.accounts.handlers import start, with_keys, with_keys_elsewhere
 from tests.integration.accounts.test_cancellation import cancellations_done, waiting_after_parent
-from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.durable.conftest import LIMIT_S
+from tests.polling import eventually
 from wsaios import Context, Scheduler, errors
 
 DIRECT = ("submit", "submit_many", "keys", "map", "call", "call_many")
@@ -273,7 +274,7 @@ async def test_the_clean_up_of_a_cancelled_handler_may_call_a_model(scheduler, s
     await is_running.wait()
     await study.cancel()
     await study.agent.cancel()
-    (clean_up,) = await until(lambda: scheduler.tasks(handler="ask"))
+    (clean_up,) = await eventually(lambda: scheduler.tasks(handler="ask"))
     assert await scheduler.result(clean_up.id, timeout_s=LIMIT_S) == "HELLO"
 
 

@@ -1,6 +1,7 @@
 """Alerts scale Ray actors. Run by `test_scaling.py`, inside a network namespace."""
 
-from tests.integration.alerts.site import QUICK, alerts_when, until
+from tests.integration.alerts.site import QUICK, alerts_when
+from tests.polling import eventually
 from tests.servers.ray import served_ray
 
 JOBS = """
@@ -35,9 +36,9 @@ async def test_actors_are_added_and_drained(site, tmp_path_factory):
     with served_ray(tmp_path_factory.mktemp("ray"), "--num-cpus=1") as address:
         scheduler = await site.open(QUICK + LANE.format(address))
         batch = await scheduler.submit_many("jobs:wait", [{"folder": str(site.folder)}] * 6)
-        await until(lambda: len(list(site.folder.glob("*.pid"))) == 2, timeout_s=300)
+        await eventually(lambda: len(list(site.folder.glob("*.pid"))) == 2, timeout_s=300)
         (site.folder / "go").touch()
         assert (await batch.wait()).ended == {"succeeded": 6}
         await alerts_when(scheduler, lambda found: found.history and found.history[0].actions[0].undone_at)
-        await until(one_is_left)
+        await eventually(one_is_left)
         await scheduler.stop()

@@ -3,11 +3,11 @@
 # ruff: noqa: SLF001  # the monitor is not public
 
 import asyncio
-import inspect
 import os
 import time
 from pathlib import Path
 
+from tests.polling import eventually
 from wsaios import Scheduler, Settings
 
 QUICK = """
@@ -48,29 +48,19 @@ async def fail():
     raise ValueError("broken")
 
 
-async def until(probe, timeout_s=60):
-    """Return the first true result of a function, which may be async."""
-    async with asyncio.timeout(timeout_s):
-        while True:
-            found = probe()
-            if found := await found if inspect.isawaitable(found) else found:
-                return found
-            await asyncio.sleep(0.01)
-
-
 async def alerts_when(scheduler, condition):
     async def probe():
         found = await scheduler.alerts()
         return condition(found) and found
 
-    return await until(probe)
+    return await eventually(probe)
 
 
 async def state_becomes(scheduler, task_id, state):
     async def probe():
         return (await scheduler.status(task_id)).state == state
 
-    await until(probe)
+    await eventually(probe)
 
 
 class Site:
@@ -101,12 +91,12 @@ class Site:
 
     async def degrade(self, scheduler):
         await self.overload(scheduler)
-        await until(lambda: scheduler._wiring.loop.core.degraded_mode.wanted)
+        await eventually(lambda: scheduler._wiring.loop.core.degraded_mode.wanted)
         await scheduler.flush()
 
     async def recover(self, scheduler):
         self.gate.set()
-        await until(lambda: scheduler._wiring.loop.core.degraded_mode.wanted is None)
+        await eventually(lambda: scheduler._wiring.loop.core.degraded_mode.wanted is None)
         await scheduler.flush()
         return await alerts_when(scheduler, lambda found: not found.active)
 

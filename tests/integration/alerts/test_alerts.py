@@ -9,8 +9,9 @@ import pytest
 from msgspec.structs import replace
 from typer.testing import CliRunner
 
-from tests.integration.alerts.site import QUICK, alerts_when, until
+from tests.integration.alerts.site import QUICK, alerts_when
 from tests.integration.callbacks.receiver import SECRET, Receiver
+from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.config.alerts import alerts_config
@@ -36,7 +37,7 @@ async def test_an_alert_survives_a_restart_and_resolves_by_itself(site, url, cap
     await site.overload(first)
     (alert,) = (await alerts_when(first, lambda found: found.active)).active
     assert (alert.name, alert.subject, alert.threshold) == ("queue_length", "lane:narrow", 2)
-    await until(lambda: "alert firing alert='queue_length'" in capsys.readouterr().err)
+    await eventually(lambda: "alert firing alert='queue_length'" in capsys.readouterr().err)
     await first.stop()
 
     second = await site.open()
@@ -44,7 +45,7 @@ async def test_an_alert_survives_a_restart_and_resolves_by_itself(site, url, cap
     site.gate.set()
     found = await alerts_when(second, lambda found: not found.active)
     assert [(each.id, each.state) for each in found.history] == [(alert.id, "resolved")]
-    line = await until(lambda: [each for each in capsys.readouterr().err.splitlines() if "alert resolved" in each])
+    line = await eventually(lambda: [each for each in capsys.readouterr().err.splitlines() if "alert resolved" in each])
     assert "lasted_s=" in line[0]
     assert alert.message not in line[0]
 
@@ -73,7 +74,7 @@ async def test_a_batch_alerts_only_once_it_has_stalled(site):
     scheduler = await site.open(f"{config}stall_s = 3600\n")
     await site.overload(scheduler)
     monitor = scheduler._monitor
-    await until(lambda: monitor._term and monitor._term.thresholds._backlog["queue_length", "lane:narrow"].on)
+    await eventually(lambda: monitor._term and monitor._term.thresholds._backlog["queue_length", "lane:narrow"].on)
     assert not (await scheduler.alerts()).active
     monitor.configure(replace(monitor.config, stall_s=0.05))
     (alert,) = (await alerts_when(scheduler, lambda found: found.active)).active
@@ -115,7 +116,7 @@ async def test_the_webhook_is_signed_retried_and_in_order_across_a_restart(site,
 
 async def test_the_webhook_needs_permission_for_a_private_address(site, receiver, capsys):
     await site.overload(await site.open(with_webhook(receiver, "false")))
-    logged = await until(lambda: "could not be sent" in (text := capsys.readouterr().err) and text)
+    logged = await eventually(lambda: "could not be sent" in (text := capsys.readouterr().err) and text)
     assert "token=private" not in logged
     assert receiver.quiet()
 
@@ -124,7 +125,7 @@ async def test_the_webhook_needs_permission_for_a_private_address(site, receiver
 async def test_a_failure_is_logged_without_the_webhooks_path(site, receiver, capsys, status):
     receiver.answers.append((status, {}))
     await site.overload(await site.open(with_webhook(receiver)))
-    logged = await until(lambda: "could not be sent" in (text := capsys.readouterr().err) and text)
+    logged = await eventually(lambda: "could not be sent" in (text := capsys.readouterr().err) and text)
     assert f"{receiver.server_port}/<redacted>: status {status}" in logged
 
 
@@ -148,7 +149,7 @@ async def test_sources_and_listeners_that_fail_harm_no_other(site):
     await scheduler.start()
     await scheduler.submit("block")
     await scheduler.submit("fail")
-    await until(lambda: len(heard) == 2)
+    await eventually(lambda: len(heard) == 2)
     assert heard == [("alert.firing", "fail"), ("alert.resolved", "fail")]
 
 

@@ -4,7 +4,8 @@
 
 import pytest
 
-from tests.integration.alerts.site import DEGRADE, QUICK, RISKY, alerts_when, state_becomes, until
+from tests.integration.alerts.site import DEGRADE, QUICK, RISKY, alerts_when, state_becomes
+from tests.polling import eventually
 from wsaios.kernel.errors import RunFailed
 
 BULK = -50
@@ -15,7 +16,7 @@ async def held_step(scheduler, run_id):
     async def probe():
         return next((each.task for each in await scheduler.run_steps(run_id) if each.state == "paused"), None)
 
-    return await until(probe)
+    return await eventually(probe)
 
 
 async def failing_canary(scheduler):
@@ -66,10 +67,10 @@ async def test_a_risky_step_that_is_already_queued_is_held(site):
 async def test_held_work_does_not_keep_the_alert_firing_and_bulk_alone_does_not_degrade(site):
     scheduler = await site.open(DEGRADE)
     urgent = await site.overload(scheduler)
-    await until(lambda: scheduler._wiring.loop.core.degraded_mode.wanted)
+    await eventually(lambda: scheduler._wiring.loop.core.degraded_mode.wanted)
     await site.overload(scheduler, priority=BULK)
     await scheduler.pause(urgent.id)
-    await until(lambda: scheduler._wiring.loop.core.degraded_mode.wanted is None)
+    await eventually(lambda: scheduler._wiring.loop.core.degraded_mode.wanted is None)
     found = await alerts_when(scheduler, lambda found: found.active)
     assert found.active[0].actions == ()
     assert await (await scheduler.submit("echo", {"value": 1}, priority=BULK)).result() == 1
@@ -118,11 +119,11 @@ async def test_a_staged_rollout_ends_with_the_rollback(site):
     await failing_canary(scheduler)
     await scheduler.route("flow", {1: 100})
     await scheduler.rollout({"name": "flow", "steps": [{"id": "a", "handler": "fail"}]}, test=False)
-    await until(lambda: rollout_is("canary"))
+    await eventually(lambda: rollout_is("canary"))
     await site.degrade(scheduler)
     action = (await site.recover(scheduler)).history[0].actions[-1]
     assert (action.detail, action.undone_at) == ("all new runs go to v1; its rollout ends", None)
-    await until(lambda: rollout_is("rolled_back"))
+    await eventually(lambda: rollout_is("rolled_back"))
     assert await route_of(scheduler) == {1: 100}
 
 

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.alerts.site import QUICK, alerts_when, until, wait_for_file
+from tests.integration.alerts.site import QUICK, alerts_when, wait_for_file
+from tests.polling import eventually
 from tests.servers.ray import pass_isolated
 from tests.servers.redis import served_redis
 from wsaios.kernel.errors import InvalidInput
@@ -56,7 +57,7 @@ async def test_a_process_pool_grows_and_its_surplus_workers_exit(site, batches, 
     scheduler.add_handler("wait", wait_for_file, lane="process")
     await scheduler.start()
     batch = await scheduler.submit_many("wait", [{"folder": str(site.folder)}] * 6)
-    await until(lambda: len(list(site.folder.glob("*.pid"))) == 2)
+    await eventually(lambda: len(list(site.folder.glob("*.pid"))) == 2)
     assert b'wsaios_desired_replicas{lane="process"} 2.0' in await scheduler._enable_metrics().scrape()
     assert bool((await scheduler.alerts()).active) == (batches == "true")
 
@@ -65,7 +66,7 @@ async def test_a_process_pool_grows_and_its_surplus_workers_exit(site, batches, 
     (alert,) = (await scaled_in(scheduler)).history
     assert alert.name == name
     assert details(alert) == [("scale_out", "from 1 to 2 workers", True), ("scale_in", "from 2 to 1 worker", False)]
-    await until(lambda: sum(Path("/proc", each.stem).exists() for each in site.folder.glob("*.pid")) == 1)
+    await eventually(lambda: sum(Path("/proc", each.stem).exists() for each in site.folder.glob("*.pid")) == 1)
     assert b'wsaios_slots{lane="process"} 1.0' in await scheduler._enable_metrics().scrape()
 
 
@@ -75,7 +76,7 @@ async def test_a_command_scales_celery_workers_from_none_and_the_next_leader_sca
     calls = site.folder / "calls"
     first = await site.open(config)
     batch = await first.submit_many("far", [{}] * 5)
-    await until(lambda: calls.exists() and calls.read_text().endswith('["far; $HOME", "--to=3"]\n'))
+    await eventually(lambda: calls.exists() and calls.read_text().endswith('["far; $HOME", "--to=3"]\n'))
     await first.pause(batch.id)
     await first.stop()
 

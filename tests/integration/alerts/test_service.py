@@ -1,10 +1,9 @@
 """Alerts in `wsaios serve`, which is killed in degraded mode."""
 
-import time
-
 import pytest
 
 from tests.integration.alerts.site import DEGRADE, RISKY
+from tests.polling import until
 from tests.servers.wsaios_serve import Served
 from wsaios import Client, Scheduler
 from wsaios.server.app import Server
@@ -20,14 +19,6 @@ async def echo():
     pass
 """
 HANDLERS = ("--handler", "jobs:block", "--handler", "jobs:echo")
-
-
-def until(probe):
-    until_s = time.monotonic() + 60
-    while not (found := probe()):
-        assert time.monotonic() < until_s
-        time.sleep(0.02)
-    return found
 
 
 @pytest.mark.parametrize("config, enabled", [("", True), ("[alerts]\nenabled = false", False)])

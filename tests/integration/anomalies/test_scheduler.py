@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from tests.integration.alerts.site import Site, alerts_when, until
+from tests.integration.alerts.site import Site, alerts_when
+from tests.polling import eventually
 from wsaios.kernel.errors import RunFailed, TaskFailed
 from wsaios.kernel.ports.workers import WorkerList, WorkerView
 
@@ -34,7 +35,7 @@ async def site(tmp_path):
 async def sampling(site, config):
     """Start a scheduler, and wait for its first sample."""
     scheduler = await site.open(config)
-    await until(lambda: scheduler._monitor._term)
+    await eventually(lambda: scheduler._monitor._term)
     return scheduler
 
 
@@ -97,7 +98,7 @@ async def test_adding_the_table_to_a_running_scheduler_turns_alerts_on(site):
     scheduler = await site.open(LANES)
     await scheduler.watch_config()
     (site.folder / "wsaios.toml").write_text(f"{LANES}[anomalies]")
-    await until(lambda: scheduler._monitor._term)
+    await eventually(lambda: scheduler._monitor._term)
     for _ in range(3):
         with pytest.raises(TaskFailed):
             await scheduler.result(await scheduler.submit("fail", {}))
@@ -116,7 +117,7 @@ async def test_the_memory_of_the_scheduler_and_the_cpu_of_a_worker_are_watched(s
         return WorkerList([msgspec.structs.replace(idle, cpu=0.95) if busy.is_set() else idle])
 
     scheduler._wiring.service.workers.source = SimpleNamespace(workers=workers)
-    await until(lambda: len(seen) > 3)
+    await eventually(lambda: len(seen) > 3)
     busy.set()
     assert (await alert(scheduler, "cpu", "worker:w1")).value == 0.95
     monkeypatch.setattr(resident, lambda: 900 << 20)
@@ -128,7 +129,7 @@ async def test_the_memory_of_the_scheduler_and_the_cpu_of_a_worker_are_watched(s
 async def test_a_queue_far_above_its_forecast_fires(site):
     scheduler = await site.open(ALERTS + "forecast = { step_s = 0.01, min_queue_length = 1 }")
     series = scheduler._monitor.anomalies._detectors._forecasts._series
-    await until(lambda: any(each.untrained_steps > 31 for each in series.values()))
+    await eventually(lambda: any(each.untrained_steps > 31 for each in series.values()))
     await site.overload(scheduler)
     await alerts_when(scheduler, lambda found: any("length" in each.name for each in [*found.active, *found.history]))
     site.gate.set()

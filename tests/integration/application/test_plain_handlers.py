@@ -9,6 +9,7 @@ import pytest
 
 import wsaios
 from tests.integration.application.handlers import PLAIN_LANES
+from tests.polling import eventually
 from wsaios.engines.invoke import unawaited
 from wsaios.kernel.errors import NotPossible, TaskFailed
 
@@ -58,14 +59,13 @@ async def test_a_plain_handler_is_suspended_while_it_waits_and_then_replays_its_
 async def test_cancelling_a_task_ends_its_blocking_wait(scheduler, lane, tmp_path):
     path = tmp_path / "state"
 
-    async def until(text):
-        while not path.exists() or path.read_text() != text:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    def has_written(text):
+        return path.exists() and path.read_text() == text
 
     task = await scheduler.submit(f"waits_until_cancelled/{lane}", {"path": str(path)})
-    await asyncio.wait_for(until("waiting"), 60)
+    await eventually(lambda: has_written("waiting"))
     await task.cancel()
-    await asyncio.wait_for(until("stopped"), 60)
+    await eventually(lambda: has_written("stopped"))
 
 
 @in_each_lane

@@ -1,12 +1,11 @@
 """A lane on a real Redis server, with workers in processes of their own."""
 
-import asyncio
-import inspect
 import shutil
 from contextlib import ExitStack
 from pathlib import Path
 
 import wsaios
+from tests.polling import eventually
 from tests.servers.wsaios_worker import WorkerProcess
 
 TIMEOUT_S = 90
@@ -47,19 +46,9 @@ class Cluster(ExitStack):
         (self.away / name).touch()
 
 
-async def until(check):
-    """Poll until `check`, which may be a coroutine function, returns something true; return that."""
-    async with asyncio.timeout(TIMEOUT_S):
-        while True:
-            found = check()
-            if found := (await found if inspect.isawaitable(found) else found):
-                return found
-            await asyncio.sleep(0.03)
-
-
 async def joined(scheduler, count=1):
     async def enough():
         workers = (await scheduler.workers()).items
         return workers if len(workers) == count else None
 
-    return await until(enough)
+    return await eventually(enough)

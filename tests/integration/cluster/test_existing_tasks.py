@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 import wsaios
-from tests.integration.cluster.helpers import until
+from tests.polling import eventually
 from tests.servers.postgres import tied
 from tests.servers.redis import served_redis
 from wsaios.config.file import read_config
@@ -54,14 +54,14 @@ def calls(team, prefix):
 
 async def pid_of(team, name):
     path = team / f"{name}.pid"
-    return int(await until(lambda: path.exists() and path.read_text()))
+    return int(await eventually(lambda: path.exists() and path.read_text()))
 
 
 async def celery_id(task):
     async def noted():
         return (await task.status()).note
 
-    return (await until(noted)).split()[2]
+    return (await eventually(noted)).split()[2]
 
 
 @pytest.mark.slow
@@ -97,7 +97,7 @@ async def test_tasks_wait_here_by_priority_and_a_cancel_revokes(scheduler, team)
             (team / name).touch()
             tasks.append(await scheduler.submit("team.hold", {"name": name}, priority=priority))
         await first.cancel()
-        await until(lambda: not psutil.pid_exists(pid))
+        await eventually(lambda: not psutil.pid_exists(pid))
         assert [await task.result() for task in tasks] == ["order-low", "order-high"]
     assert calls(team, "order") == ["order-first", "order-high", "order-low"]
 
@@ -117,7 +117,7 @@ async def test_a_timeout_revokes(scheduler, team, redis_server):
             task = await scheduler.submit("team.hold", {"name": "slow"}, timeout_s=2, max_attempts=1)
             with pytest.raises(TaskFailed, match=r"(?i)time"):
                 await task.result()
-            await until(lambda: revoked() > before)
+            await eventually(lambda: revoked() > before)
     (team / "slow").touch()
 
 
@@ -128,7 +128,7 @@ async def test_the_next_scheduler_follows_a_task_that_was_sent(scheduler, team, 
     program = f"import asyncio, wsaios; asyncio.run(wsaios.Scheduler({str(ledger)!r}, grace_s=0).run())"
     with subprocess.Popen([*tied("KILL"), sys.executable, "-c", program], cwd=team) as owner:
         try:
-            await until(ledger.exists)
+            await eventually(ledger.exists)
             async with wsaios.AsyncClient(str(ledger)) as client:
                 task = await client.submit("team.hold", {"name": name})
                 await celery_id(task)
@@ -165,11 +165,11 @@ async def test_an_outage_is_waited_out_and_the_stored_outcome_decides(tmp_path, 
         server.kill()
         async with wsaios.Scheduler(str(tmp_path / "ledger.db"), config=tmp_path / "wsaios.toml") as scheduler:
             task = await scheduler.submit("team.add", max_attempts=1)
-            await until(postponed)
+            await eventually(postponed)
             server.start_empty()
             sent = await celery_id(task)
             server.kill()
-            await until(lambda: "cannot reach the Celery result backend" in capfd.readouterr().err)
+            await eventually(lambda: "cannot reach the Celery result backend" in capfd.readouterr().err)
             server.start_empty()
             with redis.Redis.from_url(server.url) as backend:
                 backend.set(f"celery-task-meta-{sent}", stored)

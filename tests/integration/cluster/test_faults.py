@@ -8,7 +8,8 @@ import sys
 import pytest
 
 import wsaios
-from tests.integration.cluster.helpers import Cluster, joined, until
+from tests.integration.cluster.helpers import Cluster, joined
+from tests.polling import eventually
 from tests.servers.postgres import tied
 from tests.servers.redis import served_redis
 
@@ -19,7 +20,7 @@ async def saved(task):
     async def halfway():
         return (await task.status()).progress == 0.5
 
-    await until(halfway)
+    await eventually(halfway)
 
 
 async def test_a_silent_workers_task_moves_and_finds_its_checkpoint(cluster):
@@ -34,7 +35,7 @@ async def test_a_silent_workers_task_moves_and_finds_its_checkpoint(cluster):
         async def explained():
             return "no worker has this handler" in (await scheduler.why(task)).detail
 
-        await until(explained)
+        await eventually(explained)
         second = cluster.worker()
         assert await task.result() == {"pid": second.process.pid, "found": {"by": first.process.pid}, "gpus": []}
 
@@ -49,7 +50,7 @@ async def test_sigterm_lets_running_calls_finish_and_starts_no_others(cluster):
         async def draining():
             return (await scheduler.workers()).items[0].state == "draining"
 
-        await until(draining)
+        await eventually(draining)
         later = await scheduler.submit("hold", {"name": "go-2"})
         cluster.release("go")
         assert (await task.result())["pid"] == worker.process.pid
@@ -64,12 +65,12 @@ async def test_a_new_owner_adopts_a_hundred_attempts(cluster, how):
     program = f"import asyncio, wsaios; asyncio.run(wsaios.Scheduler({cluster.ledger!r}, grace_s=0).run())"
     with subprocess.Popen([*tied("KILL"), sys.executable, "-c", program], cwd=cluster.folder) as owner:
         try:
-            await until((cluster.folder / "ledger.db").exists)
+            await eventually((cluster.folder / "ledger.db").exists)
             async with wsaios.AsyncClient(cluster.ledger) as client:
                 await joined(client)
                 names = [f"{'early' if n < 50 else 'late'}-{n}" for n in range(100)]
                 batch = await client.submit_many("hold", [{"name": name} for name in names], delivery="at_most_once")
-                await until(lambda: len(cluster.calls()) == 100)
+                await eventually(lambda: len(cluster.calls()) == 100)
             owner.send_signal(how)
             owner.wait(60)
         finally:
@@ -92,9 +93,9 @@ async def test_a_standby_on_postgres_takes_over_a_running_attempt_and_its_limits
     async with first, second:
         await joined(second)
         task = await second.submit("hold", {"name": "go"}, concurrency_key="one")
-        await until(cluster.calls)
+        await eventually(cluster.calls)
         await first.stop()
-        await until(lambda: not second.on_standby)
+        await eventually(lambda: not second.on_standby)
         behind = await second.submit("double", {"number": 1}, concurrency_key="one")
         assert (await second.why(behind)).waits_for == "limit"
         cluster.release("go")
@@ -108,7 +109,7 @@ async def test_a_broker_that_restarts_empty_loses_nothing(tmp_path):
         async with cluster.scheduler() as scheduler:
             await joined(scheduler)
             tasks = [await scheduler.submit("hold", {"name": f"go-{n}"}) for n in range(20)]
-            await until(lambda: len(cluster.calls()) == 20)
+            await eventually(lambda: len(cluster.calls()) == 20)
             redis.kill()
             cluster.release("go")
             tasks += [await scheduler.submit("hold", {"name": f"go-{n}"}) for n in range(20, 40)]
@@ -138,12 +139,12 @@ async def test_malformed_and_wrongly_signed_messages_are_dropped_and_counted(clu
             found = await scheduler.workers()
             return (found.dropped[cluster.lane], found.items[0].dropped) == (1, 4)
 
-        await until(counted)
+        await eventually(counted)
         cluster.worker(env={"WSAIOS_WORKER_SECRET": "wrong"})
 
         async def refused():
             return (await scheduler.workers()).dropped[cluster.lane] > 2
 
-        await until(refused)
+        await eventually(refused)
         assert [each.id for each in (await scheduler.workers()).items] == [worker.id]
         assert await (await scheduler.submit("double", {"number": 2})).result() == 4

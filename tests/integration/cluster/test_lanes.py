@@ -9,7 +9,8 @@ import threading
 import pytest
 
 import wsaios
-from tests.integration.cluster.helpers import joined, until
+from tests.integration.cluster.helpers import joined
+from tests.polling import eventually
 from tests.servers.wsaios_serve import Served
 from wsaios.kernel.errors import InvalidInput, TaskFailed
 
@@ -52,7 +53,7 @@ async def test_handlers_that_only_a_worker_has_behave_as_local_ones(cluster):
         async def halfway():
             return (await held.status()).progress == 0.5
 
-        await until(halfway)
+        await eventually(halfway)
         cluster.release("go")
         await held.result()
         assert (await held.status()).usage.tokens == 5
@@ -66,13 +67,13 @@ async def test_handlers_that_only_a_worker_has_behave_as_local_ones(cluster):
             await (await scheduler.submit("hold", {"name": "never"}, timeout_s=0.05, max_attempts=1)).result()
 
         cancelled = await scheduler.submit("hold", {"name": "never-2"})
-        await until(lambda: "never-2" in cluster.calls())
+        await eventually(lambda: "never-2" in cluster.calls())
         await scheduler.cancel(cancelled)
 
         async def idle():
             return (await scheduler.workers()).items[0].running == 0
 
-        await until(idle)
+        await eventually(idle)
 
 
 async def test_tasks_go_to_workers_with_their_labels_and_gpus(cluster):
@@ -83,7 +84,7 @@ async def test_tasks_go_to_workers_with_their_labels_and_gpus(cluster):
         nowhere = await scheduler.submit("double", {"number": 1}, resources={"zone=us": 1})
         labelled = [await scheduler.submit("hold", {"name": f"go-{n}"}, resources={"zone=eu": 1}) for n in range(2)]
         on_gpus = [await scheduler.submit("hold", {"name": f"go-g{n}"}, resources={"gpu": 1}) for n in range(3)]
-        await until(lambda: len(cluster.calls()) == 4)
+        await eventually(lambda: len(cluster.calls()) == 4)
         assert (await scheduler.why(on_gpus[2])).waits_for == "limit"
         cluster.release("go")
         assert {(await task.result())["pid"] for task in labelled} == {plain.process.pid}
@@ -111,7 +112,7 @@ async def test_the_log_says_that_tasks_wait_for_a_worker(cluster):
     cluster.configure('handlers = ["jobs:shout"]\n')
     with Served(cluster.folder, "--ledger", cluster.ledger) as served:
         served.http.post("/tasks", json={"handler": "jobs:shout", "arguments": {"text": "a"}}).raise_for_status()
-        await until(lambda: "no worker has this handler" in served.output)
+        await eventually(lambda: "no worker has this handler" in served.output)
         assert "tasks wait for a worker" in served.output
 
 
@@ -141,7 +142,7 @@ async def test_the_server_offers_workers_handlers_and_lists_and_drains_workers(c
     worker = cluster.worker("--handler", "jobs:shout", "--handler", "model/echo", "--slots", 3, "--weight", 2)
     with Served(cluster.folder, "--ledger", cluster.ledger) as served:
         http = served.http
-        (listed,) = await until(lambda: http.get("/workers").json()["items"])
+        (listed,) = await eventually(lambda: http.get("/workers").json()["items"])
         assert (listed["id"], listed["slots"], listed["weight"]) == (worker.id, 3, 2)
         assert 0 < listed["memory"] <= 1
         assert http.post("/tasks", json={"handler": "jobs:shout", "arguments": {"text": 1}}).status_code == 422
@@ -151,13 +152,13 @@ async def test_the_server_offers_workers_handlers_and_lists_and_drains_workers(c
         events = http.post(f"{served.url}/v1/chat/completions", json=chat).text.split("\n\n")
         chunks = [json.loads(each.removeprefix("data: ")) for each in events if each.startswith("data: {")]
         assert "".join(each["choices"][0]["delta"].get("content") or "" for each in chunks) == "worker: hi"
-        await until(lambda: http.get("/workers").json()["items"][0]["loaded"] == ["model/echo"])
+        await eventually(lambda: http.get("/workers").json()["items"][0]["loaded"] == ["model/echo"])
         assert served.client(served.new_key("acme", "admin")).get("/workers").status_code == 403
         assert http.post("/workers/nobody/drain").status_code == 404
         assert worker.id in wsaios_command(cluster, "worker", "list", "--ledger", cluster.ledger).stdout
         assert wsaios_command(cluster, "worker", "drain", worker.id, "--ledger", cluster.ledger).returncode == 0
         assert await asyncio.to_thread(worker.process.wait, 60) == 0, worker.output
-        await until(lambda: not http.get("/workers").json()["items"])
+        await eventually(lambda: not http.get("/workers").json()["items"])
 
 
 @pytest.mark.parametrize("in_file", [True, False])
@@ -185,7 +186,7 @@ async def test_a_worker_names_the_handlers_and_triggers_that_it_waits_for_in_vai
     scheduler.add_handler("double", lambda number=0: number)
     scheduler.cron("@daily", "double", name="known")
     async with scheduler:
-        await until(lambda: "triggers='nightly'" in worker.output)
+        await eventually(lambda: "triggers='nightly'" in worker.output)
     assert "this worker gets no tasks of some handlers handlers='double'" in worker.output
     assert "wsaios work --app jobs:app" in worker.output
     # It does get the tasks of its other handlers.

@@ -6,8 +6,9 @@ from dataclasses import replace
 import pytest
 
 from tests.acceptance.model_service import chat, error, model_service
-from tests.integration.cluster.helpers import joined, until
+from tests.integration.cluster.helpers import joined
 from tests.integration.cluster.test_lanes import wsaios_command
+from tests.polling import eventually
 from wsaios.sdk.embedded.scheduler import view_of
 
 pytestmark = pytest.mark.slow
@@ -41,7 +42,7 @@ async def test_the_scheduler_prices_and_limits_a_model_on_a_worker(cluster, serv
             limits = [view.limit for view in await scheduler.limit()]
             return [each.rates["requests"].amount for each in limits if "requests" in each.rates]
 
-        assert await until(announced) == [60_000 * 0.98]
+        assert await eventually(announced) == [60_000 * 0.98]
 
     service.requests.clear()
     rows = "prompt\n" + "".join(f"row {number}\n" for number in range(40))

@@ -13,7 +13,8 @@ import pytest
 
 import wsaios
 from tests.integration.cluster import test_faults
-from tests.integration.cluster.helpers import Cluster, joined, until
+from tests.integration.cluster.helpers import Cluster, joined
+from tests.polling import eventually
 from tests.servers.postgres import tied
 from tests.servers.rabbitmq import MAX_MESSAGE_BYTES
 from wsaios.bootstrap.transports import transports_of
@@ -56,9 +57,9 @@ async def test_each_new_scheduler_gets_the_recent_reports_and_large_messages_pas
     for _ in range(2):
         reports = []
         await scheduler.open(reports.append)
-        await until(lambda got=reports: large in got)
+        await eventually(lambda got=reports: large in got)
         scheduler.send("w", large)
-        await until(lambda: large in commands)
+        await eventually(lambda: large in commands)
         commands.clear()
         await scheduler.close()
     await worker.close()
@@ -76,7 +77,7 @@ async def test_a_refused_connection_is_logged_without_the_password(rabbitmq, mon
     warnings = []
     (scheduler, _), _ = ends(url, warnings)
     await scheduler.open(len)
-    await until(lambda: warnings)
+    await eventually(lambda: warnings)
     assert not scheduler.connected
     await scheduler.close()
     assert reason in str(warnings)
@@ -91,7 +92,7 @@ async def test_the_queue_of_a_worker_that_is_gone_expires(rabbitmq, monkeypatch)
     commands = []
     await scheduler.open(len)
     await worker.open("w", commands.append)
-    await until(lambda: scheduler.send("w", b"hello") or commands)
+    await eventually(lambda: scheduler.send("w", b"hello") or commands)
     await worker.close()
     await scheduler.close()
 
@@ -105,7 +106,7 @@ async def test_the_queue_of_a_worker_that_is_gone_expires(rabbitmq, monkeypatch)
                 return True
         return False
 
-    await until(expired)
+    await eventually(expired)
 
 
 async def test_existing_tasks_use_the_applications_own_queue(rabbitmq, redis_server, tmp_path, monkeypatch):
@@ -127,14 +128,14 @@ async def test_existing_tasks_use_the_applications_own_queue(rabbitmq, redis_ser
 
     async with wsaios.Scheduler(str(tmp_path / "ledger.db"), config=tmp_path / "wsaios.toml") as scheduler:
         task = await scheduler.submit("team.add", {"x": 1, "context": 2}, max_attempts=1)
-        await until(postponed)
+        await eventually(postponed)
         with subprocess.Popen([*command, "--without-mingle"], cwd=tmp_path, start_new_session=True) as worker:
             try:
                 assert await task.result() == 3
                 held, path = await scheduler.submit("team.hold", {"name": "go"}), tmp_path / "go.pid"
-                pid = int(await until(lambda: path.exists() and path.read_text()))
+                pid = int(await eventually(lambda: path.exists() and path.read_text()))
                 await held.cancel()
-                await until(lambda: not psutil.pid_exists(pid))
+                await eventually(lambda: not psutil.pid_exists(pid))
             finally:
                 os.killpg(worker.pid, signal.SIGKILL)
 
@@ -146,7 +147,7 @@ async def test_a_broker_that_restarts_empty_loses_nothing_and_no_password_shows(
     async with cluster.scheduler() as scheduler:
         await joined(scheduler)
         tasks = [await scheduler.submit("hold", {"name": f"go-{n}"}) for n in range(20)]
-        await until(lambda: len(cluster.calls()) == 20)
+        await eventually(lambda: len(cluster.calls()) == 20)
         rabbitmq.kill()
         cluster.release("go")
         tasks += [await scheduler.submit("hold", {"name": f"go-{n}"}) for n in range(20, 40)]

@@ -8,7 +8,8 @@ import pytest
 import redis
 from celery import signals
 
-from tests.integration.cluster.helpers import Cluster, joined, until
+from tests.integration.cluster.helpers import Cluster, joined
+from tests.polling import eventually
 from tests.servers.redis import served_redis
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.celery import transport
@@ -120,7 +121,7 @@ async def test_running_calls_outlast_a_full_redis_and_a_sentinel_failover(start,
         async with cluster.scheduler() as scheduler:
             await joined(scheduler)
             task = await scheduler.submit("hold", {"name": "go"}, delivery="at_most_once")
-            await until(cluster.calls)
+            await eventually(cluster.calls)
 
             old_client.config_set("maxmemory", 1)
             # Longer than the 21 intervals after which a silent worker is lost.

@@ -6,7 +6,8 @@ import signal
 import psutil
 import pytest
 
-from tests.integration.cluster.helpers import joined, until
+from tests.integration.cluster.helpers import joined
+from tests.polling import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -52,7 +53,7 @@ async def test_a_blocked_worker_keeps_its_calls_but_a_frozen_one_is_lost(cluster
         async def lost():
             return not (await scheduler.workers()).items
 
-        await until(lost)
+        await eventually(lost)
     worker.kill()
 
     def ended():
@@ -61,7 +62,7 @@ async def test_a_blocked_worker_keeps_its_calls_but_a_frozen_one_is_lost(cluster
         except psutil.NoSuchProcess:
             return True
 
-    await until(ended)
+    await eventually(ended)
 
 
 async def test_a_worker_that_stays_blocked_is_killed(cluster):

@@ -13,8 +13,9 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import model_service
-from tests.integration.cluster.helpers import joined, until
+from tests.integration.cluster.helpers import joined
 from tests.integration.front_ends.lanes import worker_here
+from tests.polling import eventually
 from wsaios.cli.config.workers import worker_lines
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler
 from wsaios.scheduler.api.requests import ApplyConfig
@@ -81,7 +82,7 @@ async def test_a_task_goes_only_to_a_worker_that_takes_its_arguments(cluster):
         async def is_explained():
             return "has a version of 'convert' that takes the argument 'currency'" in (await scheduler.why(late)).detail
 
-        await until(is_explained)
+        await eventually(is_explained)
         assert await (await scheduler.submit("convert", {"amount": 1})).result() == "old"
         async with worker_with("convert", lambda amount, currency: "newest"):
             assert await late.result() == "newest"
@@ -113,7 +114,7 @@ async def test_a_standby_and_a_later_owner_read_an_upload_as_the_owner_does(clus
         assert uploaded(owner, "ship", "in.jsonl", '{"kilos": 3}') == [{"kilos": 3}]
         async with wsaios.Scheduler(cluster.ledger, standby=True) as standby:
             async with worker_with("ship", ship), worker_with("unlisted", lambda text: text):
-                await until(lambda: all(map(view_of(standby).worker_schema, ["ship", "unlisted"])))
+                await eventually(lambda: all(map(view_of(standby).worker_schema, ["ship", "unlisted"])))
             assert view_of(standby).worker_schema("ship") == view_of(owner).worker_schema("ship")
             assert uploaded(standby, "ship") == uploaded(owner, "ship") == typed
             assert uploaded(standby, "unlisted", text="text,other\na,b\n") == [{"text": "a"}]

@@ -9,6 +9,7 @@ from secrets import token_hex
 import pytest
 from typer.testing import CliRunner
 
+from tests.polling import eventually
 from tests.servers.etcd import served_etcd
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client, Scheduler
@@ -40,11 +41,7 @@ def configure(folder, etcd, lease_s):
 
 
 async def until(config, condition):
-    until_s = time.monotonic() + TIMEOUT_S
-    while not condition(status := await cluster_status(config)):
-        assert time.monotonic() < until_s, status
-        await asyncio.sleep(0.1)
-    return status
+    return await eventually(lambda: cluster_status(config), condition)
 
 
 def roles(status):

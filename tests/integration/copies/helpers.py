@@ -1,11 +1,11 @@
 """A folder with an application, its copies and a client."""
 
 import shutil
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
 import wsaios
+from tests.polling import until
 from tests.servers.wsaios_copy import TIMEOUT_S, CopyProcess
 
 APP = "copied_app:scheduler"
@@ -53,12 +53,3 @@ class Site(ExitStack):
 
     def run(self, handler, arguments=None):
         return self.client.submit(handler, arguments).result(timeout_s=TIMEOUT_S)
-
-
-def until(check):
-    """Poll until `check` returns something true, and return that."""
-    until_s = time.monotonic() + TIMEOUT_S
-    while not (outcome := check()):
-        assert time.monotonic() < until_s
-        time.sleep(0.03)
-    return outcome

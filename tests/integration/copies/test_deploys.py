@@ -6,7 +6,7 @@ import time
 import pytest
 
 import wsaios
-from tests.integration.copies.helpers import until
+from tests.polling import until
 from tests.servers.wsaios_copy import TIMEOUT_S
 from wsaios.bootstrap.ledgers import live_owner
 from wsaios.kernel.errors import InvalidInput, TaskFailed

@@ -7,7 +7,8 @@ import httpx
 import psutil
 import pytest
 
-from tests.integration.copies.helpers import TIMEOUT_S, until
+from tests.integration.copies.helpers import TIMEOUT_S
+from tests.polling import until
 from tests.servers.output import has_crash
 from wsaios import Limit
 from wsaios.sdk.admin.health import examine

@@ -4,7 +4,8 @@ from collections import Counter
 
 import pytest
 
-from tests.integration.copies.helpers import APP, TIMEOUT_S, Site, until
+from tests.integration.copies.helpers import APP, TIMEOUT_S, Site
+from tests.polling import until
 
 pytestmark = pytest.mark.slow
 

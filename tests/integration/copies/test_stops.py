@@ -7,7 +7,8 @@ from collections import Counter
 
 import pytest
 
-from tests.integration.copies.helpers import TIMEOUT_S, until
+from tests.integration.copies.helpers import TIMEOUT_S
+from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.process_groups import gone
 

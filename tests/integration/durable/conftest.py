@@ -1,7 +1,6 @@
-import asyncio
-
 import pytest
 
+from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.scheduler.core.durable import functions as core_functions
 
@@ -15,19 +14,11 @@ async def scheduler(tmp_path):
         yield made
 
 
-async def until(check):
-    """Poll a coroutine function until it returns something true, and return that."""
-    async with asyncio.timeout(LIMIT_S):
-        while not (found := await check()):  # noqa: ASYNC110  # nothing signals it
-            await asyncio.sleep(0.02)
-        return found
-
-
 async def in_state(task, state):
     async def check():
         return (await task.status()).state == state
 
-    await until(check)
+    await eventually(check)
 
 
 async def suspended(task):

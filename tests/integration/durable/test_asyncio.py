@@ -5,7 +5,8 @@ import asyncio
 import httpx
 import pytest
 
-from tests.integration.durable.conftest import LIMIT_S, suspended, until
+from tests.integration.durable.conftest import LIMIT_S, suspended
+from tests.polling import eventually
 from wsaios import Context, Scheduler, errors
 
 
@@ -23,7 +24,7 @@ async def suspended_for(task, event):
     async def check():
         return (await task.status()).state == "pending" and repr(event) in (await task.why()).detail
 
-    await until(check)
+    await eventually(check)
 
 
 async def test_a_race_has_the_same_winner_after_each_suspension(scheduler):

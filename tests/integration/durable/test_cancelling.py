@@ -4,8 +4,9 @@ import asyncio
 
 import pytest
 
-from tests.integration.durable.conftest import LIMIT_S, suspended, until
+from tests.integration.durable.conftest import LIMIT_S, suspended
 from tests.integration.durable.test_restarts import in_group
+from tests.polling import eventually
 from wsaios import Context, errors
 
 
@@ -13,7 +14,7 @@ async def has_step(task, name, state="succeeded"):
     async def check():
         return (name, state) in [(step.name, step.state) for step in await task.steps()]
 
-    await until(check)
+    await eventually(check)
 
 
 @pytest.mark.parametrize("where", ["suspended", "row", "at_most_once", "child"])
@@ -113,7 +114,7 @@ async def test_a_function_that_swallows_its_cancellation_runs_no_further_step(sc
     task = await scheduler.submit("stubborn")
     await suspended(task)
     await task.cancel()
-    await until(lambda: scheduler.tasks(["succeeded"]))
+    await eventually(lambda: scheduler.tasks(["succeeded"]))
     assert ran == []
     assert "cannot use context.sleep" in (await task.steps())[-1].error
 

@@ -6,8 +6,9 @@ from collections import Counter
 import pytest
 
 from tests.acceptance.model_service import KEY, error, model_service
-from tests.integration.durable.conftest import LIMIT_S, in_state, suspended, until
+from tests.integration.durable.conftest import LIMIT_S, in_state, suspended
 from tests.integration.durable.test_waits import advance
+from tests.polling import eventually
 from wsaios import AsyncClient, Context, GiveUp, Scheduler, Settings, Workflow, errors
 from wsaios.kernel.durable import FUNCTIONS, KEPT, SIGNALS, STEPS
 from wsaios.kernel.ids import decode
@@ -54,7 +55,7 @@ async def test_children_inherit_tenant_and_priority_and_their_usage_adds_up(sche
     async def waiting():
         return (await task.why()).waits_for == "event" and (await task.status()).state == "pending"
 
-    await until(waiting)
+    await eventually(waiting)
     await task.signal("go")
     assert await task.result(LIMIT_S) == [[9, [0, 1, 2]], []]
     one, nested, _ = await task.steps()
@@ -75,7 +76,7 @@ async def test_a_child_batch_can_be_deleted_only_once_its_parent_has_finished(sc
         return (await task.why()).waits_for == "event"
 
     task = await scheduler.submit("parent")
-    await until(waiting)
+    await eventually(waiting)
     (batch,) = await scheduler.batches()
     with pytest.raises(errors.NotPossible, match=f"durable function {task.id}"):
         await scheduler.delete_batch(batch.id)
@@ -156,10 +157,10 @@ async def test_cancelling_reaches_all_descendants_and_a_replay_starts_them_again
         return await count("cancelled") == 5
 
     task = await scheduler.submit("top")
-    await until(all_wait)
+    await eventually(all_wait)
     assert (await task.why()).waits_for == "child"
     await task.cancel()
-    await until(all_cancelled)
+    await eventually(all_cancelled)
     scheduler.add_handler("later", lambda: 1)
     await scheduler.replay(task.id)
     assert await task.result(LIMIT_S) == [1, [1, 1]]
@@ -266,7 +267,7 @@ async def test_steps_children_and_keys_last_as_long_as_their_parent(url, monkeyp
     async with scheduler:
         task = await scheduler.submit("parent")
         await task.signal("never taken")
-        await until(waiting)
+        await eventually(waiting)
         await suspended(task)
         advance(monkeypatch, 30 * 86_400)
         await task.signal("moves the ledger's clock")
@@ -317,7 +318,7 @@ async def test_what_a_function_used_before_a_suspension_counts_against_its_max_c
         return (await task.status()).usage
 
     task = await scheduler.submit("spender", max_cost=3)
-    assert (await until(counted)).cost == 3
+    assert (await eventually(counted)).cost == 3
     await task.signal("go")
     with pytest.raises(errors.TaskFailed, match="MaxCostReached"):
         await task.result(LIMIT_S)

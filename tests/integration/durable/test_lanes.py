@@ -12,9 +12,10 @@ from typer.testing import CliRunner
 
 from tests.integration.cluster.helpers import Cluster
 from tests.integration.durable import functions
-from tests.integration.durable.conftest import LIMIT_S, suspended, until
+from tests.integration.durable.conftest import LIMIT_S, suspended
 from tests.integration.durable.test_cancelling import has_step
 from tests.integration.service.helpers import finished, ok, problem, submit
+from tests.polling import eventually
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import Served
 from wsaios import LaneSpec, Scheduler
@@ -31,7 +32,7 @@ async def check_refund(scheduler, log, **options):
         assert why.state != "failed", why
         return (why.state, why.waits_for) == ("pending", "event")
 
-    await until(waits)
+    await eventually(waits)
     await task.signal("approval", "yes")
     result = await task.result(LIMIT_S)
     assert result["rows"] == [2, 6]

@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from tests.integration.durable.conftest import LIMIT_S, in_state, until
+from tests.integration.durable.conftest import LIMIT_S, in_state
+from tests.polling import eventually
 from wsaios import Context, errors
 
 
@@ -19,7 +20,7 @@ async def assert_cost_reaches(task, cost):
         usage = (await task.status()).usage
         return usage is not None and usage.cost == cost
 
-    await until(check)
+    await eventually(check)
 
 
 @pytest.mark.parametrize("nested", [False, True])

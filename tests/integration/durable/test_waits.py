@@ -7,7 +7,8 @@ import weakref
 
 import pytest
 
-from tests.integration.durable.conftest import LIMIT_S, in_state, suspended, until
+from tests.integration.durable.conftest import LIMIT_S, in_state, suspended
+from tests.polling import eventually
 from wsaios import AsyncClient, Context, Scheduler, errors
 from wsaios.bootstrap.clock import SystemClock
 from wsaios.kernel.ids import decode
@@ -53,7 +54,7 @@ async def test_a_waiting_function_holds_no_slot_memory_attempt_or_timeout(schedu
         gc.collect()
         return not (alive or core.table.tasks or core.held())
 
-    await until(released)
+    await eventually(released)
     why, status = await tasks[0].why(), await tasks[0].status()
     assert (why.waits_for, why.detail, status.attempt) == ("event", "waits for the event 'go'", 0)
     for number, task in enumerate(tasks):
@@ -136,7 +137,7 @@ async def test_a_wait_that_lost_a_race_takes_no_event(scheduler):
     task = await scheduler.submit("race")
     await task.signal("yes", "first")
     for _ in range(2):
-        await until(only_the_end)
+        await eventually(only_the_end)
         await suspended(task)
         await task.signal("end")
     assert await task.result(LIMIT_S) == "first"
@@ -178,7 +179,7 @@ async def test_a_sleep_ends_at_its_first_time_and_a_cancelled_one_never(schedule
     async def asleep():
         return all(["'long' until" in ((await task.status()).reason or "") for task in (kept, cancelled)])
 
-    await until(asleep)
+    await eventually(asleep)
     assert (await kept.why()).waits_for == "time"
     await cancelled.cancel()
     advance(monkeypatch, 3601)
@@ -214,7 +215,7 @@ async def test_the_list_of_waits_is_paged_by_tenant_and_loses_answered_and_cance
     async def one_left():
         return [each.task for each in await waits(scheduler)] == [tasks[1].id]
 
-    await until(one_left)
+    await eventually(one_left)
 
 
 async def test_why_names_the_missing_handler_of_a_function_that_could_continue(tmp_path):
@@ -240,14 +241,14 @@ async def test_only_one_of_several_answers_to_a_wait_is_accepted(scheduler, deli
         await view_of(scheduler).ask(SignalTask(decode(task.id), "approval", data, since=wait.since))
         return data
 
-    [first] = await until(lambda: waits(scheduler))
+    [first] = await eventually(lambda: waits(scheduler))
     outcomes = await asyncio.gather(*(answer(first, number) for number in range(5)), return_exceptions=True)
     [accepted] = [each for each in outcomes if not isinstance(each, errors.NotPossible)]
 
     async def next_wait():
         return [each for each in await waits(scheduler) if each.since != first.since]
 
-    [second] = await until(next_wait)
+    [second] = await eventually(next_wait)
     with pytest.raises(errors.NotPossible, match="no unanswered wait"):
         await answer(first, "late")
     await answer(second, "second")

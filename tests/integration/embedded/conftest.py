@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
@@ -58,18 +58,12 @@ class Long:
     async def __call__(self, context: Context) -> int:
         self.began.set()
         while not self.over:
-            until = time.perf_counter() + 0.0005
-            while time.perf_counter() < until:
+            eventually = time.perf_counter() + 0.0005
+            while time.perf_counter() < eventually:
                 pass
             self.pieces += 1
             await context.checkpoint()
         return self.pieces
-
-
-async def until(true: Callable[[], bool]) -> None:
-    async with asyncio.timeout(20):
-        while not true():  # noqa: ASYNC110  # no event to await
-            await asyncio.sleep(0.005)
 
 
 @contextmanager

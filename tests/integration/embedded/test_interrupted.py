@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.embedded.conftest import Gate, Long, narrow, quick, until
+from tests.integration.embedded.conftest import Gate, Long, narrow, quick
+from tests.polling import eventually
 from wsaios import Context, LaneSpec, Scheduler, Task
 from wsaios.kernel.errors import InvalidInput
 
@@ -34,7 +35,7 @@ async def test_a_process_is_ended_for_work_of_a_higher_class_and_its_task_runs_a
     scheduler.add_handler("answers", answers, lane="process")
     async with scheduler:
         bulk = await scheduler.submit("sleeps", {"path": str(marks), "seconds": 4.0}, priority=-60)
-        await until(marks.exists)
+        await eventually(marks.exists)
         urgent = await scheduler.submit("answers", priority=60)
         assert await urgent.result(timeout_s=20) == "here"
         assert (await bulk.status()).state in {"ready", "running"}
@@ -84,9 +85,9 @@ async def test_a_process_is_interrupted_three_times_at_most(url: str, tmp_path: 
     async with scheduler:
         bulk = await scheduler.submit("stays", {"path": str(marks), "stop": str(stop)}, priority=-60)
         for times in range(1, 4):
-            await until(lambda times=times: began(marks) == times)  # type: ignore[misc]  # mypy cannot infer it
+            await eventually(lambda times=times: began(marks) == times)  # type: ignore[misc]  # mypy cannot infer it
             assert await (await scheduler.submit("answers", priority=60)).result(timeout_s=20) == "here"
-        await until(lambda: began(marks) == 4)
+        await eventually(lambda: began(marks) == 4)
         last = await scheduler.submit("answers", priority=60)
         stop.touch()
         assert await bulk.result(timeout_s=20) == 1
@@ -108,14 +109,14 @@ async def test_a_process_that_is_never_preempted_does_not_shield_others_from_pre
     options: dict[str, Any] = {"priority": -60}
     async with scheduler:
         bulk = await scheduler.submit("stays", arguments | {"path": str(marks)}, **options)
-        await until(marks.exists)
+        await eventually(marks.exists)
         # It begins last, and would be the first to be asked.
         if kind == "rows":
             batch = await scheduler.submit_many("stay", [arguments] * 2, **options)
             safe = [batch[0], batch[1]]
         else:
             safe = [await scheduler.submit("stays", arguments, delivery="at_most_once", **options)]
-        await until(kept.exists)
+        await eventually(kept.exists)
         urgent = await scheduler.submit("answers", priority=60)
         assert await urgent.result(timeout_s=10) == "here"
         stop.touch()
@@ -161,7 +162,7 @@ async def test_the_current_policy_decides_which_call_is_preempted(url: str) -> N
         await scheduler.order_by("fcfs")
         waits = await scheduler.submit("quick", {"number": 2}, priority=60)
         pieces = long.pieces
-        await until(lambda: long.pieces > pieces + 50)
+        await eventually(lambda: long.pieces > pieces + 50)
         assert (await waits.status()).state == "ready"
         long.over = True
         await bulk.result(timeout_s=10)

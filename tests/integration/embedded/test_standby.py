@@ -7,13 +7,12 @@ from contextlib import closing
 
 import pytest
 
+from tests.polling import eventually
 from wsaios import Scheduler, Settings, errors
 from wsaios.kernel.ids import encode
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.scheduler.api.requests import SubmitOne
 from wsaios.sdk.embedded.responder import SchedulerResponder
-
-LIMIT_S = 30
 
 
 @pytest.fixture
@@ -31,12 +30,6 @@ def named(ledger, name, **options):
     return scheduler
 
 
-async def until(condition):
-    async with asyncio.timeout(LIMIT_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
 async def test_a_standby_submits_through_the_owner_and_takes_over(ledger):
     async with named(ledger, "first") as first, named(ledger, "second") as second:
         assert (first.on_standby, second.on_standby) == (False, True)
@@ -47,7 +40,7 @@ async def test_a_standby_submits_through_the_owner_and_takes_over(ledger):
         assert await first.result(encode(number)) == "first"
         await first.stop()
         assert await (await second.submit("who")).result() == "second"
-        await until(lambda: not second.on_standby)
+        await eventually(lambda: not second.on_standby)
         await first.start()
         assert first.on_standby
         assert await (await first.submit("who")).result() == "second"
@@ -92,7 +85,7 @@ async def test_a_standby_follows_the_owners_state(ledger):
         async with named(ledger, "second") as second:
             assert second.state.get("before") == 1
             first.state.set("after", "é")
-            await until(lambda: second.state.get("after") == "é")
+            await eventually(lambda: second.state.get("after") == "é")
 
 
 @pytest.mark.slow

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.embedded.conftest import QUICK, Gate, Long, narrow, quick, until
+from tests.integration.embedded.conftest import QUICK, Gate, Long, narrow, quick
+from tests.polling import eventually
 from wsaios import LaneSpec, Scheduler
 from wsaios.kernel.errors import TaskFailed
 
@@ -77,7 +78,7 @@ async def test_a_suspended_call_resumes_before_lower_priority_work(url: str) -> 
         gate.open()
         await urgent.result(timeout_s=10)
         pieces = long.pieces
-        await until(lambda: long.pieces > pieces)
+        await eventually(lambda: long.pieces > pieces)
         why = await later.why()
         assert (why.waits_for, why.ahead) == ("slot", 0)
         assert (await bulk.why()).detail == "attempt 1 is in progress"

@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.integration.embedded.conftest import QUICK, Gate, Long, narrow, quick, until
+from tests.integration.embedded.conftest import QUICK, Gate, Long, narrow, quick
+from tests.polling import eventually
 from wsaios import Context, Scheduler, policies
 from wsaios.engines.local import timed
 from wsaios.kernel.errors import TaskFailed
@@ -23,7 +24,7 @@ async def test_short_calls_pass_a_long_one_that_used_up_its_time(url: str) -> No
             assert await short.result(timeout_s=10) == number
         assert (await task.status()).state == "running"
         before = long.pieces
-        await until(lambda: long.pieces > before)
+        await eventually(lambda: long.pieces > before)
         long.over = True
         assert await task.result(timeout_s=10) == long.pieces
         assert [line.to_state for line in await task.history()] == ["ready", "running", "succeeded"]
@@ -89,7 +90,7 @@ async def test_work_of_a_higher_class_takes_the_slot_of_a_call_that_may_be_inter
         gate.open()
         await urgent.result(timeout_s=10)
         # It goes on where it was, before what came later.
-        await until(lambda: long.pieces > pieces + 1)
+        await eventually(lambda: long.pieces > pieces + 1)
         assert (await waits.status()).state == "ready"
         long.over = True
         await asyncio.gather(bulk.result(timeout_s=10), waits.result(timeout_s=10))
@@ -238,7 +239,7 @@ async def test_all_coroutines_of_a_call_suspend_and_resume_together(url: str) ->
         assert passed == stood
         gate.open()
         await urgent.result(timeout_s=10)
-        await until(lambda: all(now > then for now, then in zip(passed, stood, strict=True)))
+        await eventually(lambda: all(now > then for now, then in zip(passed, stood, strict=True)))
         over.set()
         await task.result(timeout_s=10)
 
@@ -286,7 +287,7 @@ async def test_a_suspended_call_is_reordered_when_the_policy_changes(url: str) -
         pieces = long.pieces
         gate.open()
         await holds.result(timeout_s=10)
-        await until(lambda: long.pieces > pieces + 1)
+        await eventually(lambda: long.pieces > pieces + 1)
         # The older one goes first, and has no time that it could use up.
         assert (await later.status()).state == "ready"
         long.over = True
@@ -326,7 +327,7 @@ async def test_tenants_share_the_slot_and_not_the_number_of_their_calls(url: str
             for tenant, each in calls.items()
             for place in range(len(each))
         ]
-        await until(lambda: pieces("many") + pieces("one") > 1500)
+        await eventually(lambda: pieces("many") + pieces("one") > 1500)
         shares = pieces("many"), pieces("one")
         for each in calls.values():
             for call in each:

@@ -4,8 +4,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from tests import polling
 from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, rows_of, until
-from tests.integration.openai_api import batch_helpers
 from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput
 
@@ -25,7 +25,7 @@ async def test_a_cap_pauses_the_batch_until_it_is_raised(way, provider):
 def test_rest_changes_a_cap(server, provider):
     path = server.http.post("/batches", json={"handler": HANDLER, "rows": rows_of(6), "token_budget": 18}).json()["url"]
     path = path.removeprefix("/api/v1")
-    batch_helpers.until(lambda: server.http.get(path).json()["stopped"])
+    polling.until(lambda: server.http.get(path).json()["stopped"])
     assert server.http.patch(path, json={"token_budget": 0}).status_code == 422
     assert server.http.patch(path, json={"token_budget": 54}).json()["definition"]["token_budget"] == 54
     server.http.post(f"{path}/resume").raise_for_status()
@@ -38,11 +38,9 @@ def test_accepted_work_over_a_quota_waits_and_says_why(server, provider):
     body = {"handler": HANDLER, "rows": rows_of(30)}
     batch = http.post("/batches", json=body).json()["id"]
     last = http.get(f"/batches/{batch}/results").json()["items"][-1]["id"]
-    batch_helpers.until(
-        lambda: "the quota of tenant 'small' on tokens is used up" in http.get(f"/tasks/{last}/why").text
-    )
+    polling.until(lambda: "the quota of tenant 'small' on tokens is used up" in http.get(f"/tasks/{last}/why").text)
     assert sum(provider.bill) == 45
-    batch_helpers.until(lambda: http.post("/batches", json=body).status_code == 429)
+    polling.until(lambda: http.post("/batches", json=body).status_code == 429)
     assert sum(provider.bill) == 45
 
 

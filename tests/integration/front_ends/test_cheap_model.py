@@ -14,7 +14,7 @@ import pytest
 import wsaios
 from tests.acceptance.two_models import COSTS, answer, asked, number_in
 from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, rows_of
-from tests.integration.openai_api import batch_helpers
+from tests.polling import until
 
 pytestmark = pytest.mark.slow
 COMMAND = [
@@ -73,7 +73,7 @@ def test_a_run_that_is_killed_while_sampling_draws_the_same_rows(provider, tmp_p
     provider.script = stall_after_the_pilot
     with subprocess.Popen([*COMMAND, "--quiet"], cwd=tmp_path, env=os.environ) as process:
         try:
-            batch_helpers.until(lambda: stalled)
+            until(lambda: stalled)
         finally:
             process.kill()
             process.wait()

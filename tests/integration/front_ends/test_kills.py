@@ -11,6 +11,7 @@ import pytest
 
 from tests.integration.front_ends.ways import CONFIG, HANDLER, RUNNING, rows_of
 from tests.integration.openai_api import batch_helpers
+from tests.polling import until
 from tests.servers.wsaios_serve import Served
 from wsaios import Client
 
@@ -54,7 +55,7 @@ def stalling(provider):
 
     provider.script = stall
     try:
-        yield lambda: batch_helpers.until(lambda: len(provider.requests) == ANSWERED_BEFORE + RUNNING)
+        yield lambda: until(lambda: len(provider.requests) == ANSWERED_BEFORE + RUNNING)
     finally:
         ended.set()
 

@@ -9,8 +9,8 @@ import grpc
 import pytest
 
 from tests.integration.front_ends.ways import CONFIG, HANDLER, rows_of
-from tests.integration.openai_api.batch_helpers import until
 from tests.integration.rpc.helpers import Caller, channel_to
+from tests.polling import until
 from tests.servers.wsaios_serve import Served
 from wsaios import Client
 from wsaios.kernel.errors import BatchStopped, Forbidden, NotPossible

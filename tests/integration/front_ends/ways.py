@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import NamedTuple
 
+from tests.polling import eventually
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import AsyncClient, Scheduler
 
@@ -29,9 +30,7 @@ def rows_of(count):
 
 async def until(way, batch, condition):
     """Return the first view of a batch that meets `condition`. A stop has no wait of its own."""
-    while not condition(view := await way.api.batch_status(batch)):  # noqa: ASYNC110  # see above
-        await asyncio.sleep(0.02)
-    return view
+    return await eventually(lambda: way.api.batch_status(batch), condition)
 
 
 async def finished(way, batch):

@@ -1,6 +1,6 @@
 """Waiting for goals."""
 
-import asyncio
+from tests.polling import eventually
 
 FAST = {"cadence_s": 0.001, "sampler": "bandit"}
 """Options for short cycles that need no Optuna."""
@@ -8,11 +8,9 @@ FAST = {"cadence_s": 0.001, "sampler": "bandit"}
 
 async def until(scheduler, goal, condition):
     """Return the goal once the condition holds for it and that is committed."""
-    async with asyncio.timeout(60):
-        while not condition(found := scheduler.goals.get(goal)):  # noqa: ASYNC110  # goals have no completion signal
-            await asyncio.sleep(0.002)
+    view = await eventually(lambda: scheduler.goals.get(goal), condition)
     await scheduler.flush()
-    return found
+    return view
 
 
 async def in_state(scheduler, goal, state):

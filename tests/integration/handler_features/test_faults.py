@@ -6,8 +6,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from tests.conformance.engine.remote import Wire, WorkerEnd
-from tests.integration.cluster.helpers import TIMEOUT_S, joined, until
+from tests.integration.cluster.helpers import TIMEOUT_S, joined
 from tests.integration.handler_features.sites import begin, loop_in_thread, run, with_remote_lane
+from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.engines.invoke.owner import decoded_request
 from wsaios.engines.local.tracker import silent
@@ -99,7 +100,7 @@ async def test_a_write_whose_answer_was_lost_is_not_applied_again_by_the_next_le
     site.cut_at = lambda request: request.call.writes
     async with site.leader() as leader:
         task = await begin(leader, handler, "count", {"key": "n", "times": 2})
-        await until(lambda: site.withheld)
+        await eventually(lambda: site.withheld)
     async with site.leader() as leader:
         await leader.result(task.id, timeout_s=TIMEOUT_S)
         assert leader.state.get("n") == 2
@@ -111,7 +112,7 @@ async def test_a_batch_of_subtasks_is_accepted_once_across_a_change_of_leader(si
     site.cut_at = lambda request: isinstance(request, kind)
     async with site.leader() as leader:
         task = await begin(leader, "coroutine", "total", {"rows": 3})
-        await until(lambda: site.withheld)
+        await eventually(lambda: site.withheld)
     async with site.leader() as leader:
         assert await leader.result(task.id, timeout_s=TIMEOUT_S) == [6, {"succeeded": 3}]
         assert len(await leader.tasks(["succeeded"], handler="double")) == 3
@@ -122,7 +123,7 @@ async def test_a_subtask_is_accepted_once_across_a_change_of_leader(site):
     site.cut_at = lambda request: isinstance(request, requests.SubmitOne)
     async with site.leader() as leader:
         task = await begin(leader, "coroutine", "subtask", {"handler": "double", "arguments": {"number": 4}})
-        await until(lambda: site.withheld)
+        await eventually(lambda: site.withheld)
     async with site.leader() as leader:
         assert await leader.result(task.id, timeout_s=TIMEOUT_S) == 8
         assert len(await leader.tasks(handler="double")) == 1
@@ -136,7 +137,7 @@ async def test_the_next_leader_knows_that_waiting_parents_hold_no_slots(site, ha
     given = {"handler": "double", "arguments": {"number": 4}, "delay_s": 3600}
     async with site.leader() as leader:
         parents = [await begin(leader, handler, "subtask", given) for _ in range(2)]
-        await until(all_wait)
+        await eventually(all_wait)
     async with site.leader() as leader:
         assert await (await leader.submit("double", {"number": 1})).result(TIMEOUT_S) == 2
         assert [(await leader.status(each.id)).state for each in parents] == ["running"] * 2
@@ -154,6 +155,6 @@ async def test_an_attempt_that_timed_out_is_refused(site, feature, given):
         )
         await anext(leader.as_completed([task]))
         gate.touch()
-        await until(gate.with_suffix(".error").exists)
+        await eventually(gate.with_suffix(".error").exists)
         assert "has ended, timed out or been replaced" in gate.with_suffix(".error").read_text()
         assert (leader.state.get("n"), await leader.tasks(handler="double")) == (None, [])

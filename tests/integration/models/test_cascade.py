@@ -9,6 +9,7 @@ import pytest
 
 from tests.acceptance.model_service import chat, error
 from tests.acceptance.two_models import COSTS, PRICES, answer, asked, is_hard, number_in, with_logprobs
+from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode
@@ -43,13 +44,6 @@ async def submit(scheduler, rows=ROWS, **options):
 async def finish(scheduler, batch):
     view = await asyncio.wait_for(scheduler.wait(batch.id), 60)
     return view, await scheduler._send(BatchResults(decode(batch.id, "batch"), 0, 1000))  # noqa: SLF001
-
-
-async def until(batch, condition):
-    async with asyncio.timeout(60):
-        while not condition(view := await batch.status()):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-    return view
 
 
 async def test_each_row_names_its_model_and_the_saving_agrees_with_the_bill(scheduler, service):
@@ -141,7 +135,7 @@ async def test_a_model_without_logprobs_stops_the_batch_which_can_be_replayed(sc
 @pytest.mark.slow
 async def test_one_cap_bounds_both_models(scheduler, service):
     batch = await submit(scheduler, max_cost=0.2)
-    await until(batch, lambda view: view.stopped)
+    await eventually(batch.status, lambda view: view.stopped)
     assert 0.2 <= sum(asked(service, model).total() * cost for model, cost in COSTS.items()) + 1e-9 < 0.201
     await scheduler.update_batch(batch.id, max_cost=5)
     await scheduler.resume(batch.id)
@@ -154,7 +148,7 @@ async def test_a_cancelled_cascade_continues_when_it_is_replayed(scheduler, serv
     go_on, calls = Event(), count()
     service.script = lambda request: (next(calls) < 60 or go_on.wait(60)) and answer(request)
     batch = await submit(scheduler)
-    await until(batch, lambda view: view.cascade.asked >= 30)
+    await eventually(batch.status, lambda view: view.cascade.asked >= 30)
     await scheduler.cancel(batch.id)
     go_on.set()
     assert (await finish(scheduler, batch))[0].ended == {"succeeded": 16, "cancelled": ROWS - 16}

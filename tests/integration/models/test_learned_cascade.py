@@ -13,7 +13,8 @@ import pytest
 from tests.acceptance.learned_labels import LABELS, PROMPT, answer, embedded, label_of, labelled, rows_of
 from tests.acceptance.model_service import error
 from tests.acceptance.two_models import COSTS, PRICES
-from tests.integration.models.test_cascade import finish, until
+from tests.integration.models.test_cascade import finish
+from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.errors import MissingExtra
@@ -126,7 +127,7 @@ async def test_a_restarted_scheduler_has_the_same_classifier(service, calls_befo
     service.script = script
     async with scheduler_for(service) as scheduler:
         batch = await submit(scheduler, **options)
-        await until(batch, lambda _: reached.is_set())
+        await eventually(batch.status, lambda _: reached.is_set())
         await scheduler.pause(batch.id)
         go_on.set()
     async with scheduler_for(service) as scheduler:

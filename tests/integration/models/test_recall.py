@@ -11,8 +11,9 @@ import wsaios
 from tests.acceptance.learned_labels import labelled, number_in, rows_of
 from tests.acceptance.model_service import Reply, chat
 from tests.acceptance.two_models import with_logprobs
-from tests.integration.models.test_cascade import finish, until
+from tests.integration.models.test_cascade import finish
 from tests.integration.models.test_learned_cascade import imported_library, scheduler_for  # noqa: F401
+from tests.polling import eventually
 from wsaios.cli.application import build_app
 from wsaios.kernel.cascade import Cascade, CascadeView, RareLabel, describe_cascade, rare_label_warnings, view_of
 from wsaios.kernel.errors import InvalidInput
@@ -116,7 +117,7 @@ async def test_a_restarted_scheduler_decides_the_same(service):
     service.script = script
     async with scheduler_with_cheap_models(service) as scheduler:
         batch = await submit(scheduler, "small", recall=RECALL)
-        assert (await until(batch, lambda _: reached.is_set())).cascade.phase != "decided"
+        assert (await eventually(batch.status, lambda _: reached.is_set())).cascade.phase != "decided"
         await scheduler.pause(batch.id)
         go_on.set()
     async with scheduler_with_cheap_models(service) as scheduler:

@@ -10,6 +10,7 @@ import psutil
 import pytest
 
 from tests.integration.models.worker_models import Obedient
+from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.inference.worker import model as worker
 from wsaios.kernel.errors import InvalidInput, TaskFailed
@@ -19,13 +20,8 @@ CRASHED = "exited with status 137" if sys.platform == "win32" else "ended by sig
 ROOT = Path(__file__).parents[3]
 
 
-async def until(condition):
-    while not condition():  # noqa: ASYNC110  # another process cannot set an event
-        await asyncio.sleep(0.01)
-
-
 async def waiting_worker():
-    await until(lambda: Path("waiting").exists() and Path("waiting").read_text())
+    await eventually(lambda: Path("waiting").exists() and Path("waiting").read_text())
     return int(Path("waiting").read_text())
 
 
@@ -79,7 +75,7 @@ async def test_a_worker_that_died_while_idle_fails_nothing():
         scheduler.add_model("own", Obedient, process=True)
         first = await (await submit(scheduler, "pid")).result()
         psutil.Process(first).kill()
-        await until(lambda: not psutil.pid_exists(first))
+        await eventually(lambda: not psutil.pid_exists(first))
         assert await (await submit(scheduler, "pid")).result() != first
 
 
@@ -90,7 +86,7 @@ async def test_a_worker_that_ignores_a_cancellation_is_replaced(monkeypatch):
         task = await submit(scheduler, "wait")
         hung = await waiting_worker()
         await task.cancel()
-        await until(lambda: not psutil.pid_exists(hung))
+        await eventually(lambda: not psutil.pid_exists(hung))
         assert await (await submit(scheduler, "pid")).result() != hung
 
 
@@ -113,7 +109,7 @@ async def test_a_busy_worker_ends_when_its_scheduler_is_killed(monkeypatch):
     finally:
         command.kill()
         await command.wait()
-    await until(lambda: has_ended(pid))
+    await eventually(lambda: has_ended(pid))
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 import json
 import queue
 import re
-import time
 from contextlib import contextmanager
 
 from paho.mqtt import client as paho
@@ -11,18 +10,11 @@ from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
 from tests.integration.service.helpers import APP, all_pages, unique
+from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 
 TIMEOUT_S = 60
-
-
-def until(condition):
-    until_s = time.monotonic() + TIMEOUT_S
-    while not (found := condition()):
-        assert time.monotonic() < until_s
-        time.sleep(0.05)
-    return found
 
 
 def metric(served, name):

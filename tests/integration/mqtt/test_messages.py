@@ -2,8 +2,9 @@
 
 import pytest
 
-from tests.integration.mqtt.helpers import Sender, configure, counted, subscribed, tasks_of, until
+from tests.integration.mqtt.helpers import Sender, configure, counted, subscribed, tasks_of
 from tests.integration.service.helpers import APP, all_pages, ok, unique, waiting_workflow, workflow
+from tests.polling import until
 from tests.servers.mosquitto import Mosquitto
 
 SETTINGS = 'tenant = "plant"\nin_flight = 4\n[access.quotas.plant]\nmax_priority = 5\nstored_bytes = 1_000_000\n'

@@ -5,8 +5,9 @@ import subprocess
 
 import pytest
 
-from tests.integration.mqtt.helpers import Sender, configure, counted, metric, subscribed, tasks_of, until
+from tests.integration.mqtt.helpers import Sender, configure, counted, metric, subscribed, tasks_of
 from tests.integration.service.helpers import APP, ok, submit
+from tests.polling import until
 from tests.servers.certificates import server_context
 from tests.servers.mosquitto import Mosquitto
 from tests.servers.wsaios_serve import Served

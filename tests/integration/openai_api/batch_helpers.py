@@ -1,10 +1,10 @@
 """Shorthands for driving the Files and Batch API with the official client."""
 
 import json
-import time
 
 import pytest
 
+from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY
 
 APP = ("--app", "tests.integration.openai_api.batch_app:scheduler")
@@ -42,13 +42,6 @@ def upload(client, content, name="input.jsonl", purpose="batch", **options):
 def create(client, lines, endpoint=CHAT, window="24h", **options):
     file = upload(client, jsonl(lines))
     return client.batches.create(input_file_id=file.id, endpoint=endpoint, completion_window=window, **options)
-
-
-def until(probe):
-    """Return the first true value of `probe`. The API has nothing to wait on, and pytest's timeout ends a hang."""
-    while not (found := probe()):
-        time.sleep(0.02)
-    return found
 
 
 def poll(client, batch, condition=lambda batch: batch.status in ENDED):

@@ -16,10 +16,10 @@ from tests.integration.openai_api.batch_helpers import (
     create,
     lines_of,
     poll,
-    until,
     upload,
 )
 from tests.integration.service.helpers import ok
+from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 from wsaios import Client, Scheduler, Settings

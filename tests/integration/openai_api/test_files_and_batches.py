@@ -27,10 +27,10 @@ from tests.integration.openai_api.batch_helpers import (
     lines_of,
     poll,
     refused,
-    until,
     upload,
 )
 from tests.integration.service.helpers import ok, unique
+from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client

@@ -8,8 +8,8 @@ from threading import Semaphore
 import pytest
 
 from tests.acceptance.model_service import Reply, delta, error, events, model_service
-from tests.integration.openai_api.batch_helpers import until
 from tests.integration.service.helpers import finished, ok, submit
+from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
 pytestmark = pytest.mark.slow

@@ -11,9 +11,10 @@ from http.client import HTTPConnection
 
 import pytest
 
-from tests.integration.openai_api.batch_helpers import chat, client_of, create, poll, refused, until
+from tests.integration.openai_api.batch_helpers import chat, client_of, create, poll, refused
 from tests.integration.openai_api.online_provider import EXTRAS, KEY, TOOL_CALL, USAGE, Provider
 from tests.integration.service.helpers import ok, unique
+from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 

@@ -6,8 +6,9 @@ import os
 
 import pytest
 
-from tests.integration.openai_api.batch_helpers import client_of, until
+from tests.integration.openai_api.batch_helpers import client_of
 from tests.integration.service.helpers import ok
+from tests.polling import until
 from tests.servers.transformers_serve import SMOL, required_model
 from tests.servers.wsaios_serve import Served
 from wsaios.inference.models import downloaded

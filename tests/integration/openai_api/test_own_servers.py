@@ -5,9 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.integration.openai_api.batch_helpers import chat, client_of, create, until
+from tests.integration.openai_api.batch_helpers import chat, client_of, create
 from tests.integration.openai_api.online_provider import Provider
 from tests.integration.openai_api.test_online import ENV, ask, tasks
+from tests.polling import until
 from tests.servers.wsaios_serve import ROOT, Served
 
 HOW_TO = (ROOT / "docs" / "how-to" / "use-the-openai-api.md").read_text(encoding="utf-8")

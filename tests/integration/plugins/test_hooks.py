@@ -6,7 +6,8 @@ import sys
 import httpx
 import pytest
 
-from tests.servers.process_groups import HANGING, gone, pids_in, until
+from tests.polling import eventually
+from tests.servers.process_groups import HANGING, gone, pids_in
 from wsaios import Scheduler
 from wsaios.kernel.errors import RunFailed
 
@@ -74,7 +75,7 @@ async def test_a_bad_hook_is_logged_and_counted_and_harms_nothing(enable, capsys
     async with scheduler_in(folder) as scheduler, httpx.AsyncClient(trust_env=False) as http:
         url = await scheduler.serve_metrics(0)
         assert [await (await scheduler.submit("invert", {"n": n})).result(60) for n in (1, 2, 4)] == [1, 0.5, 0.25]
-        await until(lambda: sum(counts_of(scheduler).values()) == 6)
+        await eventually(lambda: sum(counts_of(scheduler).values()) == 6)
         metrics = (await http.get(url)).text
     for each in (outcome, "succeeded"):
         assert f'wsaios_plugin_events_total{{event="task.ended",outcome="{each}",plugin="mine"}} 3.0' in metrics
@@ -90,7 +91,7 @@ async def test_a_hanging_hook_drops_its_own_events_and_is_killed_at_the_stop(ena
         pids = await pids_in(folder)
         await (await scheduler.submit_many("invert", [{"n": 1}] * 200)).wait(60)
         counts = counts_of(scheduler)
-        await until(lambda: counts["mine", "batch.ended", "succeeded"])
+        await eventually(lambda: counts["mine", "batch.ended", "succeeded"])
         assert counts["mine", "task.ended", "dropped"] == 195
     await gone(pids)
     assert (counts["mine", "task.ended", "dropped"], counts["mine", "task.ended", "timed_out"]) == (200, 1)
@@ -113,6 +114,6 @@ async def test_a_script_receives_alerts(enable):
     async with scheduler_in(folder) as scheduler:
         await scheduler.drain()
         await scheduler.submit_many("invert", [{"n": 1}] * 5)
-        await until(lambda: any(counts_of(scheduler).values()))
+        await eventually(lambda: any(counts_of(scheduler).values()))
     (alert,) = recorded(folder / "alert.firing")
     assert (alert["data"]["name"], alert["data"]["value"]) == ("queue_length", 5)

@@ -4,7 +4,6 @@ import asyncio
 import os
 import signal
 import time
-from collections.abc import Callable
 from contextlib import AsyncExitStack, closing
 from itertools import count
 from typing import Any
@@ -14,6 +13,7 @@ import pytest
 
 from tests.conformance.ledger.ledger_owner import LedgerOwner, shard
 from tests.integration.embedded.conftest import Gate
+from tests.polling import eventually
 from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings, Workflow
@@ -40,12 +40,6 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     monkeypatch.setattr(Session, "rows", noted)
     return names
-
-
-async def until(holds: Callable[[], object]) -> None:
-    async with asyncio.timeout(LIMIT_S):
-        while not holds():  # noqa: ASYNC110  # no event to await
-            await asyncio.sleep(0.02)
 
 
 def owning(ledger: PostgresLedger) -> LedgerOwner:
@@ -89,12 +83,12 @@ async def test_an_owner_has_one_lease_period_to_reconnect_after_an_outage(
         ledger_owner = owning(first)
         ledger_owner.write(shards=[shard(1)])
         await restarted(durable_postgres, how)
-        await until(lambda: lease_ended(durable_postgres, url))
+        await eventually(lambda: lease_ended(durable_postgres, url))
         with pytest.raises(LedgerUnavailable):
             ledger_owner.write(shards=[shard(2)])
         asked.clear()
         taking = asyncio.ensure_future(asyncio.to_thread(second.open, 1, "second"))
-        await until(lambda: taking.done() or asked.count("owner_now") > 3)
+        await eventually(lambda: taking.done() or asked.count("owner_now") > 3)
         assert asked.count("lock_take") == 1
         assert ledger_owner.reopen().epoch == 2
         with pytest.raises(LedgerOwned):
@@ -123,7 +117,7 @@ async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
             owning(first)
             far = url.replace(f":{postgres.port}/", f":{proxy.port}/")
             async with Scheduler(far, settings=Settings(lease_s=LIMIT_S)) as second:
-                await until(lambda: asked.count("standby_announce") > 2)
+                await eventually(lambda: asked.count("standby_announce") > 2)
                 if how == "refused":
                     proxy.set(Fault(cut=True))
                     proxy.cut()
@@ -133,7 +127,7 @@ async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
                 assert lease_ended(postgres, url)
                 asked.clear()
                 proxy.heal()
-                await until(lambda: not second.on_standby or asked.count("standby_announce") > 3)
+                await eventually(lambda: not second.on_standby or asked.count("standby_announce") > 3)
                 assert second.on_standby
     finally:
         proxy.stop()
@@ -219,7 +213,7 @@ async def test_one_of_many_standbys_takes_over_after_a_restart_and_none_waits_at
         await restarted(durable_postgres, "restart")
         assert lease_ended(durable_postgres, url)
         asked.clear()
-        await until(lambda: not all(standby.on_standby for standby in standbys))
+        await eventually(lambda: not all(standby.on_standby for standby in standbys))
         assert asked[: asked.index("lock_take")].count("owner_now") > len(standbys)
         assert "lock_release" not in asked
         assert sum(not standby.on_standby for standby in standbys) == 1
@@ -250,7 +244,7 @@ async def test_a_client_does_not_replace_an_owner_that_is_only_cut_off(postgres,
             proxy.set(fault)
             try:
                 with closing(PostgresLedger(url)) as ledger:
-                    await until(lambda: ledger.holder() is None)
+                    await eventually(lambda: ledger.holder() is None)
                 for request in (client.cancel(task.id), client.emit("news")):
                     with pytest.raises(LedgerOwned, match="cut off"):
                         await request

@@ -30,12 +30,6 @@ async def submit(scheduler, rows=6, **options):
     return (await scheduler.submit_many(HANDLER, rows, provider_batch=True, keep=True, **options)).id
 
 
-async def until(condition):
-    """Wait for a state of the provider, which has nothing to wait on. pytest's timeout ends a hang."""
-    while not condition():  # noqa: ASYNC110
-        await asyncio.sleep(0.01)
-
-
 async def view_with(scheduler, batch, condition):
     while not condition(view := await scheduler.batch_status(batch)):  # noqa: ASYNC110  # a stop has no wait of its own
         await asyncio.sleep(0.01)

@@ -3,8 +3,9 @@
 import pytest
 
 from tests.integration.accounts.test_spared_work import Study
-from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.durable.conftest import LIMIT_S
 from tests.integration.provider_batches.helpers import LEDGER, rows_of, submit
+from tests.polling import eventually
 from wsaios import Scheduler
 
 ROWS = 40
@@ -35,7 +36,7 @@ async def test_the_rows_beyond_a_runs_cap_are_sent_when_it_is_raised(scheduler, 
         return (await run.status()).stopped
 
     run = await scheduler.run_workflow({"name": "job", "steps": [{"id": "a", "handler": "parent"}]}, max_cost=CAP)
-    await until(stopped)
+    await eventually(stopped)
     assert len(openai.billed_prompts) < ROWS
     await scheduler.update_run(run.id, max_cost=100)
     assert await run.result(LIMIT_S) == {"a": {"succeeded": ROWS}}
@@ -49,7 +50,7 @@ async def test_a_step_that_is_a_providers_batch_stays_within_the_runs_cap(schedu
     options = {"prompt": "row {item}", "params": {"max_tokens": 5}, "provider_batch": True}
     step = {"id": "a", "model": "chat", "foreach": str(list(range(ROWS))), **options}
     run = await scheduler.run_workflow({"name": "job", "steps": [step]}, max_cost=CAP)
-    await until(stopped)
+    await eventually(stopped)
     assert 0 < len(openai.billed_prompts) < ROWS
     await scheduler.update_run(run.id, max_cost=100)
     assert all((await run.result(LIMIT_S))["a"])
@@ -77,10 +78,10 @@ async def test_a_task_that_a_cancellation_has_spared_sends_no_further_batch(open
         await study.begin("agent")
         if is_at_provider:
             study.release()
-            await until(has_job)
+            await eventually(has_job)
         await study.cancel()
         with study.refusal():
             await (study.agent.result(LIMIT_S) if is_at_provider else study.result())
-        await until(is_cleaned_up)
+        await eventually(is_cleaned_up)
     assert [job.state for job in openai.jobs.values()] == (["cancelled"] if is_at_provider else [])
     assert not openai.online

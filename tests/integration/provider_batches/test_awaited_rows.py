@@ -11,9 +11,9 @@ from tests.integration.provider_batches.helpers import (
     outcome,
     rows_of,
     submit,
-    until,
     view_with,
 )
+from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.kernel.errors import BatchStopped, NotPossible
 
@@ -22,7 +22,7 @@ async def at_provider(scheduler, provider):
     """Return a paused batch whose three rows the provider has not finished."""
     provider.outcomes = ["stall"]
     first = await submit(scheduler, 3)
-    await until(lambda: provider.jobs)
+    await eventually(lambda: provider.jobs)
     await scheduler.pause(first)
     return first
 

@@ -16,9 +16,9 @@ from tests.integration.provider_batches.helpers import (
     rows_of,
     run,
     submit,
-    until,
     view_with,
 )
+from tests.polling import eventually
 from tests.servers.batch_apis import DROP, Job
 from wsaios import AsyncClient, Scheduler
 from wsaios.inference.provider_batches import job, openai_api
@@ -49,7 +49,7 @@ async def test_failed_request_or_lost_answer(provider, step, when, reply):
     setattr(provider, when, once(step, reply))
     async with Scheduler(LEDGER) as scheduler:
         _, usage, results = await outcome(scheduler, await submit(scheduler))
-        await until(lambda: not provider.stored)
+        await eventually(lambda: not provider.stored)
     assert_paid_once(provider, results, usage)
     assert len(provider.jobs) == 1
 
@@ -118,13 +118,13 @@ async def test_cancellation_is_requested_after_an_outage(provider):
     provider.outcomes = ["stall"]
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler)
-        await until(lambda: provider.batched)
+        await eventually(lambda: provider.batched)
         replies = [error(503, "down")] * 8
         provider.before = lambda _: replies[0] if replies else None
         await scheduler.cancel(batch)
         provider.before = lambda _: replies.pop() if replies else None
         async with asyncio.timeout(30):
-            await until(lambda: not provider.stored)
+            await eventually(lambda: not provider.stored)
     assert [each.state for each in provider.jobs.values()] == ["cancelled"]
 
 
@@ -197,9 +197,9 @@ async def test_cancelling_our_batch_cancels_theirs_and_counts_what_was_billed(pr
     provider.outcomes = ["stall"]
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler)
-        await until(lambda: provider.batched)
+        await eventually(lambda: provider.batched)
         await scheduler.cancel(batch)
-        await until(lambda: not provider.stored)
+        await eventually(lambda: not provider.stored)
         view, usage, _ = await outcome(scheduler, batch)
     assert ([each.state for each in provider.jobs.values()], usage.calls) == (["cancelled"], 3)
     assert {each.state for each in view.provider_batches} <= {"abandoned", "cancelled", "ended"}
@@ -209,12 +209,12 @@ async def test_client_cancels_theirs_while_no_scheduler_runs(provider):
     provider.outcomes = ["stall"]
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler)
-        await until(lambda: provider.batched)
+        await eventually(lambda: provider.batched)
     async with AsyncClient(LEDGER) as client:
         await client.cancel(batch)
     assert [each.state for each in provider.jobs.values()] == ["cancelling"]
     async with Scheduler(LEDGER) as scheduler:
-        await until(lambda: not provider.stored)
+        await eventually(lambda: not provider.stored)
         assert (await scheduler.usage(batch=batch))[0].calls == 3
 
 
@@ -222,7 +222,7 @@ async def test_stalled_provider_is_cancelled_and_the_rest_goes_online(provider):
     provider.outcomes, rows = ["stall"], 6
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler, rows, finish_within_s=3600)
-        await until(lambda: provider.batched)
+        await eventually(lambda: provider.batched)
         await scheduler.update_batch(batch, finish_within_s=1)
         _, usage, results = await outcome(scheduler, batch)
     assert_paid_once(provider, results, usage)
@@ -233,9 +233,9 @@ async def test_rows_wait_until_the_provider_confirms_the_cancellation(provider, 
     provider.outcomes, provider.honours_cancel = ["stall"], False
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler, finish_within_s=3600)
-        await until(lambda: provider.batched)
+        await eventually(lambda: provider.batched)
         await scheduler.update_batch(batch, finish_within_s=1)
-        await until(lambda: "cancel" in provider.steps and provider.steps[-4:] == ["poll"] * 4)
+        await eventually(lambda: "cancel" in provider.steps and provider.steps[-4:] == ["poll"] * 4)
         assert not provider.online
         assert "waiting for the provider to confirm a cancellation" in capfd.readouterr().err
         provider.honours_cancel = True
@@ -271,9 +271,9 @@ async def test_batch_is_not_cancelled_while_online_calls_are_refused(openai, cap
     openai.outcomes, openai.batch_only = ["stall"], {"chat"}
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler, finish_within_s=3600)
-        await until(lambda: openai.batched)
+        await eventually(lambda: openai.batched)
         await scheduler.update_batch(batch, finish_within_s=1)
-        await until(lambda: "cancel" in openai.steps or "as direct calls fail" in capfd.readouterr().err)
+        await eventually(lambda: "cancel" in openai.steps or "as direct calls fail" in capfd.readouterr().err)
         openai.finish()
         _, usage, results = await outcome(scheduler, batch)
     assert "cancel" not in openai.steps
@@ -285,7 +285,7 @@ async def test_late_rows_go_to_the_online_deployment(openai):
     async with Scheduler(LEDGER) as scheduler:
         scheduler.add_model("night", online_model="day")
         batch = await scheduler.submit_many("model/night", rows_of(6), provider_batch=True, keep=True)
-        await until(lambda: openai.batched)
+        await eventually(lambda: openai.batched)
         await scheduler.update_batch(batch.id, finish_within_s=1)
         _, usage, results = await outcome(scheduler, batch.id)
     assert_paid_once(openai, results, usage)

@@ -13,8 +13,8 @@ import pytest
 import wsaios
 from tests.acceptance import two_models
 from tests.acceptance.model_service import error
-from tests.integration.openai_api import batch_helpers
 from tests.integration.provider_batches.helpers import HANDLER, LEDGER, outcome, rows_of
+from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from tests.unit.batches.bench import request_with
@@ -195,7 +195,7 @@ def test_our_own_batch_api_serves_as_provider_and_rest_takes_the_option(openai, 
     with Served(tmp_path, env={**openai.environment, "no_proxy": "127.0.0.1"}) as server:
         body = {"handler": HANDLER, "rows": rows_of(2), "provider_batch": True, "finish_within_s": 28_800}
         batch = server.http.post("/batches", json=body).raise_for_status().json()["id"]
-        view = batch_helpers.until(lambda: (now := server.http.get(f"/batches/{batch}").json())["finished"] and now)
+        view = until(lambda: (now := server.http.get(f"/batches/{batch}").json())["finished"] and now)
         assert ([each["state"] for each in view["provider_batches"]], len(openai.batched)) == (["completed"], 2)
 
         monkeypatch.setenv("OPENAI_BASE_URL", f"{server.url}/v1")

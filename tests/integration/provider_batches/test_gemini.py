@@ -8,9 +8,9 @@ from tests.integration.provider_batches.helpers import (
     outcome,
     run,
     submit,
-    until,
     view_with,
 )
+from tests.polling import eventually
 from tests.servers.batch_apis import DROP
 from wsaios import Scheduler
 
@@ -59,7 +59,7 @@ async def test_all_rows_go_online_in_time_if_a_cancelled_job_returns_none(gemini
     gemini.outcomes, gemini.keeps_partial_results = ["stall"], False
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler, finish_within_s=3600)
-        await until(lambda: gemini.batched)
+        await eventually(lambda: gemini.batched)
         await scheduler.update_batch(batch, finish_within_s=1)
         view, usage, _ = await outcome(scheduler, batch)
     assert (view.ended, len(gemini.online)) == ({"succeeded": 6}, 6)

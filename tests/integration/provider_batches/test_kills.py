@@ -10,7 +10,8 @@ from itertools import count
 import apsw
 import pytest
 
-from tests.integration.provider_batches.helpers import LEDGER, assert_paid_once, outcome, submit, until
+from tests.integration.provider_batches.helpers import LEDGER, assert_paid_once, outcome, submit
+from tests.polling import eventually
 from tests.servers.batch_apis import DROP
 from wsaios import Scheduler
 from wsaios.inference.provider_batches import job, results
@@ -57,13 +58,13 @@ async def survives_kill(provider, monkeypatch, step):
             batch = await submit(scheduler, 4)
             started.set()
             waiting = asyncio.ensure_future(scheduler.wait(batch))
-            await until(lambda: killer.dead or waiting.done())
+            await eventually(lambda: killer.dead or waiting.done())
             waiting.cancel()
     provider.before = provider.after = lambda _: None
     if killer.dead:
         async with Scheduler(f"sqlite:///{step}-copy.db") as scheduler:
             _, usage, found = await outcome(scheduler, batch)
-            await until(lambda: not provider.stored)
+            await eventually(lambda: not provider.stored)
         assert_paid_once(provider, found, usage)
     return killer.where
 
@@ -104,6 +105,6 @@ async def test_each_row_is_billed_once_after_a_commit_seems_to_fail(openai, monk
     monkeypatch.setattr(SqliteLedger, "prepare", failing)
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler)
-        await until(lambda: failed and openai.batched and not openai.stored)
+        await eventually(lambda: failed and openai.batched and not openai.stored)
         _, usage, found = await outcome(scheduler, batch)
     assert_paid_once(openai, found, usage)

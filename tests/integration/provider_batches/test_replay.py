@@ -3,7 +3,8 @@
 import pytest
 
 import wsaios
-from tests.integration.provider_batches.helpers import LEDGER, assert_paid_once, outcome, rows_of, submit, until
+from tests.integration.provider_batches.helpers import LEDGER, assert_paid_once, outcome, rows_of, submit
+from tests.polling import eventually
 from wsaios import Client, Scheduler
 from wsaios.kernel.errors import BatchStopped
 
@@ -13,16 +14,16 @@ async def test_replay_uses_what_the_cancelled_batch_finished(provider, is_collec
     provider.outcomes, provider.honours_cancel = ["stall"], is_collected
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler)
-        await until(lambda: provider.batched)
+        await eventually(lambda: provider.batched)
         await scheduler.cancel(batch)
         if is_collected:
-            await until(lambda: not provider.stored)
+            await eventually(lambda: not provider.stored)
         await scheduler.replay(batch)
         polls = provider.steps.count("poll")
-        await until(lambda: is_collected or provider.steps.count("poll") > polls + 3)
+        await eventually(lambda: is_collected or provider.steps.count("poll") > polls + 3)
         provider.honours_cancel = True
         _, usage, results = await outcome(scheduler, batch)
-        await until(lambda: not provider.stored)
+        await eventually(lambda: not provider.stored)
     assert_paid_once(provider, results, usage)
 
 
@@ -42,11 +43,11 @@ async def test_answer_of_a_row_that_was_paused_outlasts_a_restart(openai):
     openai.outcomes = ["stall"]
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler)
-        await until(lambda: openai.batched)
+        await eventually(lambda: openai.batched)
         paused = (await scheduler.tasks(batch=batch))[0].id
         await scheduler.pause(paused)
         openai.finish()
-        await until(lambda: not openai.stored)
+        await eventually(lambda: not openai.stored)
     async with Scheduler(LEDGER) as scheduler:
         await scheduler.resume(paused)
         _, usage, results = await outcome(scheduler, batch)

@@ -14,9 +14,9 @@ from tests.integration.provider_batches.helpers import (
     rows_of,
     run,
     submit,
-    until,
     view_with,
 )
+from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.definitions.fields import schema_of_fields
 from wsaios.inference.provider_batches import anthropic_api, gemini_api, openai_api, sender
@@ -176,7 +176,7 @@ async def test_cap_reserves_the_longest_answer_for_each_row_sent(request, name):
     provider.outcomes = ["stall"]
     async with Scheduler(LEDGER) as scheduler:
         batch = await submit(scheduler, 15, params={"max_tokens": 20}, token_budget=60)
-        await until(lambda: provider.steps.count("poll") > 3)
+        await eventually(lambda: provider.steps.count("poll") > 3)
         assert [len(each.requests) for each in provider.jobs.values()] == [3]
         provider.finish()
         view = await view_with(scheduler, batch, lambda view: view.stopped)

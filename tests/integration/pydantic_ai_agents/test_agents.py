@@ -15,7 +15,8 @@ from pydantic_ai.models.test import TestModel
 from pydantic_core import to_jsonable_python
 
 from tests.acceptance.model_service import chat, error, model_service, tool_calls
-from tests.integration.durable.conftest import LIMIT_S, suspended, until
+from tests.integration.durable.conftest import LIMIT_S, suspended
+from tests.polling import eventually
 from wsaios import Context, Scheduler, restart_after_each_step
 from wsaios.kernel.errors import TaskFailed
 from wsaios.sdk.pydantic_ai import Approvals, Durability, ScheduledModel, durable
@@ -67,7 +68,7 @@ async def waits_of(task, count):
         waiting = [step for step in await task.steps() if step.state == "waiting" and step.kind == "wait_for"]
         return waiting if len(waiting) == count else None
 
-    return await until(check)
+    return await eventually(check)
 
 
 async def test_a_request_is_a_child_task_with_the_agents_tenant_priority_and_settings(scheduler, service):
@@ -116,7 +117,7 @@ async def test_a_retry_repeats_only_the_tool_call_that_failed(scheduler, service
         ran.append(item)
         runs.add((run.run_id, run.conversation_id))
         if ran.count("b") == 1 and item == "b":
-            await until(first_is_stored)
+            await eventually(first_is_stored)
             raise RuntimeError("once")
         return item.upper()
 

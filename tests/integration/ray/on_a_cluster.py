@@ -12,9 +12,10 @@ import psutil
 import pytest
 
 import wsaios
-from tests.integration.cluster.helpers import joined, until
+from tests.integration.cluster.helpers import joined
 from tests.integration.handler_features import suite
 from tests.integration.handler_features.sites import started, with_remote_lane
+from tests.polling import eventually
 from tests.selection import runs_all
 from tests.servers.postgres import free_port
 from tests.servers.ray import served_ray
@@ -103,7 +104,7 @@ def listed(scheduler, wanted):
         workers = (await scheduler.workers()).items
         return wanted(workers) and workers
 
-    return until(check)
+    return eventually(check)
 
 
 async def test_an_actor_gets_the_folder_and_its_gpus_and_is_replaced_when_it_dies(lane):
@@ -118,16 +119,16 @@ async def test_an_actor_gets_the_folder_and_its_gpus_and_is_replaced_when_it_die
         async def saved():
             return all([(await task.status()).progress == 0.5 for task in tasks])
 
-        await until(saved)
-        await until(lambda: len(lane.calls()) == 2)
+        await eventually(saved)
+        await eventually(lambda: len(lane.calls()) == 2)
         os.kill(lane.calls()[0], signal.SIGKILL)
-        await until(lambda: len(lane.calls()) == 4)
+        await eventually(lambda: len(lane.calls()) == 4)
         lane.gate.touch()
         results = [await task.result() for task in tasks]
         assert {(each["pid"], each["found"]) for each in results} == {(lane.calls()[3], "checkpoint")}
         assert sorted(each["gpus"] for each in results) == [[0], [1]]
         assert len(results[0]["devices"].split(",")) == 2
-    await until(lambda: not psutil.pid_exists(lane.calls()[3]))
+    await eventually(lambda: not psutil.pid_exists(lane.calls()[3]))
 
 
 @pytest.mark.exhaustive
@@ -141,15 +142,15 @@ async def test_a_blocked_actor_keeps_its_call_but_a_frozen_or_hung_one_is_replac
 
         first = await (await hold_lock(6)).result()
         task = await lane.hold(scheduler)
-        await until(lane.calls)
+        await eventually(lane.calls)
         os.kill(first, signal.SIGSTOP)
         lane.gate.touch()
         second = (await task.result())["pid"]
-        await until(lambda: not psutil.pid_exists(first))
+        await eventually(lambda: not psutil.pid_exists(first))
 
         with pytest.raises(TaskFailed, match="stopped"):
             await (await hold_lock(1000)).result()
-        await until(lambda: not psutil.pid_exists(second))
+        await eventually(lambda: not psutil.pid_exists(second))
         assert await (await hold_lock(0)).result() not in {first, second}
 
 
@@ -164,7 +165,7 @@ async def test_scaling_in_drains_the_idle_actor_first_and_interrupts_no_call(lan
         async def begun():
             return (await task.status()).progress == 0.5
 
-        await until(begun)
+        await eventually(begun)
         pool.resize(1)
         (left,) = await joined(scheduler, 1)
         assert (left.running, left.state) == (1, "active")
@@ -172,7 +173,7 @@ async def test_scaling_in_drains_the_idle_actor_first_and_interrupts_no_call(lan
         await listed(scheduler, lambda workers: workers[0].state == "draining")
         lane.gate.touch()
         assert [(await task.result())["pid"]] == lane.calls()
-        await until(lambda: not psutil.pid_exists(lane.calls()[0]))
+        await eventually(lambda: not psutil.pid_exists(lane.calls()[0]))
         assert not (await scheduler.workers()).items
 
 
@@ -182,7 +183,7 @@ async def test_the_next_scheduler_adopts_running_calls_and_replaces_outdated_act
         async with wsaios.AsyncClient(lane.ledger) as client:
             (first,) = await joined(client)
             ids = [(await lane.hold(client)).id for _ in range(10)]
-            await until(lambda: len(lane.calls()) == 10)
+            await eventually(lambda: len(lane.calls()) == 10)
         served.process.kill()
     async with lane.scheduler() as scheduler:
         assert [(each.id, each.running, each.state) for each in (await scheduler.workers()).items] == [
@@ -201,11 +202,11 @@ async def test_the_next_scheduler_adopts_running_calls_and_replaces_outdated_act
         assert second.id in (await lane.command("list", "--ledger", lane.ledger)).stdout
         assert (await lane.command("drain", second.id, "--ledger", lane.ledger)).returncode == 0
         (third,) = await listed(scheduler, lambda workers: len(workers) == 1 and workers[0].id != second.id)
-        await until(lambda: not psutil.pid_exists(lane.calls()[-1]))
+        await eventually(lambda: not psutil.pid_exists(lane.calls()[-1]))
         pid = (await (await lane.hold(scheduler)).result())["pid"]
     assert psutil.pid_exists(pid)
     assert (await lane.command("remove")).stdout == f"removed {third.id}\n"
-    await until(lambda: not psutil.pid_exists(pid))
+    await eventually(lambda: not psutil.pid_exists(pid))
 
 
 async def test_calls_survive_the_death_of_the_driver_process(lane):
@@ -213,7 +214,7 @@ async def test_calls_survive_the_death_of_the_driver_process(lane):
     async with lane.scheduler() as scheduler:
         await joined(scheduler)
         task = await lane.hold(scheduler)
-        await until(lane.calls)
+        await eventually(lane.calls)
         (driver,) = (each for each in psutil.Process().children() if "wsaios.engines.ray.driver" in each.cmdline())
         driver.kill()
         lane.gate.touch()
@@ -226,7 +227,7 @@ async def test_a_handler_that_cannot_be_imported_is_named_in_the_log(lane, capfd
     lane.configure("detached = false\n")
     logged = []
     async with lane.scheduler():
-        await until(lambda: logged.append(capfd.readouterr().err) or "absent_library" in "".join(logged))
+        await eventually(lambda: logged.append(capfd.readouterr().err) or "absent_library" in "".join(logged))
     assert "a Ray actor cannot start" in "".join(logged)
 
 

@@ -9,7 +9,6 @@ from functools import partial
 import pytest
 
 import wsaios
-from tests.integration.cluster.helpers import until
 from tests.integration.reload.helpers import (
     LEDGER,
     answer,
@@ -21,6 +20,7 @@ from tests.integration.reload.helpers import (
     sources_of_versions,
     write,
 )
+from tests.polling import eventually
 from tests.servers.etcd import served_etcd
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_worker import WorkerProcess
@@ -53,15 +53,15 @@ async def test_every_node_follows_the_key_and_keeps_its_configuration_if_the_key
                 await etcd.put(KEY, (limit(3) + model("c")).encode(), 0)
                 await becomes(partial(answer, leader), "c")
                 await becomes(partial(limits, leader), {"key:db": 3})
-                await until(lambda: standby._registry.models.config.models["chat"].options == {"tag": "c"})
+                await eventually(lambda: standby._registry.models.config.models["chat"].options == {"tag": "c"})
                 await etcd.put(KEY, (limit(-1) + model("d")).encode(), 0)
-                await until(lambda: f'{KEY}, limits."key:db".running' in worker.output.replace("\\", ""))
+                await eventually(lambda: f'{KEY}, limits."key:db".running' in worker.output.replace("\\", ""))
                 await leader.stop()
-                await until(lambda: not standby.on_standby)
+                await eventually(lambda: not standby.on_standby)
                 assert (await limits(standby), await answer(standby)) == ({"key:db": 3}, "c")
 
                 write(fixed + limit(1) + model("e") + 'options.token = "hunter2"\n')
-                await until(lambda: "only its secrets are used" in worker.output)
+                await eventually(lambda: "only its secrets are used" in worker.output)
                 assert await answer(standby) == "c"
                 await etcd._call("kv/deleterange", {"key": _base64(KEY.encode())}, object)
                 await becomes(partial(answer, standby), "e")

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 import wsaios
-from tests.integration.cluster.helpers import until
 from tests.integration.reload.helpers import (
     LEDGER,
     answer,
@@ -23,6 +22,7 @@ from tests.integration.reload.helpers import (
     versions,
     write,
 )
+from tests.polling import eventually
 from tests.servers.wsaios_serve import Served
 from wsaios.kernel.policy import Deadline, Ordering
 from wsaios.sdk.reload import sources
@@ -40,7 +40,7 @@ async def watching(ledger=LEDGER, **options):
 
 def logged(capfd, text):
     seen = []
-    return until(lambda: seen.append(capfd.readouterr().err) or text in "".join(seen))
+    return eventually(lambda: seen.append(capfd.readouterr().err) or text in "".join(seen))
 
 
 async def test_limits_policy_and_rules_follow_the_file_and_a_limit_set_by_hand_stays():
@@ -102,7 +102,7 @@ async def test_a_file_that_is_being_written_is_not_used(monkeypatch, capfd):
         Path("wsaios.toml").unlink()
         await logged(capfd, "cannot be read")
         write(limit(5))
-        await until(lambda: scheduler._config.follower.file._text == limit(5))
+        await eventually(lambda: scheduler._config.follower.file._text == limit(5))
         write(limit(5) + limit(6, "key:last"))
         await becomes(sources_of_versions, ["file", "file"])
         assert await limits(scheduler) == {"key:db": 5, "key:last": 6}
@@ -113,17 +113,17 @@ async def test_calls_on_a_replaced_or_removed_model_finish_before_it_is_unloaded
     write(model("a"))
     async with watching() as scheduler:
         held = [await scheduler.submit("model/chat", {"prompt": "hold"})]
-        await until(Path("a.called").exists)
+        await eventually(Path("a.called").exists)
         write(model("b") + "running = 2\n")
-        await until(lambda: scheduler._registry.models.served["chat"].running == 2)
+        await eventually(lambda: scheduler._registry.models.served["chat"].running == 2)
         held.append(await scheduler.submit("model/chat", {"prompt": "hold"}))
         waiting = await scheduler.submit("model/chat", {"prompt": "hi"})
-        await until(Path("b.called").exists)
+        await eventually(Path("b.called").exists)
         write(limit(1))
         await becomes(partial(limits, scheduler), {"key:db": 1})
         Path("release").touch()
         assert [await each.result(timeout_s=60) for each in held] == ["a", "b"]
-        await until(lambda: Path("a.unloaded").exists() and Path("b.unloaded").exists())
+        await eventually(lambda: Path("a.unloaded").exists() and Path("b.unloaded").exists())
         write(model("c"))
         assert await waiting.result(timeout_s=60) == "c"
 
@@ -176,9 +176,9 @@ async def test_a_standby_follows_an_applied_version_and_keeps_it_when_it_takes_o
     write(limit(2) + model("b"), "next.toml")
     async with watching(url) as leader, watching(url, standby=True) as standby:
         await command("config", "apply", "next.toml", "--ledger", url)
-        await until(lambda: standby._registry.models.served["chat"].config.options == {"tag": "b"})
+        await eventually(lambda: standby._registry.models.served["chat"].config.options == {"tag": "b"})
         await leader.stop()
-        await until(lambda: not standby.on_standby)
+        await eventually(lambda: not standby.on_standby)
         assert (await limits(standby), await answer(standby)) == ({"key:db": 2}, "b")
     assert len(await versions("--ledger", url)) == 2
 
@@ -191,13 +191,13 @@ async def test_a_service_reloads_at_sighup_and_never_applies_over_http(tmp_path)
         task = {"handler": "model/chat", "arguments": {"prompt": "hi"}, "priority": 50}
         assert acme.post("/tasks", json=task).is_success
         write(model("b") + "online_reserved = 1\n")
-        await until(lambda: "models.chat.online_reserved" in served.output)
+        await eventually(lambda: "models.chat.online_reserved" in served.output)
         write(model("b") + "[access.quotas.acme]\nmax_priority = 0\n[lanes.gpu]\nslots = 1\n")
-        await until(lambda: "some changes need a restart" in served.output)
+        await eventually(lambda: "some changes need a restart" in served.output)
         assert acme.post("/tasks", json=task).status_code == 403
         write("")
         served.process.send_signal(signal.SIGHUP)
-        await until(lambda: len(served.http.get("/config/versions").json()["items"]) == 3)
+        await eventually(lambda: len(served.http.get("/config/versions").json()["items"]) == 3)
         assert served.http.post("/tasks", json=task).is_client_error
         assert acme.get("/config/versions").status_code == 403
         with (

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 import wsaios
-from tests.integration.cluster.helpers import until
 from tests.integration.reload.helpers import LEDGER, command
+from tests.polling import eventually
 from wsaios import errors
 
 
@@ -45,7 +45,7 @@ async def reaches(scheduler, *states, traffic=False):
         found = await scheduler.rollout_status("report")
         return found if found and found.state in states else None
 
-    return await until(check)
+    return await eventually(check)
 
 
 async def route(scheduler):

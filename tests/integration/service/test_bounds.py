@@ -10,8 +10,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from tests.integration.access.service import echo, until
+from tests.integration.access.service import echo
 from tests.integration.service.helpers import ok
+from tests.polling import eventually
 from wsaios import Context, Scheduler
 from wsaios.kernel.errors import QuotaExceeded
 from wsaios.scheduler.api.requests import SubmitOne
@@ -87,7 +88,7 @@ async def test_foreach_waits_for_room_and_then_finishes(tmp_path):
         async def is_full():
             return await waiting(http) >= 10
 
-        await until(is_full)
+        await eventually(is_full)
         await asyncio.sleep(0.2)
         assert await waiting(http) == 10
         await server.scheduler.resume("all")
@@ -113,7 +114,7 @@ async def test_unfinished_runs_and_their_copies_of_an_event_count(tmp_path):
             text = (await http.post("/events", json={"name": "go", "data": "x" * 40_000})).text
             return "quota waiting" not in text and text
 
-        assert "stored_bytes" in await until(refusal)
+        assert "stored_bytes" in await eventually(refusal)
         assert "stored_bytes" in (await http.post("/signals", json={"event": "go", "data": "x" * 40_000})).text
         ok(await http.post("/signals", json={"event": "go", "data": "yes"}))
         assert (await ended(http, runs[0]))["result"] == {"s": "yes"}
@@ -154,7 +155,7 @@ async def test_firings_wait_for_room_and_none_is_lost(tmp_path):
         async def all_done():
             return ok(await http.get("/overview"))["ended"] == {"succeeded": 5}
 
-        await until(all_done)
+        await eventually(all_done)
 
 
 @pytest.mark.parametrize(

@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from tests.integration.access.service import until
 from tests.integration.accounts.conftest import service  # noqa: F401
 from tests.integration.service.helpers import ok
 from tests.integration.service.test_bounds import ADMIN, declare, ended, run, serving, trigger, waiting
+from tests.polling import eventually
 from wsaios import Context
 from wsaios.kernel.errors import QuotaExceeded
 from wsaios.scheduler.api.requests import BatchAbort, BatchOpen, BatchRows
@@ -28,7 +28,7 @@ async def test_a_restart_gives_a_foreach_no_new_room(tmp_path):
         async def is_full():
             return await waiting(http) >= 10
 
-        await until(is_full)
+        await eventually(is_full)
     async with serving(tmp_path, "waiting = 10") as (server, http):
         await asyncio.sleep(0.2)
         assert await waiting(http) == 10
@@ -62,7 +62,7 @@ async def test_a_firing_waits_until_its_whole_batch_or_its_run_fits(tmp_path, st
             assert not (await trigger(http))["fault"]
             return ok(await http.get("/overview"))["ended"] == {"succeeded": tasks}
 
-        await until(all_done)
+        await eventually(all_done)
 
 
 async def test_a_replay_needs_room_for_all_of_its_rows(tmp_path):
@@ -75,9 +75,11 @@ async def test_a_replay_needs_room_for_all_of_its_rows(tmp_path):
             return answer.is_success and answer.json()
 
         for _ in range(2):
-            batches.append((await until(lambda: accepted("/batches", {"handler": "echo", "rows": [{}] * 8})))["id"])
+            batches.append(
+                (await eventually(lambda: accepted("/batches", {"handler": "echo", "rows": [{}] * 8})))["id"]
+            )
             ok(await http.post(f"/batches/{batches[-1]}/cancel"))
-        assert await until(lambda: accepted(f"/batches/{batches[0]}/replay")) == {"count": 8}
+        assert await eventually(lambda: accepted(f"/batches/{batches[0]}/replay")) == {"count": 8}
         assert (await http.post(f"/batches/{batches[1]}/replay")).status_code == 429
         assert await waiting(http) == 8
 
@@ -112,7 +114,7 @@ async def test_a_handlers_upload_counts_against_stored_bytes_until_it_is_given_u
         server.scheduler.add_handler("parent", parent)
         ok(await http.post("/tasks", json={"handler": "parent"}), 201)
         assert await refused
-        await until(fits)
+        await eventually(fits)
         finish.set()
 
 

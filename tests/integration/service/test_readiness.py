@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 import httpx
 import pytest
 
-from tests.integration.cluster.helpers import until
+from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.server.app import Server
 
@@ -26,7 +26,7 @@ async def test_neither_owner_nor_standby_is_ready_while_the_database_is_down(dur
         assert await all_answer(200)
         durable_postgres.crash()
         try:
-            await until(lambda: all_answer(503))
+            await eventually(lambda: all_answer(503))
         finally:
             durable_postgres.start()
-        await until(lambda: all_answer(200))
+        await eventually(lambda: all_answer(200))

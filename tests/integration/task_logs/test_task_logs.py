@@ -13,9 +13,10 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.integration.cluster.helpers import Cluster
-from tests.integration.durable.conftest import LIMIT_S, suspended, until
+from tests.integration.durable.conftest import LIMIT_S, suspended
 from tests.integration.task_logs import handlers
 from tests.integration.task_logs.handlers import log
+from tests.polling import eventually
 from tests.servers.redis import served_redis
 from wsaios import LaneSpec, Scheduler
 from wsaios.cli.task import task as task_command
@@ -77,7 +78,7 @@ async def test_the_lines_of_a_running_call_are_shown_and_outlive_its_process(tmp
     scheduler.handler(lane="own", delivery="at_most_once")(handlers.crash)
     async with scheduler:
         task = await scheduler.submit("crash", {"path": str(tmp_path / "go")})
-        await until(task.logs)
+        await eventually(task.logs)
         (tmp_path / "go").touch()
         with pytest.raises(Exception, match="Lost"):
             await task.result(LIMIT_S)
@@ -93,7 +94,7 @@ async def test_a_suspended_function_keeps_its_lines(scheduler):
     async with scheduler:
         task = await scheduler.submit("agent")
         await suspended(task)
-        assert [each.message for each in await until(task.logs)] == ["asking"]
+        assert [each.message for each in await eventually(task.logs)] == ["asking"]
 
 
 async def test_only_the_last_lines_of_the_last_attempts_are_kept(scheduler, caplog, monkeypatch):

@@ -6,8 +6,8 @@ import socket
 import httpx
 import pytest
 
-from tests.integration.cluster.helpers import until
 from tests.integration.telemetry.scraping import scrape
+from tests.polling import eventually
 from wsaios import Context, Scheduler
 from wsaios.kernel.errors import InvalidInput, NotRunning
 from wsaios.monitoring.metrics.counts import MAX_HANDLERS
@@ -24,7 +24,7 @@ async def shows(url, series, value):
         found = await scrape(url)
         return found.get(series) == value and found
 
-    return await until(check)
+    return await eventually(check)
 
 
 @pytest.fixture

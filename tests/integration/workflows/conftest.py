@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from tests.polling import eventually
 from wsaios import Scheduler, Settings
 from wsaios.kernel.views import StepView
 from wsaios.scheduler.core.workflows.runs import Runs
@@ -76,9 +77,9 @@ async def states(run: Run) -> dict[str, str]:
 
 
 async def until(run: Run, true: Callable[[dict[str, StepView]], object]) -> dict[str, StepView]:
-    """Its steps as soon as something is true of them."""
-    while True:
-        steps = {step.id: step for step in await run.steps()}
-        if true(steps):
-            return steps
-        await asyncio.sleep(0.01)
+    """Return the run's steps by id, once they meet a condition."""
+
+    async def steps():
+        return {step.id: step for step in await run.steps()}
+
+    return await eventually(steps, true)

@@ -10,7 +10,8 @@ import pytest
 from tests.acceptance.docs.documents import DOCS, blocks
 from tests.acceptance.model_service import chat, error
 from tests.integration.accounts.conftest import PRICE, scheduler, service, url  # noqa: F401
-from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.durable.conftest import LIMIT_S
+from tests.polling import eventually
 from wsaios import Scheduler, errors
 from wsaios.definitions.batch_options import OPTIONS
 from wsaios.definitions.workflow import batches
@@ -36,7 +37,7 @@ def in_state(run, state):
         view = await run.status()
         return view if view.state == state else None
 
-    return until(check)
+    return eventually(check)
 
 
 @pytest.mark.parametrize(
@@ -191,7 +192,7 @@ async def test_a_triggers_batch_takes_a_prompt_and_a_cap_for_each_firing(schedul
     async def both_stopped():
         return [each.stopped is not None for each in await scheduler.batches()] == [True, True]
 
-    await until(both_stopped)
+    await eventually(both_stopped)
     assert service.prompts == ["{text} a"] * 4
 
 

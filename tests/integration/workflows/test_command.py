@@ -6,13 +6,13 @@ import os
 import re
 import subprocess
 import sys
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.polling import until
 from wsaios import AsyncClient, Scheduler, Workflow
 from wsaios.kernel.errors import NotPossible, RunFailed
 
@@ -73,11 +73,8 @@ class Shell:
         return json.loads(self(*arguments, "--json", status=status).splitlines()[0])
 
     def until(self, name: str) -> None:
-        """This file is there."""
-        ends = time.monotonic() + 60
-        while not (self.folder / name).exists():
-            assert time.monotonic() < ends, f"no {name}"
-            time.sleep(0.01)
+        """Wait until this file exists."""
+        until((self.folder / name).exists)
 
 
 @pytest.fixture

@@ -6,7 +6,8 @@ import sys
 
 import pytest
 
-from tests.servers.process_groups import HANGING, gone, pids_in, until
+from tests.polling import eventually
+from tests.servers.process_groups import HANGING, gone, pids_in
 from wsaios import Scheduler, Workflow
 from wsaios.kernel.errors import InvalidDefinition, RunFailed, TaskFailed
 
@@ -226,7 +227,7 @@ async def test_a_stopped_command_cleans_up_before_it_runs_again(scheduler, tmp_p
     """)
     fields = {"timeout_s": 2, "max_attempts": 2, "backoff_initial_s": 0} if end == "timeout" else {}
     run = await scheduler.run_workflow(one(["sh", "-c", "sh backup.sh && true"], cwd=str(tmp_path), **fields))
-    await until((tmp_path / "started").exists)
+    await eventually((tmp_path / "started").exists)
     (step,) = await run.steps()
     if end == "cancel":
         await run.cancel()

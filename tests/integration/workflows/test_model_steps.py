@@ -4,7 +4,8 @@ import pytest
 
 from tests.acceptance.model_service import chat, error
 from tests.integration.accounts.conftest import scheduler, service, url  # noqa: F401
-from tests.integration.durable.conftest import LIMIT_S, until
+from tests.integration.durable.conftest import LIMIT_S
+from tests.polling import eventually
 from wsaios.cli.workflow.notes import model_notes
 from wsaios.scheduler.expressions.cel import CelExpression
 from wsaios.scheduler.service import run_views
@@ -37,7 +38,7 @@ async def triggered(scheduler, step):
     async def started():
         return (await scheduler.triggers.get("night")).last_started
 
-    return await scheduler.run_end(await until(started))
+    return await scheduler.run_end(await eventually(started))
 
 
 @pytest.mark.usefixtures("outage")
@@ -127,7 +128,7 @@ async def test_the_steps_of_an_unfinished_run_are_counted_without_all_their_task
     async def settled():
         return [step.done for step in await run.steps()] == [100, 99]
 
-    await until(settled)
+    await eventually(settled)
     loaded = []
     monkeypatch.setattr(run_views, "_span", lambda task: loaded.append(task) or (1, None))
     finished, running = await run.steps()

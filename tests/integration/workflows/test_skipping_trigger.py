@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.integration.durable.conftest import until
+from tests.polling import eventually
 from wsaios.cli.trigger.views import trigger_lines
 from wsaios.sdk.admin import health
 
@@ -17,7 +17,7 @@ async def test_a_skipping_trigger_is_shown_also_without_a_scheduler(site, monkey
     async def started():
         return (await scheduler.triggers.get("night")).last_started
 
-    run = await until(started)
+    run = await eventually(started)
     await scheduler.pause(run)
     await scheduler.emit("go", {})
     said = f"night skipped 1 firing because {run} was paused"

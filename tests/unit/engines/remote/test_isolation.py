@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from tests.unit.engines.remote.test_sessions import Lane, ended, until, works
+from tests.polling import eventually
+from tests.unit.engines.remote.test_sessions import Lane, ended, works
 from tests.unit.scheduler.rig import Rig
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.local.tracker import silent
@@ -90,7 +91,7 @@ async def test_a_stalled_worker_is_lost_only_once_its_calls_are_far_past_their_t
         work = call(1)
         work.timeout_s = 600
         await owner.submit([work])
-        await until(lambda: lane.runs)
+        await eventually(lambda: lane.runs)
         lane.wire.faults, lane.wire.connected = 1.0, True
 
         async def stall(stalled_s):

@@ -6,6 +6,7 @@ from collections import Counter
 import pytest
 
 from tests.conformance.engine.remote import Wire, WorkerEnd, engine_without_scheduler, no_load
+from tests.polling import eventually
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.invoke.owner import OWNER
 from wsaios.engines.local import Handlers, LocalEngine
@@ -17,12 +18,6 @@ from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.ports.engine import Attempt, Ended, Prefetch, Work, WorkerLost
 from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.scheduler.api.requests import Flush
-
-
-async def until(check):
-    async with asyncio.timeout(60):
-        while not check():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 class Lane:
@@ -74,7 +69,7 @@ class Lane:
             return durable
 
         await engine.start(sink)
-        await until(lambda: engine.workers() or not joins)
+        await eventually(lambda: engine.workers() or not joins)
         return engine
 
     async def open(self, deliver):
@@ -118,7 +113,7 @@ async def test_a_stopping_worker_hands_its_calls_back_before_it_fails_their_requ
         (work,) = works(1)
         work.attempts[0].last = True
         await owner.submit([work])
-        await until(lambda: calls)
+        await eventually(lambda: calls)
         await owner.stop()
         ((channel, run),) = calls
         answer = channel.ask(run.attempts, Flush())
@@ -131,7 +126,7 @@ async def test_a_new_owner_listens_longer_for_an_expected_worker_and_during_an_o
     async with Lane() as lane:
         first = await lane.owner(Ownership("ledger", 1))
         await first.submit(works(1))
-        await until(lambda: lane.runs)
+        await eventually(lambda: lane.runs)
         await first.stop()
         lane.wire.faults = 1.0
         lane.wire.connected = connected
@@ -162,10 +157,10 @@ async def test_a_new_owner_cancels_what_its_ledger_does_not_record_and_the_old_o
     async with Lane() as lane:
         first = await lane.owner(Ownership("ledger", 1))
         await first.submit(works(1, 2))
-        await until(lambda: len(lane.runs) == 2)
+        await eventually(lambda: len(lane.runs) == 2)
         second = await lane.owner(Ownership("ledger", 2, [(1, 1), (9, 1)]))
         await first.submit(works(3))
-        await until(lambda: lane.cancelled)
+        await eventually(lambda: lane.cancelled)
         await second.submit(works(4))
         lane.gate.set()
         assert await second.drain(60)
@@ -176,14 +171,14 @@ async def test_a_worker_serves_another_ledger_only_after_its_owner_has_left():
     async with Lane() as lane:
         first = await lane.owner(Ownership("one", 1))
         await first.submit(works(1))
-        await until(lambda: lane.runs)
+        await eventually(lambda: lane.runs)
         hasty = RemoteLane("celery", heartbeat_s=0.01, missed_heartbeats=10_000, adopt_s=0.05)
         second = await lane.owner(Ownership("two", 5, [(1, 1)]), config=hasty, joins=False)
         assert (second.workers(), lane.cancelled) == ([], [])
         listening = lane.wire.receivers[None]
         await first.stop()
         lane.wire.receivers[None] = listening
-        await until(second.workers)
+        await eventually(second.workers)
         assert (lane.cancelled, second.adopted) == ([1], [])
 
 
@@ -191,26 +186,26 @@ async def test_no_worker_is_lost_while_the_broker_is_unreachable():
     async with Lane() as lane:
         owner = await lane.owner(Ownership("ledger"), config=RemoteLane("celery", heartbeat_s=0.01, adopt_s=60))
         lane.wire.connected = False
-        await until(owner.workers)
+        await eventually(owner.workers)
         await owner.submit(works(1))
-        await until(lambda: lane.runs)
+        await eventually(lambda: lane.runs)
         lane.wire.faults = 1.0
         await asyncio.sleep(0.1)
         assert not owner.reports
         lane.wire.connected = True
-        await until(lambda: owner.reports)
+        await eventually(lambda: owner.reports)
         assert owner.reports == [WorkerLost([(1, 1)], "worker w missed 3 heartbeats", remote=True)]
         lane.wire.connected, lane.wire.faults = False, 0.0
-        await until(lambda: lane.cancelled)
+        await eventually(lambda: lane.cancelled)
 
 
 async def test_a_call_that_outlasts_the_grace_period_is_reported_as_lost():
     async with Lane() as lane:
         owner = await lane.owner(Ownership("ledger"))
         await owner.submit(works(1))
-        await until(lambda: lane.runs)
+        await eventually(lambda: lane.runs)
         lane.worker.drain(0.01)
-        await until(lambda: not owner.workers())
+        await eventually(lambda: not owner.workers())
         assert owner.reports == [WorkerLost([(1, 1)], "worker w was stopped", blameless=True)]
 
 
@@ -223,7 +218,7 @@ async def test_a_late_command_of_a_replaced_owner_cancels_no_call_between_two_ow
     async with Lane() as lane:
         second = await lane.owner(Ownership("ledger", 2))
         await second.submit(works(1))
-        await until(lambda: lane.runs)
+        await eventually(lambda: lane.runs)
         await second.stop()
         late_command(lane, (1, 1))
         third = await lane.owner(Ownership("ledger", 3, [(1, 1)]))
@@ -270,7 +265,7 @@ async def test_each_owner_of_a_lane_that_prefetches_sends_calls_beyond_the_slots
         await lane.owner(Ownership("ledger", 1))
         lane.worker._report([Prefetch("default", "h", 2)])  # noqa: SLF001  # as a lane of threads would
         owner = await lane.owner(Ownership("ledger", 2), prefetches=True)
-        await until(lambda: Prefetch("lane", "h", 2) in owner.reports)
+        await eventually(lambda: Prefetch("lane", "h", 2) in owner.reports)
         await owner.submit(works(*range(12)))
         assert owner.workers()[0].running == 10
         owner.drain_worker("w")
