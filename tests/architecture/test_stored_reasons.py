@@ -19,6 +19,7 @@ def test_texts_that_are_read_back_from_a_ledger_keep_their_wording():
     assert starter.GAVE_WAY == "gave its slot to work of a higher class"
     assert task_table.PASSED_ON == " succeeded; goes on with "
     assert reports.GIVEN_BACK == "given back before it began"
+    assert reports.NOT_PLACED == "it could not be placed"
     assert reports._INTERRUPTED == "its program was interrupted"
     assert stages.DROPPED == "dropped for a newer row"
     assert risky_steps.HELD == "held by degraded mode"

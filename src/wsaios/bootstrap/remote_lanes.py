@@ -125,6 +125,7 @@ class RemoteLanes:
             engine = self._add_engine(name, COPY_LANE, multiplexer.lane(name), on_supply)
             engine.listen_s = LISTEN_S
             engine.prefetches = True
+            engine.shares_log = True
             self._lanes[name] = self.shared.registration(name)
         self.engine.share({name: self._engines[name] for name in lanes}, self.shared.on_workers)
 

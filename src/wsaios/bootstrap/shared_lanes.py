@@ -82,4 +82,8 @@ def as_one_worker(views: list[WorkerView]) -> WorkerView:
         handlers=sorted({handler for view in views for handler in view.handlers}),
         resources={unit: amount for view in views for unit, amount in view.resources.items()},
         dropped=sum(view.dropped for view in views),
+        recent_attempts=sum(view.recent_attempts for view in views),
+        recent_failures=sum(view.recent_failures for view in views),
+        last_failure=max(views, key=lambda view: view.recent_failures).last_failure,
+        failing=sorted({handler for view in views for handler in view.failing}),
     )

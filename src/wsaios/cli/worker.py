@@ -139,6 +139,12 @@ def list_workers(ledger: LedgerOption = None, *, as_json: JsonOption = False) ->
             for worker in workers.items
             if worker.config_error
         ]
+        lines += [
+            f"{worker.id}: {worker.recent_failures} of its last {worker.recent_attempts} attempts failed, "
+            f"the last with {worker.last_failure}"
+            for worker in workers.items
+            if worker.recent_failures
+        ]
         print_lines(map(printable, lines))
 
 

@@ -11,6 +11,7 @@ class Parked(Enum):
     Attributes:
         NO_HANDLER: Its handler is not registered.
         NO_LANE: Its lane is not registered.
+        NO_WORKER: No live worker has the labels and resources that its rows ask for.
         UPLOADING: Its batch has not been sealed yet.
         CANCELLING: Its tasks are being cancelled.
         BATCH_PAUSED: Its batch is paused, by a user or by a stop, for example at its own cap.
@@ -31,6 +32,7 @@ class Parked(Enum):
 
     NO_HANDLER = auto()
     NO_LANE = auto()
+    NO_WORKER = auto()
     UPLOADING = auto()
     CANCELLING = auto()
     BATCH_PAUSED = auto()

@@ -79,6 +79,8 @@ class Flag:
     """A task that had joined it by its key has succeeded, so a cancellation treats it as a subtask of that task."""
     SHARED: Final = 65536
     """It is a `FOLLOW_UP` of work that has no ancestor in common with it, so it may call models when it is spared."""
+    AWAITS_WORKER: Final = 1 << 20
+    """It is paused because its lane's workers were too small, and resumes when they are large enough."""
 
 
 class CallOptions(msgspec.Struct, frozen=True):

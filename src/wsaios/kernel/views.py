@@ -84,7 +84,7 @@ class Why(msgspec.Struct, frozen=True):
         in_time: Whether it finishes by `deadline`. This is an estimate until the task has finished. None if it is
             unknown, or if the task has no deadline.
         cause: Narrows `waits_for` down, or is empty. It is ``no_scheduler`` (none has answered), ``no_worker`` (none
-            has the handler), ``cap`` (a cap or a quota on tokens or cost), ``limit`` or ``concurrency_key``.
+            suits the task), ``cap`` (a cap or a quota on tokens or cost), ``limit`` or ``concurrency_key``.
         limit: The name of that limit or concurrency key.
     """
 
@@ -316,6 +316,7 @@ class Overview(msgspec.Struct, frozen=True):
         paused: The paused lanes and batches, or everything.
         overdue: By handler, the task id of each call that has timed out and still runs.
         blocking: The handlers in `overdue` whose calls keep other tasks from starting.
+        awaiting_workers: The labels and resources that tasks are waiting for, because no live worker has them.
     """
 
     live: dict[str, int]
@@ -328,6 +329,7 @@ class Overview(msgspec.Struct, frozen=True):
     paused: list[str] = []
     overdue: dict[str, list[str]] = {}
     blocking: list[str] = []
+    awaiting_workers: list[str] = []
 
 
 def about(seconds: float) -> str:

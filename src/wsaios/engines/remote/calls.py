@@ -31,13 +31,14 @@ Key = tuple[int, int]
 class Call:
     """One call. `keys` are its attempts that are not over, and `member` is None until it is sent to a worker."""
 
-    __slots__ = ("cancelled", "holds_slot", "keys", "member", "waits", "work")
+    __slots__ = ("cancelled", "holds_slot", "is_retry", "keys", "member", "waits", "work")
 
     def __init__(self, work: Work) -> None:
         self.work = work
         self.keys = dict.fromkeys([(attempt.task, attempt.fence) for attempt in work.attempts])
         self.member: Member | None = None
         self.holds_slot = self.waits = False
+        self.is_retry = False
         self.cancelled: set[AttemptRef] | None = None
 
     def assign(self, member: Member) -> None:
@@ -201,11 +202,11 @@ class Waiting:
     """The calls that have no worker yet, in one queue for each kind of demand, so that none blocks another kind."""
 
     def __init__(self) -> None:
-        self._queues: dict[tuple[int, str, Amounts, str, Needs], deque[Call]] = {}
+        self._queues: dict[tuple[int, str, Amounts, str, bool, Needs], deque[Call]] = {}
 
     def add(self, call: Call, key: str) -> None:
         """Queue a call that is tied to a worker by `key`, or by nothing."""
-        demand = _isolation(call.work), call.work.handler, call.work.resources, key, needs_of(call.work)
+        demand = _isolation(call.work), call.work.handler, call.work.resources, key, call.is_retry, needs_of(call.work)
         if demand not in self._queues:
             self._queues[demand] = deque()
         self._queues[demand].append(call)

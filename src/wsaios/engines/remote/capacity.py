@@ -72,6 +72,10 @@ class Capacity:
             for unit, amount in work.resources
         )
 
+    def is_running(self, handler: str) -> bool:
+        """Return whether the worker holds a call of this handler, other than one that waits for other tasks."""
+        return self._calls[handler] > 0
+
     def take(self, work: Work) -> None:
         """Reserve a call's resources, but not its slot. Its attempts are given their GPUs unless they have some."""
         self._calls[work.handler] += 1

@@ -5,7 +5,7 @@ import secrets
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
@@ -15,7 +15,8 @@ from wsaios.engines.local.tracker import Warn, silent
 from wsaios.engines.remote.balancer import Balancer
 from wsaios.engines.remote.calls import Call, Calls, Key, Waiting
 from wsaios.engines.remote.capacity import ISOLATING_DEATHS, Capacity
-from wsaios.engines.remote.matching import matching
+from wsaios.engines.remote.failing_workers import FailingWorkers
+from wsaios.engines.remote.matching import Needs, matching, needs_of
 from wsaios.engines.remote.messages import Advice, Control, Registration, Run
 from wsaios.engines.remote.request_messages import CallRequest, Requests
 from wsaios.engines.remote.roster import Member, Roster
@@ -27,6 +28,7 @@ from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.limit import shown
 from wsaios.kernel.ports.engine import (
     AttemptRef,
+    Cause,
     Ended,
     Engine,
     OutcomeSink,
@@ -37,11 +39,14 @@ from wsaios.kernel.ports.engine import (
     Returned,
     Verdict,
     Work,
+    WorkerLost,
 )
 from wsaios.kernel.ports.workers import WorkerView
 from wsaios.kernel.task import Failure
 from wsaios.scheduler.api.calls import CallDispatcher, stale
 from wsaios.scheduler.api.requests import CallComponent, Request
+
+_FAILURES: Final = frozenset({Verdict.FAILED, Verdict.FAILED_TOGETHER, Verdict.GIVEN_UP, Verdict.TIMED_OUT})
 
 
 class Ownership(NamedTuple):
@@ -71,6 +76,8 @@ class RemoteEngine:
         adopted: After `start`, the attempts in `ownership.running` that workers hold, by call.
         dispatcher: Answers the requests of calls; set it before `start`.
         prefetches: Whether workers get short calls beyond their slots, as local lanes do.
+        shares_log: Whether the workers write to the application's log. A failed attempt is then logged here only if
+            there are several workers, and its own has not logged it.
         listen_s: How long a start listens for workers if attempts are running or during a deploy; see `Roster.open`.
     """
 
@@ -95,6 +102,7 @@ class RemoteEngine:
         self._on_joined = on_joined
         self.listen_s = 0.0
         self.prefetches = False
+        self.shares_log = False
         self._prefetch: Counter[str] = Counter()
         self.dispatcher: CallDispatcher | None = None
         self._config = config
@@ -102,6 +110,8 @@ class RemoteEngine:
         self._block_other_tasks = block_other_tasks
         self._roster = Roster(lane, config, transport, self, warn)
         self._balancer = Balancer(config.balance)
+        self._failing = FailingWorkers(lane, warn)
+        self._placing: asyncio.TimerHandle | None = None
         self._sink: OutcomeSink | None = None
         self._calls = Calls()
         self._waiting = Waiting()
@@ -135,6 +145,9 @@ class RemoteEngine:
         self._models = None
         self._prefetch = Counter()
         self._cancel_publishing()
+        if self._placing is not None:
+            self._placing.cancel()
+            self._placing = None
         self._calls.clear()
         await self._roster.close()
 
@@ -202,7 +215,7 @@ class RemoteEngine:
         """Describe the workers. What each of them offers has been published."""
         if self._publishing is not None:
             self.changed()
-        return [member.view(self.lane) for _, member in sorted(self._roster.members.items()) if member.joined]
+        return [self._view(member) for _, member in sorted(self._roster.members.items()) if member.joined]
 
     def drain_worker(self, worker: str) -> WorkerView | None:
         """Tell a worker to finish its calls and exit. Return it, or None if this lane has no such worker."""
@@ -212,7 +225,10 @@ class RemoteEngine:
         member.draining = True
         self._roster.tell(member, Control(exit=True))
         self.changed()
-        return member.view(self.lane)
+        return self._view(member)
+
+    def _view(self, member: Member) -> WorkerView:
+        return self._failing.describe(member.view(self.lane))
 
     def advise(self, worker: str, advice: list[Advice]) -> None:
         """Make a worker log these warnings, if it is still connected."""
@@ -267,13 +283,39 @@ class RemoteEngine:
     def reported(self, member: Member, reports: Sequence[Report]) -> Awaitable[None]:
         """Pass on a worker's reports about the attempts that it holds for this owner."""
         assert self._sink is not None  # noqa: S101  # the roster is closed first
-        current = [known for report in reports if (known := self._calls.apply(member, report)) is not None]
+        current = [known for report in reports if (known := self._apply(member, report)) is not None]
         if self.prefetches and (allowances := [report for report in reports if type(report) is Prefetch]):
             member.capacity.prefetch.update((allowance.handler, allowance.rows) for allowance in allowances)
             current += self._prefetch_changes()
         durable = self._sink(current)
         self._place()
         return durable
+
+    def _apply(self, member: Member, report: Report) -> Report | None:
+        """Record how an attempt has ended on its worker, and then do as `Calls.apply` does."""
+        if type(report) is Ended and (call := self._calls.get((report.task, report.fence))) and call.member is member:
+            if report.verdict == Verdict.SUCCEEDED:
+                self._failing.succeeded(member.id, call.work.handler, report.task)
+            elif report.verdict in _FAILURES:
+                self._record_failure(member, call.work, report)
+        elif type(report) is WorkerLost and not report.blameless:
+            report.worker = member.id
+            for ref in report.held:
+                if (call := self._calls.get(ref)) and call.member is member:
+                    self._failing.failed(member.id, call.work, ref.task, "WorkerLost")
+        return self._calls.apply(member, report)
+
+    def _record_failure(self, member: Member, work: Work, report: Ended) -> None:
+        kind = "Unknown" if report.failure is None else report.failure.kind
+        self._failing.failed(member.id, work, report.task, kind, refused=report.cause == Cause.ACCOUNT)
+        if not self.shares_log or (len(self._active) > 1 and not report.logged):
+            self._failing.log_last_failure(member.id)
+        report.worker = member.id
+        if report.cause != Cause.NONE:
+            candidates, _ = self._candidates(work, needs_of(work))
+            report.worker_avoided = bool(candidates) and member.capacity not in self._failing.for_retry(
+                work, candidates
+            )
 
     def asked(self, member: Member, requests: Requests) -> None:
         """Execute the requests of the calls that a worker holds for this owner, and refuse any others."""
@@ -313,6 +355,7 @@ class RemoteEngine:
     def left(self, member: Member, reason: str | None) -> None:
         """Report the calls of a worker that is gone, so that they run on other workers."""
         self._balancer.forget(member.id)
+        self._failing.forget(member.id)
         reports = self._calls.abandon(member, reason)
         # The scheduler must learn of the missing slots first, or it would fill them again.
         self.changed()
@@ -339,7 +382,9 @@ class RemoteEngine:
             return Receipt.REJECTED
         unseen = self._calls.unseen(work)
         if unseen is not None:
-            self._waiting.add(self._calls.add(unseen), self._balancer.key_of(work))
+            call = self._calls.add(unseen)
+            call.is_retry = self._failing.is_retry(unseen)
+            self._waiting.add(call, self._balancer.key_of(work))
         return Receipt.ACCEPTED
 
     def _place(self) -> None:
@@ -348,13 +393,13 @@ class RemoteEngine:
         reserved: set[str] = set()
         for needs, queue in self._waiting.queues():
             first = queue[0].work
-            suitable = [member.capacity for member in self._active.values() if member.capacity.suits(first)]
-            suitable, mismatch = matching(first.handler, needs, suitable)
-            if not suitable:
+            candidates, mismatch = self._candidates(first, needs)
+            if not candidates:
                 self._give_back(first, list(queue), mismatch)
                 queue.clear()
                 continue
-            candidates = self._balancer.candidates(first, suitable)
+            if queue[0].is_retry:
+                candidates = self._for_retry(first, candidates)
             usable = [worker for worker in candidates if worker.worker not in reserved] if reserved else candidates
             self._assign(queue, self._balancer.choices(first, usable), assigned)
             # A call that may have killed its workers runs alone. While it waits, the least busy of its workers gets
@@ -364,6 +409,23 @@ class RemoteEngine:
                 reserved.add(min(usable, key=lambda worker: worker.busy).worker)
         for member, calls in assigned.items():
             self._send_calls(member, calls)
+
+    def _candidates(self, work: Work, needs: Needs) -> tuple[Sequence[Capacity], str]:
+        """Return the workers that a call may go to, and why a worker's version of its handler does not suit it."""
+        suitable = [member.capacity for member in self._active.values() if member.capacity.suits(work)]
+        suitable, mismatch = matching(work.handler, needs, suitable)
+        return self._balancer.candidates(work, suitable), mismatch
+
+    def _for_retry(self, work: Work, candidates: Sequence[Capacity]) -> Sequence[Capacity]:
+        """Leave out the workers that a retry avoids. The reasons for that expire, so check again soon."""
+        preferred = self._failing.for_retry(work, candidates)
+        if len(preferred) < len(candidates) and self._placing is None:
+            self._placing = asyncio.get_running_loop().call_later(self._config.heartbeat_s, self._place_again)
+        return preferred
+
+    def _place_again(self) -> None:
+        self._placing = None
+        self._place()
 
     def _assign(self, queue: deque[Call], choices: Iterator[Capacity], assigned: dict[Member, list[Call]]) -> None:
         """Move calls from the front of `queue` to `assigned`, until no worker has room."""
@@ -386,7 +448,7 @@ class RemoteEngine:
             self._roster.tell(member, Control(cancel=cancelled))
 
     def _give_back(self, work: Work, calls: list[Call], mismatch: str) -> None:
-        """Return calls that no worker suits. The scheduler holds them back, or delays those that lack a resource."""
+        """Return calls that no worker suits. The scheduler holds them back until the workers change."""
         if work.handler not in self._supply.handlers:
             self._end_unsent(calls, lambda key: Returned(*key))
             return
@@ -394,9 +456,8 @@ class RemoteEngine:
             self._end_unsent(calls, lambda key: Returned(*key, f"no worker of lane {self.lane!r} {mismatch}"))
             return
         needs = ", ".join(f"{unit} ({shown(amount)})" for unit, amount in work.resources)
-        failure = Failure("NoWorker", f"no worker of lane {self.lane!r} has this handler and {needs}")
-        wait_s = self._config.heartbeat_s
-        self._end_unsent(calls, lambda key: Ended(*key, Verdict.RETRY_AFTER, failure=failure, retry_after_s=wait_s))
+        reason = f"no worker of lane {self.lane!r} has {work.handler!r} and {needs}"
+        self._end_unsent(calls, lambda key: Returned(*key, reason, lacks_resources=True))
 
     def _end_unsent(self, calls: Iterable[Call], report: Callable[[Key], Report]) -> None:
         keys = [key for call in calls for key in call.keys]

@@ -18,6 +18,7 @@ class Supply(msgspec.Struct, frozen=True):
     Attributes:
         largest: The most of each resource that one worker has ever had.
         versions: The different versions of each handler, oldest first.
+        workers: Their ids. Other workers with the same sums may suit other tasks.
     """
 
     slots: int = 0
@@ -25,6 +26,7 @@ class Supply(msgspec.Struct, frozen=True):
     handlers: dict[str, Offer] = {}
     largest: dict[str, int] = {}
     versions: dict[str, list[HandlerVersion]] = {}
+    workers: frozenset[str] = frozenset()
 
 
 def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) -> Supply:
@@ -59,7 +61,8 @@ def supply_of(workers: Sequence[Capacity], draining_calls: int, before: Supply) 
         handlers = offers
     else:
         handlers = {name: _limited(offer, calls[name], slots) for name, offer in offers.items()}
-    return Supply(slots + draining_calls, resources, handlers, largest, dict(versions))
+    ids = frozenset(worker.worker for worker in workers)
+    return Supply(slots + draining_calls, resources, handlers, largest, dict(versions), ids)
 
 
 def _with_announced(offer: Offer, earlier: Offer | None) -> Offer:

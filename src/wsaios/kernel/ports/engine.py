@@ -155,6 +155,8 @@ class Ended(msgspec.Struct, gc=False):
         logged: The engine has logged that the task failed, so the scheduler need not.
         budget_spent: For REFUSED, the service says that a budget is used up, which a short wait will not change.
         no_route: A model's call got status 404 without a JSON error, as from a proxy whose server is restarting.
+        worker: The worker on which it failed, if it ran on one.
+        worker_avoided: For a provider error, that worker is failing, so a retry goes to another one.
     """
 
     task: int
@@ -175,6 +177,8 @@ class Ended(msgspec.Struct, gc=False):
     logged: bool = False
     budget_spent: bool = False
     no_route: bool = False
+    worker: str = ""
+    worker_avoided: bool = False
 
 
 class Freed(msgspec.Struct):
@@ -250,6 +254,7 @@ class WorkerLost(msgspec.Struct):
         begun: False only if it is certain that the handler was not called.
         blameless: These attempts did not cause it: the worker was asked to stop, or they were only waiting.
         remote: A whole worker of a remote lane died, and not only the process of one call.
+        worker: If only the process of a call died, the remote worker that had started it.
     """
 
     held: list[AttemptRef]
@@ -258,6 +263,7 @@ class WorkerLost(msgspec.Struct):
     begun: bool = True
     blameless: bool = False
     remote: bool = False
+    worker: str = ""
 
 
 class ProgressReport(msgspec.Struct):
@@ -307,12 +313,14 @@ class Prefetch(msgspec.Struct):
 class Returned(msgspec.Struct):
     """A report that the engine gives back an attempt that it accepted but did not start. Its slot is free.
 
-    `unfit` says why no worker can run it, if so. The task then waits until the workers change.
+    `unfit` says why no worker can run it, if so. The task then waits until the workers change. With
+    `lacks_resources`, the same holds for every task of its handler that asks for the same resources.
     """
 
     task: int
     fence: int
     unfit: str = ""
+    lacks_resources: bool = False
 
 
 class Delayed(msgspec.Struct):

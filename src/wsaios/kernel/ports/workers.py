@@ -1,11 +1,12 @@
 """The workers of remote lanes, as operators see and steer them."""
 
 from datetime import datetime
-from typing import Literal, Protocol
+from typing import Final, Literal, Protocol
 
 import msgspec
 
 WorkerState = Literal["active", "draining", "stopped"]
+RECENT_ATTEMPTS: Final = 100
 
 
 class Sharing(msgspec.Struct, frozen=True):
@@ -34,6 +35,10 @@ class WorkerView(msgspec.Struct, frozen=True):
         release: Its version of WSAIOS; empty for 0.2.0.
         config_version: The applied configuration that its models follow; 0 if they follow its own file.
         config_error: Why it has rejected the configuration in force, if it has.
+        recent_attempts: How many attempts have succeeded or failed on it under this scheduler, up to the last 100.
+        recent_failures: How many of those have failed.
+        last_failure: The kind of its last failure, and the task's id.
+        failing: The handlers that keep failing on it, while they succeed on other workers.
     """
 
     id: str
@@ -54,6 +59,10 @@ class WorkerView(msgspec.Struct, frozen=True):
     release: str = ""
     config_version: int = 0
     config_error: str = ""
+    recent_attempts: int = 0
+    recent_failures: int = 0
+    last_failure: str = ""
+    failing: list[str] = []
 
 
 class WorkerList(msgspec.Struct, frozen=True):

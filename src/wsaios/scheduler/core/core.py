@@ -506,6 +506,7 @@ class Core:
                 self._batches.discard(batch)
         self._dependencies.recover(opening.releases)
         self.reordering.recover(opening.facts)
+        self.cycle.oversized.recover(opening.facts)
         self.reuse.recover()
         self.cascades.recover()
         # The previous core may have stored a pause without recalling the prefetched attempts from the engine.
@@ -597,6 +598,10 @@ class Core:
         """Update a lane. Its workers may have changed, so try its tasks again that fitted none of them."""
         executor = self.executor
         executor.lane(event.spec, event.handlers, event.sharing)
+        self.cycle.oversized.lanes_changed()
+        for demand in [demand for demand in executor.unmet_demands if demand.lane == event.spec.name]:
+            del executor.unmet_demands[demand]
+        self.cycle.wake(Parked.NO_WORKER)
         for task_id in list(executor.unfit):
             task = self.table.tasks[task_id]
             shard = self.table.shards[task.shard]

@@ -15,7 +15,7 @@ from wsaios.kernel.limit import TOO_MUCH, LimitBlock
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.states import State
-from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Shard, Task, keyed
+from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Flag, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
@@ -258,7 +258,10 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
 
 
 def _missing_for(core: Core, view: TaskView, lane: str) -> Blocker | None:
-    if reason := core.executor.unfit.get(view.row.id):
+    executor = core.executor
+    if view.live is not None and (reason := executor.unmet_demand(view.live, view.shard)):
+        return Blocker("slot", reason, "no_worker")
+    if reason := executor.unfit.get(view.row.id):
         return Blocker("handler", reason, "no_worker")
     return absent(core, view.shard.handler, lane)
 
@@ -301,10 +304,29 @@ def missing_handlers_and_lanes(core: Core) -> list[Blocker]:
             handler = window.shard.handler
             spec = executor.handlers.get(handler)
             absences.add(absent(core, handler, window.shard.lane or (spec.lane if spec is not None else "")))
-    first_by_reason = {reason: task_id for task_id, reason in reversed(executor.unfit.items())}
-    for reason, task_id in first_by_reason.items():
-        absences.add(Blocker("handler", f"{reason}; the first such task is {encode(task_id)}", "no_worker"))
+    unmet = set(executor.unmet_demands.values())
+    absences.update(blocker for reason, blocker in _unsuited(core).items() if reason not in unmet)
     return sorted(filter(None, absences), key=attrgetter("detail"))
+
+
+def missing_resources(core: Core) -> list[Blocker]:
+    """Describe the labels and resources that ready tasks are waiting for, because no live worker has them."""
+    unmet = set(core.executor.unmet_demands.values())
+    return sorted(blocker for reason, blocker in _unsuited(core).items() if reason in unmet) if unmet else []
+
+
+def _unsuited(core: Core) -> dict[str, Blocker]:
+    """Name the first task for each reason why no worker suits a task."""
+    executor = core.executor
+    first_by_reason = {reason: task_id for task_id, reason in reversed(executor.unfit.items())}
+    for window in executor.windows.values():
+        head = window.head() if window.parked is Parked.NO_WORKER else None
+        if head is not None and (reason := executor.unmet_demand(head, window.shard)):
+            first_by_reason.setdefault(reason, head.id)
+    return {
+        reason: Blocker("handler", f"{reason}; the first such task is {encode(task_id)}", "no_worker")
+        for reason, task_id in first_by_reason.items()
+    }
 
 
 def paused_names(keys: Sequence[str]) -> list[str]:
@@ -349,6 +371,8 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | Non
 def pause_reason(core: Core | None, view: TaskView, task: Task, lane: str) -> str:
     """Return why a task is paused. If it asked for more than a limit allows, check whether that is still true."""
     reason = task.body.reason or "paused"
+    if task.body.flags & Flag.AWAITS_WORKER:
+        return f"{reason}; it resumes by itself when a large enough worker joins"
     if core is None or not reason.endswith(TOO_MUCH):
         return reason
     spec = core.executor.handlers.get(view.shard.handler)

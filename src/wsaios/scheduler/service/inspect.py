@@ -266,7 +266,7 @@ class Inspector:
         lane = self._lane(view)
         ahead = None
         wait_s = None
-        if kind in {"slot", "order", "limit"}:
+        if kind in {"slot", "order", "limit"} and cause != "no_worker":
             if core is None or lane not in core.executor.lanes:
                 ahead, _ = await self._ahead(view, (task.key, task.id))
             else:
@@ -386,6 +386,7 @@ class Inspector:
             paused=explain.paused_names(totals.paused),
             overdue={} if core is None else overdue_by_handler(core),
             blocking=[] if core is None else blocking_handlers(core),
+            awaiting_workers=[] if core is None else [absence.detail for absence in explain.missing_resources(core)],
         )
 
     def _counts(self, totals: Totals) -> Overview:

@@ -6,7 +6,7 @@ from typing import Final
 
 from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.explain import Blocker, missing_handlers_and_lanes
+from wsaios.scheduler.service.explain import Blocker, missing_handlers_and_lanes, missing_resources
 
 INTERVAL_S: Final = 1.0
 _MISSING: Final = "tasks cannot start; add what is missing to this program, or cancel them"
@@ -43,7 +43,7 @@ class MissingHandlerLog:
         if not self._loop.running():
             return
         core = self._loop.core
-        missing = set() if core is None else set(missing_handlers_and_lanes(core))
+        missing = set() if core is None else {*missing_handlers_and_lanes(core), *missing_resources(core)}
         if self.expects_worker():
             missing = {blocker for blocker in missing if blocker.cause != "no_worker"}
         for absence in sorted(missing & self._seen - self._logged):

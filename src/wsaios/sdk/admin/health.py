@@ -217,7 +217,29 @@ def _hints(url: str, overview: Overview | None) -> list[Problem]:
     if overview is None:
         return []
     overdue = [_overdue(overview, handler) for handler in overview.overdue if handler not in overview.blocking]
-    return [*overdue, *_paused(overview), *_skipping_triggers(url)]
+    remedy = "start such a worker, or cancel the tasks"
+    waiting = [Problem(f"tasks wait for a worker: {lack}", remedy) for lack in overview.awaiting_workers]
+    failing = _failing_workers(url) if overview.owned else []
+    return [*overdue, *failing, *waiting, *_paused(overview), *_skipping_triggers(url)]
+
+
+def _failing_workers(url: str) -> list[Problem]:
+    """Return a hint for each worker that fails where others succeed."""
+    try:
+        with Client(url) as client:
+            workers = client.workers().items
+    except WsaiosError:
+        # The scheduler has stopped since it gave the overview.
+        return []
+    return [
+        Problem(
+            f"worker {worker.id} fails {', '.join(worker.failing)} where others succeed: {worker.recent_failures} of "
+            f"its last {amount(worker.recent_attempts, 'attempt')} failed, the last with {worker.last_failure}",
+            f"repair it, or stop it with `wsaios worker drain {worker.id}`",
+        )
+        for worker in workers
+        if worker.failing
+    ]
 
 
 def _overdue(overview: Overview, handler: str) -> Problem:

@@ -1,15 +1,15 @@
 """The `Executor` class, which combines shard windows, lane queues, timers, slots and limits."""
 
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
-from wsaios.kernel.limit import TASKS, Limit
+from wsaios.kernel.limit import TASKS, Amounts, Limit
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Facts, Fcfs, Multifactor, Ordering, Plain, Priority
 from wsaios.kernel.ports.workers import Sharing
 from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Effective, Flag, HandlerSpec, LaneSpec, Options, Shard, Task, effective
+from wsaios.kernel.task import Body, Effective, Flag, HandlerSpec, LaneSpec, Options, Shard, Task, effective, lane_of
 from wsaios.scheduler.components.executor.forecast import Forecast
 from wsaios.scheduler.components.executor.limits.arbiter import LimitArbiter
 from wsaios.scheduler.components.executor.limits.backfill import first_end_us
@@ -29,6 +29,14 @@ _TIMED: Final = frozenset({State.PENDING, State.RETRYING})
 _UNSTARTED: Final = frozenset({State.PENDING, State.READY, State.PAUSED})
 
 
+class Demand(NamedTuple):
+    """What a task needs of a single worker."""
+
+    lane: str
+    handler: str
+    resources: Amounts
+
+
 class Executor(ReadyIndex):
     """The in-memory index of ready, delayed and running tasks, which decides what starts next.
 
@@ -42,8 +50,10 @@ class Executor(ReadyIndex):
         due: Tasks that wait for their start or retry time.
         expiring: Tasks that expire unless they start in time.
         suspects: Quarantined ready tasks by id; each must run alone.
-        unfit: The ready tasks that fit no worker's version of their handler, by id, each with the reason. They stay out
-            of the windows, so that the tasks behind them can start.
+        unfit: The ready tasks that no worker suits, by id, each with the reason. They stay out of the windows, so that
+            the tasks behind them can start.
+        unmet_demands: The demands that no worker meets, each with the reason. Tasks with such a demand are not
+            dispatched until the lane's workers change.
     """
 
     def __init__(self, ordering: Ordering) -> None:
@@ -58,6 +68,7 @@ class Executor(ReadyIndex):
         self.expiring = TimerWindow(expiry_of, complete=True)
         self.suspects: dict[int, Task] = {}
         self.unfit: dict[int, str] = {}
+        self.unmet_demands: dict[Demand, str] = {}
         self._effective: dict[tuple[Options | None, str], Effective] = {}
 
     def lane(self, spec: LaneSpec, handlers: frozenset[str] | None = None, sharing: Sharing | None = None) -> None:
@@ -104,7 +115,7 @@ class Executor(ReadyIndex):
         for window in windows:
             # The new spec may change what the window waits for.
             self.arbiter.started(window)
-            if window.parked in {Parked.FILLING_MICRO_BATCH, Parked.CONCURRENCY_KEY, Parked.LIMIT}:
+            if window.parked in {Parked.FILLING_MICRO_BATCH, Parked.CONCURRENCY_KEY, Parked.LIMIT, Parked.NO_WORKER}:
                 window.parked = None
         self.settle(*windows)
 
@@ -199,6 +210,14 @@ class Executor(ReadyIndex):
             spec = self.handlers.get(handler)
             options = self._effective[pair] = effective(task.body.options, spec.options if spec else None)
         return options
+
+    def demand(self, task: Task, shard: Shard) -> Demand:
+        """Return what a task of the shard needs of a worker."""
+        return Demand(lane_of(shard, self.handlers), shard.handler, self.options(task, shard.handler).resources)
+
+    def unmet_demand(self, task: Task, shard: Shard) -> str:
+        """Return why no worker meets a task's demand, or "" unless that is known."""
+        return self.unmet_demands.get(self.demand(task, shard), "")
 
     def offer(self, task: Task, shard: Shard, was: int | None = None) -> None:
         """Index a task that became ready, or reindex a ready task whose previous sort key was `was`."""

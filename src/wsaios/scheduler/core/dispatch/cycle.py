@@ -12,6 +12,7 @@ from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.filters import EarlierAnswers, Filters
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.lane_filler import MAX_CHECKS, LaneFiller
+from wsaios.scheduler.core.dispatch.oversized import OversizedTasks
 from wsaios.scheduler.core.dispatch.parking import Parking
 from wsaios.scheduler.core.dispatch.pauses import Pauses
 from wsaios.scheduler.core.dispatch.preemptor import Preemptor
@@ -71,8 +72,9 @@ class Cycle:
             breakers=self.breakers,
         )
         starter = Starter(table)
-        self.parking = Parking(table, self.pauses, filters)
-        self.quarantine = Quarantine(table, starter.start_alone, starter.resume, self.pauses.allows)
+        self.oversized = OversizedTasks(table)
+        self.parking = Parking(table, self.pauses, filters, self.oversized)
+        self.quarantine = Quarantine(table, self.oversized, starter.start_alone, starter.resume, self.pauses.allows)
         self._filler = LaneFiller(table, self.pauses, self.parking, starter, self.probes)
         self._preemptor = Preemptor(table, self.pauses, self.parking)
         self._inheritance = PriorityInheritance(table)

@@ -104,6 +104,8 @@ class Filters:
             verdict = self._check_single_tasks(window)
         else:
             verdict = _UNBOUNDED
+        if verdict.rows and self._executor.unmet_demands and self._lacks_worker(window):
+            return Verdict(parked=Parked.NO_WORKER)
         # Limits come last, because a window that waits for a limit blocks the windows behind it.
         if verdict.rows and self._limiters.any:
             return self._check_limits(window, verdict.rows)
@@ -176,6 +178,10 @@ class Filters:
         if limit_rows > 0:
             return Verdict(min(rows, limit_rows), limit_rows=limit_rows)
         return Verdict(parked=None if limit_rows == NEVER else Parked.LIMIT, limit_rows=limit_rows)
+
+    def _lacks_worker(self, window: ShardWindow) -> bool:
+        head = window.head()
+        return head is not None and bool(self._executor.unmet_demand(head, window.shard))
 
     def _key_is_taken(self, window: ShardWindow) -> bool:
         shard = window.shard

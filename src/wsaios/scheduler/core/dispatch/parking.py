@@ -8,8 +8,8 @@ from wsaios.kernel.task import Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.dispatch.filters import Filters, Verdict
+from wsaios.scheduler.core.dispatch.oversized import OversizedTasks
 from wsaios.scheduler.core.dispatch.pauses import Pauses
-from wsaios.scheduler.core.dispatch.quarantine import pause_oversized
 from wsaios.scheduler.core.state.table_listener import Key
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -30,12 +30,13 @@ class Parking:
         freed: By lane, the position of the first task whose key or stage queue has room again.
     """
 
-    def __init__(self, table: TaskTable, pauses: Pauses, filters: Filters) -> None:
+    def __init__(self, table: TaskTable, pauses: Pauses, filters: Filters, oversized: OversizedTasks) -> None:
         self._table = table
         self._executor = table.executor
         self._arbiter = table.executor.arbiter
         self._pauses = pauses
         self._filters = filters
+        self._oversized = oversized
         self._waiting_by_key: dict[Key, list[int]] = {}
         self.has_new_waiter = False
         self.fills: dict[int, int] = {}
@@ -59,6 +60,8 @@ class Parking:
             self.has_new_waiter = True
         elif reason is Parked.CONCURRENCY_KEY:
             self._wait_for_key(window)
+        elif reason is Parked.NO_WORKER and not window.shard.batch:
+            self._set_head_aside(window)
         else:
             window.parked = reason
             self.has_new_waiter |= reason in _HELD_BY_CALLS
@@ -71,7 +74,14 @@ class Parking:
     def _pause_oversized(self, window: ShardWindow) -> None:
         """Pause the window's head, which needs more than a limit's total capacity."""
         (task,) = window.take(1, self._table.now_us)
-        pause_oversized(self._table, task, self._arbiter.never(task, window.shard, window.lane))
+        self._executor.touch(window)
+        self._oversized.pause(task, self._arbiter.never(task, window.shard, window.lane))
+
+    def _set_head_aside(self, window: ShardWindow) -> None:
+        """Remove a task that no worker suits. Unlike the rows of a batch, those behind it may need other resources."""
+        (task,) = window.take(1, self._table.now_us)
+        self._executor.unfit[task.id] = self._executor.unmet_demand(task, window.shard)
+        self._executor.touch(window)
 
     def wake(self, reason: Parked) -> None:
         """Unpark every window that was parked for this reason."""

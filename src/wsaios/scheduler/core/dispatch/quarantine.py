@@ -5,10 +5,10 @@ from typing import Final
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.retry import SUSPECT_DEATHS
-from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, Shard, Task, keyed, lane_of
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import SUSPENDED, Ref
+from wsaios.scheduler.core.dispatch.oversized import OversizedTasks
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 TRIAL_US: Final = 30_000_000
@@ -16,13 +16,6 @@ TRIAL_US: Final = 30_000_000
 
 If there is no crash, it stops being a suspect.
 """
-
-
-def pause_oversized(table: TaskTable, task: Task, reason: str) -> None:
-    """Pause a ready task that needs more than a limit's total capacity, so that it does not block others."""
-    task.body.resume_to = State.READY
-    table.move(task, State.PAUSED, reason)
-    table.warn("task is paused: it needs more than a limit's total capacity", task=encode(task.id), reason=reason)
 
 
 class Quarantine:
@@ -37,6 +30,7 @@ class Quarantine:
     def __init__(
         self,
         table: TaskTable,
+        oversized: OversizedTasks,
         start: Callable[[Task, str, Shard], None],
         resume: Callable[[Ref], None],
         allows: Callable[[Shard, str], bool],
@@ -48,6 +42,7 @@ class Quarantine:
         """
         self._table = table
         self._executor = table.executor
+        self._oversized = oversized
         self._start = start
         self._resume = resume
         self._allows = allows
@@ -170,7 +165,7 @@ class Quarantine:
         reason = self._executor.arbiter.never(task, self._shard(task), lane)
         if reason:
             del self._executor.suspects[task.id]
-            pause_oversized(self._table, task, reason)
+            self._oversized.pause(task, reason)
         return bool(reason)
 
     def _fits(self, task: Task, lane: str, young: list[Reservation]) -> bool:

@@ -472,6 +472,7 @@ class TaskTable(WorkingSet):
             self.listener.key_freed(key)
 
     def _pause(self, task: Task, by: int) -> None:
+        task.body.flags &= ~Flag.AWAITS_WORKER
         shard = self.shards[task.shard]
         if shard.batch:
             self.stage_counts.add_paused(shard, by)

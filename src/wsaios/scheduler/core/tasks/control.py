@@ -291,7 +291,10 @@ class TaskControl:
         elif verb == "pause" and state == State.RUNNING and task.body.flags & Flag.ONCE:
             hint = "it may run at most once, and pausing would run it again; cancel it instead"
             table.reply(event.token, error=NotPossible(verb, encode(task.id), state.word, hint))
-        elif verb == "pause" and state != State.PAUSED:
+        elif verb == "pause" and (state != State.PAUSED or task.body.flags & Flag.AWAITS_WORKER):
+            if state == State.PAUSED:
+                # Replace the pause that a new worker would end.
+                self.resume(task)
             self.pause(task, event.reason or "paused")
             table.reply(event.token, State.PAUSED)
         elif verb == "resume" and state == State.PAUSED:

@@ -4,6 +4,7 @@ Reports with a stale fence are counted and ignored.
 """
 
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Final
 
 from msgspec.structs import replace
@@ -47,7 +48,7 @@ from wsaios.kernel.retry import (
     wait_us,
 )
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Effective, Failure, Flag, Shard, Task, effective
+from wsaios.kernel.task import MODEL, Effective, Entry, Failure, Flag, Shard, Task, effective
 from wsaios.kernel.task_log import KEPT_ATTEMPTS, AttemptLog, storing
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import HUNG
@@ -73,6 +74,8 @@ GIVEN_BACK: Final = "given back before it began"
 
 Like `_INTERRUPTED`, it is compared with stored histories: do not reword.
 """
+NOT_PLACED: Final = "it could not be placed"
+"""The start of that reason if no worker has the attempt's resources. Do not reword it either."""
 _NO_FAILURE: Final = Failure("Unknown", "the engine gave no reason")
 
 
@@ -231,6 +234,7 @@ class Reports:
         task = self._holder(ref)
         if task is None:
             return
+        _name_worker(task, report.worker)
         if not report.freed:
             self._table.lineages.note_outliving(task)
         # The owner survived this attempt, so reset the task's crash count.
@@ -289,8 +293,7 @@ class Reports:
         if report.verdict == Verdict.FAILED and excused:
             return MIN_REFUSED_WAIT_S, f"the provider failed: {failure}"
         if report.verdict == Verdict.RETRY_AFTER:
-            cause = "it could not be placed" if failure.kind == "NoWorker" else "the handler asked to be called again"
-            return report.retry_after_s, f"{cause}: {failure.message}"
+            return report.retry_after_s, f"the handler asked to be called again: {failure.message}"
         if report.verdict == Verdict.REFUSED and not options.at_most_once and not self._refusal_counts(task, report):
             wait_s = refused_wait_s(report.retry_after_s, task.fence, self._jitter)
             return wait_s, f"a service was overloaded: {failure.message}"
@@ -444,6 +447,7 @@ class Reports:
             task = self._holder((ref.task, ref.fence))
             if task is None:
                 continue
+            _name_worker(task, report.worker)
             task.body.worker_deaths += report.remote and not report.blameless
             if report.begun and task.body.flags & Flag.ONCE:
                 failure = Failure("Lost", report.reason).with_output(storable(report.output))
@@ -490,22 +494,24 @@ class Reports:
         if task is None:
             return
         history = task.body.history
-        if len(history) > 1 and history[-2][3] == GIVEN_BACK:
+        if len(history) > 1 and _is_return(history[-2]):
             # Keep one history entry for consecutive returns.
             del history[-2:]
         # Without a reservation, the report is a repeat after a failed commit, and the workers may have changed since.
         if report.unfit and reservation is not None:
-            self._set_aside(task, storable(report.unfit))
+            self._set_aside(task, report)
         else:
             self._requeue(task, GIVEN_BACK)
 
-    def _set_aside(self, task: Task, reason: str) -> None:
+    def _set_aside(self, task: Task, report: Returned) -> None:
         """Let a task that fits no worker wait as ready. If it has never run, it can still expire."""
         executor = self._table.executor
-        executor.unfit[task.id] = reason
-        self._requeue(task, GIVEN_BACK)
+        reason = executor.unfit[task.id] = storable(report.unfit)
+        if report.lacks_resources:
+            executor.unmet_demands[executor.demand(task, self._table.shards[task.shard])] = reason
+        self._requeue(task, f"{NOT_PLACED}: {reason}" if report.lacks_resources else GIVEN_BACK)
         body = task.body
-        if not body.spilled and sum(state == _RUNNING for state, *_ in body.history) == 1:
+        if not body.spilled and all(_is_return(end) for start, end in pairwise(body.history) if start[0] == _RUNNING):
             body.flags &= ~Flag.STARTED
             executor.expiring.add(task)
 
@@ -543,6 +549,18 @@ class Reports:
     def _options(self, task: Task) -> Effective:
         shard = self._table.shards[task.shard]
         return self._table.executor.options(task, shard.handler)
+
+
+def _name_worker(task: Task, worker: str) -> None:
+    """Add the worker, if there is one, to the history entry with which a task's running attempt began."""
+    if worker:
+        state, at_us, fence, _ = task.body.history[-1]
+        task.body.history[-1] = (state, at_us, fence, f"on worker {storable(worker)}")
+
+
+def _is_return(entry: Entry) -> bool:
+    """Return whether a history entry says that the attempt before it never began."""
+    return (entry[3] or "").startswith((GIVEN_BACK, NOT_PLACED))
 
 
 def _storable(failure: Failure) -> Failure:

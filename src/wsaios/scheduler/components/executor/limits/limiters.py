@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
-from wsaios.kernel.limit import EACH, MILLION, TASKS, Limit, LimitView
+from wsaios.kernel.limit import EACH, MILLION, TASKS, Limit, LimitView, millionths
 from wsaios.kernel.task import CALLBACK_HANDLER, Shard
 from wsaios.scheduler.components.executor.limits.adaptive import AdaptiveLimit
 from wsaios.scheduler.components.executor.limits.limiter import Limiter, cost_of
@@ -65,6 +65,15 @@ class Limiters:
             del self._own[limit.on]
         self._changed()
         return True
+
+    def declared(self, name: str, unit: str) -> int | None:
+        """Return the capacity in millionths that a lane or handler declares for itself, or None if it declares none."""
+        limit = self._own.get(name)
+        return millionths(limit.running[unit]) if limit is not None and unit in limit.running else None
+
+    def is_overridden(self, name: str, unit: str) -> bool:
+        """Return whether a limit that was passed to `set` replaces that capacity."""
+        return name in self._set and unit in self._set[name].running
 
     def limit_leader(self, lane: str, running: dict[str, float], on_workers: frozenset[str]) -> bool:
         """Limit the calls of a shared lane that run in the scheduler's process; return whether anything changed."""

@@ -274,6 +274,7 @@ export const CHINESE = {
   "Reasoning tokens": "推理 Token",
   "Recall": "召回率",
   "Recall of rare labels": "稀有标签的召回率",
+  "Recent failures": "近期失败",
   "Refresh": "刷新",
   "Reject": "拒绝",
   "Rejecting cancels this run. Continue?": "拒绝会取消此次运行。是否继续？",

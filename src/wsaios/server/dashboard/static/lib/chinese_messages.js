@@ -361,6 +361,10 @@ export const CHINESE_MESSAGES = {
   "{0} was killed by signal {#1}: {!2}": "{0} 被信号 {1} 终止：{2}",
   "{0} was killed by signal {#1}": "{0} 被信号 {1} 终止",
   "cannot start {0}: {!1}": "无法启动 {0}：{1}",
+  "on worker {0}": "在工作节点 {0} 上",
+  "it could not be placed": "无法分配",
+  "no worker of lane {0} has {1} and {!2}": "通道 {0} 中没有工作节点同时具备 {1} 和 {2}",
+  "it resumes by itself when a large enough worker joins": "资源足够的工作节点加入后会自动恢复",
   "worker {0} missed {#1} heartbeats": "工作节点 {0} 连续 {1} 次没有心跳",
 
   // Alerts.

@@ -11,11 +11,12 @@ import { points, sampleReader, span, unsuccessful } from "../lib/samples.js";
 import { card, heading, note, table, tiles } from "../lib/widgets.js";
 import { batchColumns, newBatchButton, noBatches } from "./batches.js";
 
-function warnings({ owned, lacking, paused, suspects }, triggers) {
+function warnings({ owned, lacking, awaiting_workers, paused, suspects }, triggers) {
   const skipping = triggers.filter((trigger) => trigger.skipping);
   const lines = [
     !owned && t("No scheduler is running."),
     ...lacking.map((what) => serverText(what, { format: (words) => t("Tasks wait for: {0}", words) })),
+    ...awaiting_workers.map((what) => serverText(what)),
     paused.length && t("Paused: {0}", paused.map((name) => serverText(name)).join(", ")),
     suspects.length && t("Running during several crashes: {0}", suspects.map((task) => task.id).join(", ")),
     ...skipping.map((trigger) =>

@@ -13,6 +13,9 @@ const USAGE_DAYS = 30;
 const listPage = ({ root, signal }, title, path, columns, otherwise) =>
   poll(signal, async () => update(root, heading(title), card(null, table(await items(path), columns, otherwise))));
 
+const recentFailures = (worker) =>
+  worker.recent_failures ? `${worker.recent_failures} / ${worker.recent_attempts} · ${worker.last_failure}` : "–";
+
 export const workerList = (page) =>
   listPage(
     page,
@@ -23,6 +26,7 @@ export const workerList = (page) =>
       [t("State"), (worker) => badge(worker.state)],
       [t("Lane"), (worker) => worker.lane],
       [t("Running"), (worker) => `${worker.running} / ${worker.slots}`, "number"],
+      [t("Recent failures"), recentFailures, "text"],
       ["CPU", (worker) => percent(worker.cpu), "number"],
       [t("Memory"), (worker) => percent(worker.memory), "number"],
       ["GPU", (worker) => percent(worker.gpu), "number"],

@@ -1,0 +1,46 @@
+"""A lane with one worker that cannot run its calls."""
+
+import asyncio
+
+import pytest
+
+from tests.integration.cluster.helpers import joined
+from tests.integration.cluster.test_lanes import wsaios_command
+from wsaios.sdk.admin.health import examine
+
+pytestmark = pytest.mark.slow
+DEVICE = """
+import os
+
+def score(number: int) -> int:
+    if os.environ.get("DEVICE_LOST"):
+        raise RuntimeError("the device is lost")
+    return number
+"""
+
+
+async def test_rows_avoid_a_broken_worker_and_the_operator_learns_of_it(cluster, capfd, monkeypatch):
+    monkeypatch.setattr("wsaios.sdk.admin.health.downloaded", list)
+    (cluster.away / "device.py").write_text(DEVICE)
+    cluster.worker("--handler", "device:score", "--slots", 1)
+    cluster.worker("--handler", "device:score", "--slots", 4, "--label", "is=broken", env={"DEVICE_LOST": "1"})
+    async with cluster.scheduler() as scheduler:
+        (broken,) = [worker.id for worker in await joined(scheduler, 2) if worker.labels]
+        await scheduler.submit("device:score", {"number": 0}, resources={"zone=eu": 1})
+        rows = [{"number": number} for number in range(30)]
+        batch = await scheduler.submit_many("device:score", rows, backoff_initial_s=0.2)
+        assert sorted([await task.result() async for task in scheduler.as_completed(batch)]) == list(range(30))
+
+        pinned = await scheduler.submit("device:score", rows[0], resources={"is=broken": 1}, backoff_initial_s=0.01)
+        await asyncio.gather(pinned.result(), return_exceptions=True)
+        assert [entry.reason for entry in await pinned.history()].count(f"on worker {broken}") == 3
+
+        health = await asyncio.to_thread(examine, cluster.ledger)
+        failing, waiting = (hint.what for hint in health.hints)
+        assert f"worker {broken} fails device:score where others succeed" in failing
+        assert "zone=eu" in waiting
+        assert not any("worker" in problem.what for problem in health.wrong)
+        listed = await asyncio.to_thread(wsaios_command, cluster, "worker", "list", "--ledger", cluster.ledger)
+        assert listed.stdout.splitlines()[-1].startswith(f"{broken}: ")
+    log = capfd.readouterr().err.splitlines()
+    assert [broken in line for line in log if "where others succeed" in line] == [True]
