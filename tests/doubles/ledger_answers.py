@@ -116,7 +116,11 @@ def _runs(tables: Tables, query: RunsById) -> Answer:
 def _runs_before(tables: Tables, query: RunsBefore) -> Answer:
     rows = (r for r in tables.runs.values() if r.id < query.before and (not query.states or r.state in query.states))
     rows = (run for run in rows if query.tenant in {"", run.tenant} and query.workflow in {"", run.name})
-    return Answer(runs=_first(rows, query.limit, lambda run: -run.id))
+    runs = _first(rows, query.limit, lambda run: -run.id)
+    for run in runs:
+        run.output = run.output and "null"
+        run.input = run.input if query.with_input else "{}"
+    return Answer(runs=runs)
 
 
 def _steps(tables: Tables, query: StepsOf) -> Answer:

@@ -102,7 +102,8 @@ class RunsById(msgspec.Struct, frozen=True, tag=True):
 class RunsBefore(msgspec.Struct, frozen=True, tag=True):
     """A query for runs with an id below `before` in one of `states` (any state if empty), newest first.
 
-    `tenant` and `workflow` match any value if they are empty.
+    `tenant` and `workflow` match any value if they are empty. Outputs are not read: a run that has one gets ``null``.
+    Unless `with_input`, each input is an empty object.
     """
 
     before: int
@@ -110,6 +111,7 @@ class RunsBefore(msgspec.Struct, frozen=True, tag=True):
     limit: int
     tenant: str = ""
     workflow: str = ""
+    with_input: bool = True
 
 
 class StepsOf(msgspec.Struct, frozen=True, tag=True):

@@ -17,7 +17,6 @@ from msgspec.structs import asdict
 from wsaios.kernel.errors import LedgerBroken, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Commit, Committed, Reads, RecoveryState
-from wsaios.kernel.run import Run
 from wsaios.kernel.task import Batch, Shard, Task
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, OwnerLock, current_holder
@@ -33,7 +32,7 @@ from wsaios.ledger.sqlite.connection import (
     write_transaction,
 )
 from wsaios.ledger.sqlite.erasing import SMALL_BYTES, empty_log, rewrite, used_bytes
-from wsaios.ledger.sqlite.lookups import SqliteLookups
+from wsaios.ledger.sqlite.lookups import SqliteLookups, runs_of
 from wsaios.ledger.sqlite.pruning import Pruner, find_inconsistencies
 from wsaios.ledger.sqlite.reads import SqliteReads
 from wsaios.ledger.sqlite.rows import MAKERS
@@ -43,7 +42,6 @@ from wsaios.ledger.statements import statements
 _SHARDS: Final = msgspec.json.Decoder(list[Shard])
 _BATCHES: Final = msgspec.json.Decoder(list[Batch])
 _TASKS: Final = msgspec.json.Decoder(list[Task])
-_RUNS: Final = msgspec.json.Decoder(list[Run])
 _IDS: Final = msgspec.json.Decoder(list[int])
 _FACTS: Final = msgspec.json.Decoder(list[tuple[str, str, str]])
 _READER_WAIT_MS: Final = 250
@@ -376,7 +374,7 @@ class SqliteLedger:
             ready_shards=_IDS.decode(ready),
             batches=_BATCHES.decode(one("batches_unfinished")),
             running=_TASKS.decode(one("tasks_running")),
-            runs=_RUNS.decode(one("runs_unfinished")),
+            runs=runs_of(connection.execute(sql["runs_unfinished"])),
             releases=_IDS.decode(one("releases_all")),
             facts=[(owner, key, msgspec.json.decode(text)) for owner, key, text in _FACTS.decode(one("facts_all"))],
         )

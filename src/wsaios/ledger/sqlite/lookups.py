@@ -1,6 +1,6 @@
 """Answer ledger queries on SQLite, with statements that each return a single row."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import singledispatchmethod
 from typing import Any, Final, TypeVar
 
@@ -41,7 +41,7 @@ from wsaios.kernel.ports.ledger import (
 from wsaios.kernel.record import Record
 from wsaios.kernel.run import Run, StepRow, StoredDefinition
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Outcome, Shard, Task
+from wsaios.kernel.task import Batch, Failure, Outcome, Shard, Task
 from wsaios.ledger.prepared import as_json, entries_of, payload_of
 
 _TASKS: Final = msgspec.json.Decoder(list[Task])
@@ -50,7 +50,7 @@ _BATCHES: Final = msgspec.json.Decoder(list[Batch])
 _SHARDS: Final = msgspec.json.Decoder(list[Shard])
 _LINKS: Final = msgspec.json.Decoder(list[tuple[int, int]])
 _KEYS: Final = msgspec.json.Decoder(list[IdempotencyRow])
-_RUNS: Final = msgspec.json.Decoder(list[Run])
+_FAILURE: Final = msgspec.json.Decoder(Failure | None)
 _STEPS: Final = msgspec.json.Decoder(list[StepRow])
 _SIZES: Final = msgspec.json.Decoder(list[tuple[int, int, int]])
 _OCCURRENCES: Final = msgspec.json.Decoder(list[tuple[str, int | None]])
@@ -67,6 +67,12 @@ def in_parts(read: Callable[[Sequence[int]], T], ids: Sequence[int]) -> list[T]:
     ordered = sorted(ids)
     half = len(ids) // 2
     return in_parts(read, ordered[:half]) + in_parts(read, ordered[half:])
+
+
+def runs_of(rows: Iterable[Sequence[Any]]) -> list[Run]:
+    """Return the runs that rows with the columns of `runs_by_id` hold."""
+    values = [(*columns, failure and _FAILURE.decode(failure), callback) for *columns, failure, callback in rows]
+    return [Run(*fields) for fields in values]
 
 
 class SqliteLookups:
@@ -156,12 +162,12 @@ class SqliteLookups:
 
     @answer.register
     def _(self, query: RunsById) -> Answer:
-        return Answer(runs=_RUNS.decode(self._one("runs_by_id", {"ids": as_json(query.ids)})))
+        return Answer(runs=runs_of(self._cursor.execute(self._sql["runs_by_id"], {"ids": as_json(query.ids)})))
 
     @answer.register
     def _(self, query: RunsBefore) -> Answer:
         parameters = asdict(query) | {"states": as_json(query.states)}
-        return Answer(runs=_RUNS.decode(self._one("runs_before", parameters)))
+        return Answer(runs=runs_of(self._cursor.execute(self._sql["runs_before"], parameters)))
 
     @answer.register
     def _(self, query: StepsOf) -> Answer:

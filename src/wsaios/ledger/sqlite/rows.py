@@ -1,8 +1,10 @@
-"""Build the SQLite statements and parameters for each family of a commit. Rows are passed as one JSON array."""
+"""Build the SQLite statements and parameters for each family of a commit. Most pass their rows as one JSON array."""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
+
+from msgspec.structs import asdict
 
 from wsaios.kernel.ports.ledger import Commit, Payload, StageAdvance
 from wsaios.kernel.task import Outcome
@@ -110,6 +112,10 @@ def _definitions(batch: Commit) -> list[Write]:
     ]
 
 
+def _runs(batch: Commit) -> list[Write]:
+    return [Write("runs_put", asdict(run) | {"failure": run.failure and as_json(run.failure)}) for run in batch.runs]
+
+
 def _keys(batch: Commit) -> list[Write]:
     rows = {"rows": as_json(batch.keys), "now_us": batch.now_us}
     return [Write("keys_put", rows, len(batch.keys), "an idempotency key that is still in force")]
@@ -173,7 +179,7 @@ MAKERS: Final[Makers] = {
     "records": _records,
     "entries": _entries,
     "definitions": _definitions,
-    "runs": lambda batch: _rows("runs_put", batch.runs),
+    "runs": _runs,
     "steps_gone": lambda batch: _rows("steps_remove", batch.steps_gone),
     "steps": lambda batch: _rows("steps_put", batch.steps),
     # SQLite has no intake: clients submit through a socket, and the commit itself acknowledges their work.

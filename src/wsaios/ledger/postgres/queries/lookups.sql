@@ -110,9 +110,12 @@ WHERE id = ANY (:ids::bigint[]) AND NOT going ORDER BY id;
 
 -- name: runs_before
 -- Select runs below an id that have one of the given states (empty means any), newest first.
--- Returns: the columns of runs_by_id
--- Parameters: before, states, limit, tenant, workflow
-SELECT id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback
+-- Returns: the columns of runs_by_id, with 'null' for any output
+-- Parameters: before, states, limit, tenant, workflow, with_input
+SELECT
+    id, state, version, name, tenant, priority, created_us, ended_us, tries,
+    CASE WHEN :with_input::boolean THEN input ELSE '{}' END, CASE WHEN output IS NOT NULL THEN 'null' END,
+    failure, callback
 FROM run
 WHERE id < :before::bigint AND NOT going AND (cardinality(:states::smallint[]) = 0 OR state = ANY (:states::smallint[]))
     AND (:tenant::text = '' OR tenant = :tenant::text) AND :workflow::text IN ('', name)

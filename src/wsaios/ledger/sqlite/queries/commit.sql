@@ -206,15 +206,12 @@ INSERT OR IGNORE INTO definition (version, name, created_us, content)
 SELECT value ->> 0, value ->> 1, value ->> 2, substr(:data, 1 + value ->> 3, value ->> 4) FROM jsonb_each(:rows);
 
 -- name: runs_put
--- Insert or update runs.
--- Parameters: rows: [[id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure,
---     callback], …]
+-- Insert or update one run. Its values are bound, because JSON functions would copy a large input several times.
+-- Parameters: id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback
 INSERT INTO run (id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback)
-SELECT
-    value ->> 0, value ->> 1, value ->> 2, value ->> 3, value ->> 4, value ->> 5, value ->> 6, value ->> 7, value ->> 8,
-    value ->> 9, value ->> 10, value ->> 11, value ->> 12
-FROM jsonb_each(:rows)
-WHERE true
+VALUES (
+    :id, :state, :version, :name, :tenant, :priority, :created_us, :ended_us, :tries, :input, :output, :failure, :callback
+)
 ON CONFLICT (id) DO UPDATE SET
     state = excluded.state, version = excluded.version, priority = excluded.priority, ended_us = excluded.ended_us,
     tries = excluded.tries, input = excluded.input, output = excluded.output, failure = excluded.failure;

@@ -162,27 +162,22 @@ SELECT json_group_array(json_array(id, codec, length(data))), CAST(group_concat(
 
 -- name: runs_by_id
 -- Select the runs with the given ids, ordered by id.
--- Returns: [run, …], where a run is [id, state, version, name, tenant, priority, created_us, ended_us, tries, input,
---     output, failure, callback] and input and output are JSON strings
+-- Returns: (id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback)
 -- Parameters: ids: [id, …]
-SELECT json_group_array(json_array(
-    id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, json(failure),
-    callback
-)) FROM (SELECT * FROM run WHERE id IN (SELECT value FROM json_each(:ids)) AND going = 0 ORDER BY id);
+SELECT id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback
+FROM run WHERE id IN (SELECT value FROM json_each(:ids)) AND going = 0 ORDER BY id;
 
 -- name: runs_before
 -- Select runs below an id that have one of the given states (empty means any), newest first.
--- Returns: [run, …]
--- Parameters: before, states: [state, …], limit, tenant, workflow (empty means any)
-SELECT json_group_array(json_array(
-    id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, json(failure),
-    callback
-)) FROM (
-    SELECT * FROM run
-    WHERE id < :before AND going = 0 AND (:states = '[]' OR state IN (SELECT value FROM json_each(:states)))
-        AND (:tenant = '' OR tenant = :tenant) AND :workflow IN ('', name)
-    ORDER BY id DESC LIMIT :limit
-);
+-- Returns: the columns of runs_by_id, with 'null' for any output
+-- Parameters: before, states: [state, …], limit, tenant, workflow (empty means any), with_input
+SELECT
+    id, state, version, name, tenant, priority, created_us, ended_us, tries,
+    CASE WHEN :with_input THEN input ELSE '{}' END, CASE WHEN output IS NOT NULL THEN 'null' END, failure, callback
+FROM run
+WHERE id < :before AND going = 0 AND (:states = '[]' OR state IN (SELECT value FROM json_each(:states)))
+    AND (:tenant = '' OR tenant = :tenant) AND :workflow IN ('', name)
+ORDER BY id DESC LIMIT :limit;
 
 -- name: steps_of
 -- Select the step rows of a run after a (number, item) cursor.

@@ -95,11 +95,9 @@ SELECT json_group_array(parent) FROM (SELECT parent FROM release ORDER BY parent
 
 -- name: runs_unfinished
 -- Select the unfinished runs.
--- Returns: [run, …]
-SELECT json_group_array(json_array(
-    id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, json(failure),
-    callback
-)) FROM (SELECT * FROM run INDEXED BY run_unfinished WHERE state < 6 ORDER BY id);
+-- Returns: the columns of runs_by_id
+SELECT id, state, version, name, tenant, priority, created_us, ended_us, tries, input, output, failure, callback
+FROM run INDEXED BY run_unfinished WHERE state < 6 ORDER BY id;
 
 -- name: facts_all
 -- Select all facts.
