@@ -41,6 +41,8 @@ from wsaios.scheduler.runtime.rendered_calls import render_calls
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.runtime.waiters import Waiters
 
+_CLOCK_CHECK_S: Final = 5.0
+"""The longest wait between two readings of the clock. An event loop's timers stop while the machine sleeps."""
 _FETCH: Final = -1
 
 T = TypeVar("T")
@@ -643,7 +645,8 @@ class Loop:
         self._ignore_posts = not pipeline.empty() and (bool(self._ledger_jobs) or pipeline.exclusive())
         timer = None
         if self._wake_us is not None and not self._ignore_posts:
-            timer = loop.call_later(max(0, self._wake_us - self._clock.now_us()) / 1e6, self._wake)
+            wait_s = max(0, self._wake_us - self._clock.now_us()) / 1e6
+            timer = loop.call_later(min(wait_s, _CLOCK_CHECK_S), self._wake)
         await waker
         if timer is not None:
             timer.cancel()
