@@ -1,23 +1,27 @@
 """The built-in handlers of the workflow steps `command` and `workflow`."""
 
 import asyncio
+import math
+import time
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from wsaios.config.secrets import secrets_in, without_secrets
 from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.engines.invoke.call_log import add_warning
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
-from wsaios.engines.local.engine import MAX_RESULT_BYTES
 from wsaios.engines.local.slot_release import CALL, releasing_slot
-from wsaios.engines.program import run_program
+from wsaios.engines.program import Children, run_program
 from wsaios.engines.program_output import ProgramOutput
 from wsaios.kernel.command_step import CLEAN_UP_S
 from wsaios.kernel.errors import CallerError, NotRunning, RunFailed, UnknownRun, UnknownWorkflow
-from wsaios.kernel.ids import decode
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.trace_context import continued
-from wsaios.kernel.run import Published, Run
+from wsaios.kernel.run import STEP_BYTES, Published, Run
 from wsaios.kernel.task import COMMAND_HANDLER, DEFAULT_TENANT, WORKFLOW_HANDLER
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.service.workflows import WorkflowService
@@ -25,6 +29,9 @@ from wsaios.scheduler.service.workflows import WorkflowService
 MAX_COMMANDS: Final = 32
 MAX_NESTING: Final = 10
 _CLEAN_UP_POLL_S: Final = 0.5
+_TIMEOUT_MARGIN_S: Final = 0.25
+"""The wait for a program's children ends this long before the step's timeout, so that it does not fail the step."""
+_CHILD_KILLED: Final = "a command left a process running, which was killed; let the command wait for its children"
 _NOT_A_STEP: Final = "this handler runs only as a step of a workflow"
 
 
@@ -42,11 +49,18 @@ class StepHandlers:
     """
 
     def __init__(
-        self, workflows: WorkflowService, lifecycle: Lifecycle, check_quotas: Callable[[str, int], Awaitable[None]]
+        self,
+        workflows: WorkflowService,
+        lifecycle: Lifecycle,
+        check_quotas: Callable[[str, int], Awaitable[None]],
+        log: Log,
     ) -> None:
         self._lifecycle = lifecycle
         self._workflows = workflows
         self._check_quotas = check_quotas
+        self._log = log
+        self.variables: dict[int, dict[str, str]] = {}
+        """By run, the environment variables that its programs get in place of this process's."""
         self._programs: dict[Execution, tuple[str, str, str]] = {}
         """The tenant, workflow and program of each running command."""
 
@@ -61,20 +75,31 @@ class StepHandlers:
 
         The standard output is kept whole if the result then has at most `result_bytes`.
         """
+        began_s = time.monotonic()
         run = await self._workflows.run_of_task(decode(context.task_id))
         current = CALL.get()
         if run is None or current is None:
             return GiveUp(_NOT_A_STEP)
+        inherited = await self._inherited_variables(run)
         program = (run.tenant, run.name, argv[0])
         if self._is_being_cancelled(program):
             return RetryAfter(_CLEAN_UP_POLL_S, f"a cancelled {argv[0]} of this workflow is still cleaning up")
         _, call = current
-        secrets = secrets_in(env)
-        output = ProgramOutput(call, secrets, min(result_bytes, MAX_RESULT_BYTES))
+        secrets = secrets_in(env) | secrets_in(inherited or {})
+        output = ProgramOutput(call, secrets, min(result_bytes, STEP_BYTES))
+        until_s = began_s + (call.work.timeout_s or math.inf) - _TIMEOUT_MARGIN_S
+        children = Children(until_s, partial(self._warn_of_kill, call, run, argv[0]))
         self._programs[call] = program
         try:
             finished = await run_program(
-                argv, stdin=stdin.encode(), env=env, cwd=cwd, on_output=output.receive, clean_up_s=CLEAN_UP_S
+                argv,
+                stdin=stdin.encode(),
+                env=env,
+                cwd=cwd,
+                on_output=output.receive,
+                clean_up_s=CLEAN_UP_S,
+                inherited=inherited,
+                children=children,
             )
         except (FileNotFoundError, NotADirectoryError, PermissionError, ValueError) as error:
             return GiveUp(f"cannot start {argv[0]!r}{f' in {cwd!r}' if cwd else ''}: {error}")
@@ -85,6 +110,18 @@ class StepHandlers:
             redacted = finished._replace(stderr=without_secrets(finished.stderr, secrets))
             raise ChildProcessError(f"{argv[0]} {redacted.describe()}")
         return output.result(finished)
+
+    async def _inherited_variables(self, run: Run) -> dict[str, str] | None:
+        """Return the `variables` of a run, or of the nearest run above it that has any."""
+        if self.variables:
+            for run_id in (run.id, *await self._workflows.runs_above(run.id)):
+                if run_id in self.variables:
+                    return self.variables[run_id]
+        return None
+
+    def _warn_of_kill(self, call: Execution, run: Run, program: str) -> None:
+        add_warning(call, _CHILD_KILLED)
+        self._log.warning(_CHILD_KILLED, run=encode(run.id, "run"), workflow=run.name, program=program)
 
     def _is_being_cancelled(self, program: tuple[str, str, str]) -> bool:
         """Return whether this program still runs for a cancelled task. Its run has ended, and may be retried."""

@@ -186,7 +186,7 @@ class Wiring:
         if self.remote is not None:
             self._connect_remote(self.remote)
         self.lifecycle = Lifecycle(self.loop, engine, reader, self.pruning, settings.grace_s)
-        self.step_handlers = StepHandlers(self.service.workflows, self.lifecycle, self._check_child_quotas)
+        self.step_handlers = StepHandlers(self.service.workflows, self.lifecycle, self._check_child_quotas, self.log)
         self.missing_handlers = MissingHandlerLog(self.loop, self.log)
         self._language = Cel(CEL_STEPS, CEL_PIECE_STEPS)
         self._rng = random.Random()  # noqa: S311  # used for jitter, not for secrets

@@ -34,10 +34,24 @@ class Finished(NamedTuple):
         return f"{ended}: {said}" if said else ended
 
 
+class Children(NamedTuple):
+    """Lets the children that still hold a program's output run for a second after it has exited.
+
+    Attributes:
+        until_s: The `time.monotonic` at which that wait ends at the latest.
+        on_kill: Is called if they have not finished by then.
+    """
+
+    until_s: float
+    on_kill: Callable[[], None]
+
+
 class _Process(asyncio.SubprocessProtocol):
     """Feeds a process, keeps the end of its output, and kills its process group when it exits."""
 
-    def __init__(self, stdin: bytes, max_output_bytes: int | None, on_output: OnOutput | None) -> None:
+    def __init__(
+        self, stdin: bytes, max_output_bytes: int | None, on_output: OnOutput | None, children: Children | None
+    ) -> None:
         self.exited = asyncio.Event()
         self.closed = asyncio.Event()
         self.output = {1: bytearray(), 2: bytearray()}
@@ -47,6 +61,7 @@ class _Process(asyncio.SubprocessProtocol):
         self._transport: asyncio.SubprocessTransport | None = None
         self._group: processes.Group | None = None
         self._on_output = on_output
+        self._children = children
         self._abandoned = False
         self._cleans_up = False
 
@@ -74,7 +89,7 @@ class _Process(asyncio.SubprocessProtocol):
 
     def process_exited(self) -> None:
         # A shell may exit at SIGTERM while its children still clean up.
-        if not self._cleans_up:
+        if not self._cleans_up and self._children is None:
             self._kill()
         self.exited.set()
         if self._abandoned:
@@ -98,10 +113,22 @@ class _Process(asyncio.SubprocessProtocol):
         self._kill()
         await self.wait_closed()
 
-    async def wait_closed(self) -> None:
+    async def finish(self) -> None:
+        """Wait for the exit and for the rest of the output."""
+        await self.exited.wait()
+        if self._children is None:
+            await self.wait_closed()
+            return
+        await self.wait_closed(min(_PIPES_WAIT_S, max(_GROUP_POLL_S, self._children.until_s - time.monotonic())))
+        if not self.closed.is_set() and self._group is not None and self._group.may_be_running():
+            self._children.on_kill()
+            self._kill()
+            await self.wait_closed()
+
+    async def wait_closed(self, timeout_s: float = _PIPES_WAIT_S) -> None:
         """Wait briefly for the end of the output. A process that has left the group may hold the pipes open."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(_PIPES_WAIT_S):
+            async with asyncio.timeout(timeout_s):
                 await self.closed.wait()
 
     def abandon(self) -> None:
@@ -129,8 +156,10 @@ async def run_program(
     max_output_bytes: int | None = None,
     on_output: OnOutput | None = None,
     clean_up_s: float = 0.0,
+    inherited: Mapping[str, str] | None = None,
+    children: Children | None = None,
 ) -> Finished:
-    """Run a program in a process group of its own, with `env` added to this process's environment.
+    """Run a program in a process group of its own, with `env` added to `inherited` or this process's variables.
 
     The group is killed when the program exits, when it has written more than `max_output_bytes`, and when this call is
     cancelled. With `clean_up_s`, a cancellation first sends SIGTERM, and waits that long for the group to end. For a
@@ -142,12 +171,12 @@ async def run_program(
     # uvloop would cut the text off there.
     if any("\0" in text for text in (*argv, *(env or {}).values(), str(cwd))):
         raise ValueError("an argument, a variable or the folder contains a null byte")
-    variables = processes.environment(env or {})
+    variables = processes.environment(env or {}, inherited)
     argv = [processes.find_program(argv[0], variables, cwd), *argv[1:]]
     shell.check_arguments(argv)
 
     async def run() -> Finished:
-        return await _run(_Process(stdin, max_output_bytes, on_output), argv, variables, cwd, clean_up_s)
+        return await _run(_Process(stdin, max_output_bytes, on_output, children), argv, variables, cwd, clean_up_s)
 
     # The event loop of a notebook on Windows cannot start programs.
     with suppress(NotImplementedError):
@@ -189,8 +218,7 @@ async def _run(
     try:
         # If asyncio handled a cancellation during the start, it would kill only the first process.
         transport, _ = await asyncio.shield(starting)
-        await process.exited.wait()
-        await process.wait_closed()
+        await process.finish()
     except asyncio.CancelledError:
         if clean_up_s:
             await process.terminate(clean_up_s)

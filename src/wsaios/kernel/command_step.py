@@ -4,6 +4,8 @@ from typing import Final
 
 KEPT_BYTES: Final = 64 << 10
 """The end of each output stream that is kept. Escaped as JSON, both streams still fit in a task's result."""
+FUNCTION_BYTES: Final = 1 << 20
+"""The largest result whose `stdout` a function gets whole. Only a `stdin` gets more."""
 WHOLE_STDOUT: Final = "stdout_is_whole"
 """The key that marks a `truncated` result whose `stdout` was kept whole for a later step."""
 CLEAN_UP_S: Final = 5.0

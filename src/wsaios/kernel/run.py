@@ -9,6 +9,8 @@ from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.commands import CommandOptions
 from wsaios.kernel.task import DEFAULT_TENANT, Failure
 
+STEP_BYTES: Final = 16 << 20
+"""The maximum size of a step's arguments as JSON, and of its result."""
 WHOLE: Final = -1
 """The `item` of a row that describes a whole step rather than one element of its list."""
 EARLY: Final = (1 << 31) - 1

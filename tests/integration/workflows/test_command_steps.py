@@ -89,6 +89,23 @@ async def test_a_background_process_does_not_outlive_its_command(scheduler):
     await gone([int(result["stdout"])])
 
 
+async def test_a_child_that_holds_the_output_may_finish(scheduler, tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr("wsaios.engines.program._PIPES_WAIT_S", 60)
+    script = "(while kill -0 $$ 2>/dev/null; do sleep 0.05; done; sleep 0.05; echo whole > copy) &"
+    await result_of(scheduler, one(["sh", "-c", script], cwd=str(tmp_path)))
+    assert (tmp_path / "copy").read_text() == "whole\n"
+    assert "killed" not in capsys.readouterr().err
+
+
+async def test_a_child_is_killed_with_a_warning_before_it_would_time_the_step_out(scheduler, monkeypatch, capsys):
+    monkeypatch.setattr("wsaios.engines.program._PIPES_WAIT_S", 60)
+    monkeypatch.setattr("wsaios.bootstrap.step_handlers._TIMEOUT_MARGIN_S", 30)
+    run = await scheduler.run_workflow(one(["sh", "-c", "sleep 600 &"], timeout_s=30))
+    await run.result(60)
+    assert capsys.readouterr().err.count("was killed") == 1
+    assert ["was killed" in line for line in await log_of(scheduler, run)] == [True]
+
+
 async def test_commands_fan_out_after_an_event(scheduler):
     flow = Workflow("w", output="${steps.a.result.map(r, r.stdout)}")
     flow.step("a", command=["echo", "${event.data}${item}"], foreach="[1, 2]", wait_for={"event": "go"})
@@ -173,6 +190,20 @@ async def test_only_an_exact_argument_that_fits_a_result_is_whole(scheduler, cap
     assert capsys.readouterr().err.count(CUT) == 1
 
 
+@pytest.mark.slow
+async def test_outputs_that_are_kept_for_a_stdin_change_nothing_for_a_function(scheduler):
+    scheduler.add_handler("lengths", lengths)
+    flow = Workflow("w")
+    logs = {name: f"${{steps.{name}.result.stdout}}" for name in "abc"}
+    for name, log in logs.items():
+        flow.step(name, command=[sys.executable, "-Ic", "print('.' * 11_999_999)"])
+        flow.step(f"count_{name}", command=["wc", "-c"], stdin=log, depends_on=name)
+    flow.step("lengths", handler="lengths", args={"texts": list(logs.values())}, depends_on=list(logs))
+    results = await result_of(scheduler, flow)
+    assert results.pop("lengths") == [65_536] * 3
+    assert [int(result["stdout"]) for result in results.values()] == [12_000_000] * 3
+
+
 @pytest.mark.parametrize("stdin", ["${item.stdout}", "${ steps.a.result[index].stdout }"])
 async def test_each_element_gets_its_own_long_output(scheduler, capsys, stdin):
     flow = Workflow("w", output="${steps.b.result.map(r, r.stdout)}")
@@ -182,7 +213,8 @@ async def test_each_element_gets_its_own_long_output(scheduler, capsys, stdin):
     assert CUT not in capsys.readouterr().err
 
 
-async def test_stdin_beyond_the_limit_fails_unless_the_definition_reads_truncated(scheduler, tmp_path):
+async def test_stdin_beyond_the_limit_fails_unless_the_definition_reads_truncated(scheduler, tmp_path, monkeypatch):
+    monkeypatch.setattr("wsaios.bootstrap.step_handlers.STEP_BYTES", 1 << 20)
     definition = after_export(300_000, command=["tee", "loaded"], stdin=STDOUT, cwd=str(tmp_path))
     with pytest.raises(RunFailed, match="write a file"):
         await result_of(scheduler, definition)

@@ -64,6 +64,7 @@ def check(
                 print_stderr("\n".join(map(printable, str(error).splitlines())))
             raise typer.Exit(BAD_USAGE) from error
         warn_of_listed_fields(plan.definition)
+        _warn_of_unreachable_steps(plan)
         if as_json:
             print_json({"valid": True, **_summary(plan)})
         else:
@@ -113,6 +114,18 @@ def graph(
         print_lines(lines)
         if left:
             print_stderr(f"wsaios: {left:,} of {len(plan.order):,} steps are left out; --limit shows up to 2000")
+
+
+def _warn_of_unreachable_steps(plan: "WorkflowPlan") -> None:
+    from wsaios.definitions.workflow.failure_conditions import unreachable_steps
+    from wsaios.scheduler.expressions import Cel
+
+    for step, awaited in unreachable_steps(plan, Cel()):
+        names = ", ".join(map(repr, awaited))
+        print_stderr(
+            f"warning: step {step!r} can never run: it waits for the failure of {names}, which ends the run; "
+            f"give {names} `on_failure: continue`, and compare the `state` with 'failed'"
+        )
 
 
 def _summary(plan: "WorkflowPlan") -> dict[str, Any]:

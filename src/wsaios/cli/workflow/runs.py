@@ -124,9 +124,12 @@ def list_runs(
 ) -> None:
     """List runs, newest first."""
     from wsaios.cli.workflow.views import run_json, run_lines
+    from wsaios.scheduler.api.requests import ListRuns
+    from wsaios.sdk.identifiers import number_of
 
     with open_client(ledger, as_json=as_json) as client:
-        views = client.runs(tuple(state or ()), before=before, limit=limit)
+        request = ListRuns(state or [], number_of(before, "run") if before else 0, limit, with_input=as_json)
+        views = client._send(request)  # noqa: SLF001  # `runs` always reads the inputs
         if as_json:
             print_json([run_json(view) for view in views])
             return

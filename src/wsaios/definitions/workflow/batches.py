@@ -11,6 +11,7 @@ from wsaios.definitions.calls import stages_of
 from wsaios.definitions.row_checks import RowCheck
 from wsaios.definitions.template import Template
 from wsaios.definitions.workflow.budget import Budget
+from wsaios.definitions.workflow.null_texts import reporting_nulls
 from wsaios.definitions.workflow.template import Compile, expressions_in, filled, prepared, split_template
 from wsaios.kernel.batch_definition import BatchDefinition, definition_of
 from wsaios.kernel.codec.json_value import JsonValue
@@ -42,6 +43,8 @@ class PreparedBatch:
             name: self._with_columns(value, compiled) if name in ROW_TEMPLATES else prepared(value, compiled)
             for name, value in options.items()
         }
+        if "system" in options:
+            self._options["system"] = reporting_nulls(self._options["system"])
 
     def expressions(self) -> Iterator[Expression]:
         """Yield every expression in the options."""

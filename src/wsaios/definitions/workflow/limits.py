@@ -2,9 +2,11 @@
 
 from typing import Final
 
+from wsaios.kernel.run import STEP_BYTES
+
 READ_BYTES: Final = 32 << 20
 """The results that one step or the output may read."""
-ARGUMENT_BYTES: Final = 16 << 20
+ARGUMENT_BYTES: Final = STEP_BYTES
 OUTPUT_BYTES: Final = 64 << 20
 MAX_ITEMS: Final = 1_000_000
 MAX_BATCH_ITEMS: Final = 100_000

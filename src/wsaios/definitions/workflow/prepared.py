@@ -8,12 +8,14 @@ from typing import Any, cast
 from wsaios.definitions.workflow.address import UrlTemplate
 from wsaios.definitions.workflow.batches import PreparedBatch
 from wsaios.definitions.workflow.budget import Budget
-from wsaios.definitions.workflow.definition import Step, command_templates
+from wsaios.definitions.workflow.definition import Step, command_templates, handler_of
+from wsaios.definitions.workflow.null_texts import reporting_nulls
 from wsaios.definitions.workflow.shared_values import compile_for_elements
 from wsaios.definitions.workflow.template import Compile, Template, expressions_in, filled, prepared, written
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Expressions
+from wsaios.kernel.task import MODEL
 
 Context = Mapping[str, JsonValue]
 
@@ -43,6 +45,10 @@ class PreparedStep:
         wait_for = step.wait_for
         self._filter = compiled(wait_for.filter) if wait_for is not None and wait_for.filter else None
         self._args = prepared(command_templates(step) if step.command else step.args, compiled)
+        if step.command:
+            self._args["stdin"] = reporting_nulls(self._args["stdin"], is_text=True)
+        elif handler_of(step).startswith(MODEL):
+            self._args = reporting_nulls(self._args)
         http = step.http
         call = {} if http is None else {"url": http.url, "json": http.json, "params": http.params}
         self._http = prepared({name: value for name, value in call.items() if value is not None}, compiled)

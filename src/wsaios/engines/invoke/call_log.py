@@ -115,6 +115,11 @@ def add_output(run: LoggingCall, lines: Iterable[tuple[str, str]], skipped: int)
         run.log.skip(skipped)
 
 
+def add_warning(run: LoggingCall, text: str) -> None:
+    """Add a warning of the scheduler to a call's lines."""
+    _add(run, "warning", text, "wsaios")
+
+
 def redacted_lines(lines: bytes) -> bytes:
     """Remove this process's secrets from the lines of a worker process, which has not read the configuration."""
     decoded = msgspec.json.decode(lines, type=list[LogLine])

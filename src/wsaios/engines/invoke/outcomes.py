@@ -12,10 +12,12 @@ from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.provider.classify import ProviderError, classify, is_budget_spent, lacks_route
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Verdict
+from wsaios.kernel.run import STEP_BYTES
 from wsaios.kernel.task import Failure
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
 _VERDICTS: Final = {Cause.RATE_LIMIT: Verdict.REFUSED, Cause.OVERLOAD: Verdict.REFUSED, Cause.REQUEST: Verdict.GIVEN_UP}
+_STEP_WRITER: Final = JsonWriter(STEP_BYTES)
 _CANCELLED: Final = Failure("Cancelled", "cancellation was requested")
 
 
@@ -44,7 +46,7 @@ def returned(attempt: Attempt, value: object, writer: JsonWriter) -> Ended:
             end.spend = value.spend
             end.origin = value.origin
         return end
-    data = writer.write(value)
+    data = (_STEP_WRITER if attempt.is_step else writer).write(value)
     if isinstance(data, Failure):
         if inspect.iscoroutine(value):
             return unawaited((attempt,), value)[0]

@@ -29,6 +29,7 @@ class Attempt(msgspec.Struct, gc=False):
     the request of a row that has since passed `later_stages` stages, whose results its payload must leave out.
     `last` says that the task has no attempt after this one. It is not set for the rows of a batch.
     `has_fields` says that its batch's schema was made from `fields`, which the payload does not show.
+    `is_step` says that it belongs to a workflow's step and calls no model, so that it may return a larger result.
     """
 
     task: int
@@ -46,6 +47,7 @@ class Attempt(msgspec.Struct, gc=False):
     later_stages: int = 0
     last: bool = False
     has_fields: bool = False
+    is_step: bool = False
 
 
 class Work(msgspec.Struct, gc=False):

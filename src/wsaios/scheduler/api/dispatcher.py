@@ -470,6 +470,7 @@ class Dispatcher:
             check_integer("limit", request.limit, 1, _MAX_LIST),
             _filter("tenant", request.tenant),
             _filter("workflow", request.workflow),
+            with_input=request.with_input,
         )
 
     async def _follow_open(self, request: FollowOpen) -> int:

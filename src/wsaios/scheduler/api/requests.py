@@ -505,7 +505,7 @@ class RunDefinition(Read[bytes], frozen=True, tag="run_definition"):
 class ListRuns(Read[list[RunView]], frozen=True, tag="runs"):
     """List runs, newest first, in one of `states` (empty: any state) and with an id below `before` (0: any id).
 
-    `tenant` and `workflow` match any value if they are empty.
+    `tenant` and `workflow` match any value if they are empty. Unless `with_input`, each view has an empty input.
     """
 
     states: list[str]
@@ -513,6 +513,7 @@ class ListRuns(Read[list[RunView]], frozen=True, tag="runs"):
     limit: int
     tenant: str = ""
     workflow: str = ""
+    with_input: bool = True
 
 
 class SignalOn(Write[int], frozen=True, tag="signal"):

@@ -22,6 +22,7 @@ from wsaios.definitions.workflow.definition import handler_of, handlers_of
 from wsaios.definitions.workflow.inputs import bind_input, with_run_options
 from wsaios.definitions.workflow.limits import MAX_ITEMS
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
+from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.commands import COMMANDS, CommandOptions, CommandWork
@@ -34,7 +35,7 @@ from wsaios.kernel.errors import (
     UnknownWorkflow,
 )
 from wsaios.kernel.expression import Expressions
-from wsaios.kernel.ids import encode
+from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Barrier, CapRun, Signal, StartRun
 from wsaios.kernel.ports.ledger import ById, DefinitionOf, FactOf, ResultsOf, RunsBefore, RunsById, StepsOf
@@ -341,7 +342,14 @@ class WorkflowService:
         return view
 
     async def runs(
-        self, states: Sequence[str], before: int, limit: int, tenant: str = "", workflow: str = ""
+        self,
+        states: Sequence[str],
+        before: int,
+        limit: int,
+        tenant: str = "",
+        workflow: str = "",
+        *,
+        with_input: bool = True,
     ) -> list[RunView]:
         """Return runs with an id below `before` (0 for no bound), newest first. An empty filter matches all.
 
@@ -352,7 +360,8 @@ class WorkflowService:
         for word in states:
             if word not in known:
                 raise InvalidInput("states", f"unknown run state {word!r}; the states are {', '.join(known)}")
-        asked = RunsBefore(before or _MAX_ID, tuple(known[word] for word in states), limit, tenant, workflow)
+        numbers = tuple(known[word] for word in states)
+        asked = RunsBefore(before or _MAX_ID, numbers, limit, tenant, workflow, with_input)
         return [await self._view(run) for run in (await self._reads.asked(asked)).runs]
 
     async def steps(self, run_id: int) -> list[StepView]:
@@ -399,6 +408,12 @@ class WorkflowService:
         """Return the run of which a task is a step, or None. For the id of a child run, that is its parent."""
         task = (await self._tasks([task_id])).get(task_id)
         return None if task is None or task.body.step is None else await self._run(task.body.step[0])
+
+    async def runs_above(self, run_id: int) -> list[int]:
+        """Return the runs that have started a run, directly or through other work, the nearest first."""
+        terms = (await self._accounts.statement(encode(run_id, "run"))).terms
+        above = () if terms is None else terms.lineage.above
+        return [decode(name, "run") for name in reversed(above) if kind_of(name) == "run"]
 
     async def _children(self, rows: list[StepRow]) -> tuple[str, ...]:
         ids = [row.task for row in rows if row.task]

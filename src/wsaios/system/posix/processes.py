@@ -77,9 +77,10 @@ def detached(*sockets: int) -> dict[str, Any]:
     return {"start_new_session": True, "pass_fds": sockets}
 
 
-def environment(added: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables for a child: this process's, and these."""
-    return {**os.environ, **added}
+def environment(added: Mapping[str, str], inherited: Mapping[str, str] | None = None) -> dict[str, str]:
+    """Return the variables for a child: the `inherited` ones or else this process's, and the `added` ones."""
+    inherited = os.environ if inherited is None else inherited
+    return {**inherited, **added}
 
 
 def find_program(name: str, _env: Mapping[str, str], _cwd: str | Path | None) -> str:
@@ -100,6 +101,10 @@ class Group:
 
     def is_ending(self) -> bool:
         """Return whether any of them still runs after `terminate`."""
+        return self.may_be_running()
+
+    def may_be_running(self) -> bool:
+        """Return False if all of them are known to have ended."""
         if not _exists(-self._pid):
             return False
         if not (_PROC / "self/stat").exists():

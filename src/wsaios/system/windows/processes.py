@@ -90,10 +90,11 @@ def detached(*sockets: int) -> dict[str, Any]:
     }
 
 
-def environment(added: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables for a child: this process's, and these."""
+def environment(added: Mapping[str, str], inherited: Mapping[str, str] | None = None) -> dict[str, str]:
+    """Return the variables for a child: the `inherited` ones or else this process's, and the `added` ones."""
+    inherited = os.environ if inherited is None else inherited
     # A Python program would read and write its pipes in the code page.
-    return {"PYTHONIOENCODING": "utf-8", **os.environ, **{name.upper(): value for name, value in added.items()}}
+    return {"PYTHONIOENCODING": "utf-8", **inherited, **{name.upper(): value for name, value in added.items()}}
 
 
 def find_program(name: str, env: Mapping[str, str], cwd: str | Path | None) -> str:
@@ -121,6 +122,10 @@ class Group:
     def is_ending(self) -> bool:
         """Return False: none of them runs after `terminate`."""
         return False
+
+    def may_be_running(self) -> bool:
+        """Return False if all of them are known to have ended."""
+        return self._job is not None
 
     def kill(self) -> None:
         """Kill all of them."""

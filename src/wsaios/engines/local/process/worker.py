@@ -205,6 +205,7 @@ class Worker:
                 attempt.traceparent,
                 attempt.gpus,
                 attempt.cleans,
+                is_step=attempt.is_step,
             )
             for attempt in run.attempts
         ]

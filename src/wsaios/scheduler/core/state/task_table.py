@@ -152,6 +152,7 @@ class TaskTable(WorkingSet):
                 codec = payload.codec
                 data = payload.data
             attempts.append(Attempt(task_id, fence, body.attempts, codec, data, tenant, batch, None, body.traceparent))
+            attempts[-1].is_step = body.step is not None and not shard.handler.startswith(MODEL)
         if batch:
             self.stage_counts.add_incoming(shard, len(tasks))
             if FRESH in self.batches[batch].meta:

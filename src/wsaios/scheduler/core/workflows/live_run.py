@@ -92,6 +92,11 @@ class CompiledWorkflow:
         return frozenset(use.step for uses in self.stdout_uses for use in uses)
 
     @cached_property
+    def piped_stdouts(self) -> frozenset[str]:
+        """The ids of the steps whose standard output is the `stdin` of another."""
+        return frozenset(use.step for step in self.plan.steps if step.command for use in direct_uses(step))
+
+    @cached_property
     def required_stdouts(self) -> frozenset[str]:
         """The ids of the steps for which the run fails if the standard output of any element is cut."""
         if b"truncated" in self.plan.content:
@@ -192,6 +197,7 @@ class LiveRun:
         earlier_children: By `child_key`, the child runs that did not succeed before a retry, newest first.
         children_started: A hash of the name and input of each child run that a command's run has started.
         warned: Each step, or the output, with a command about whose cut output it has warned.
+        warned_of_null: The steps that have warned of a null in their text.
         sizes: The size of each step's results, in bytes.
         heights: The longest path from each step to the end, in µs. Computed when the first task is created.
         open: The number of unfinished tasks.
@@ -213,6 +219,7 @@ class LiveRun:
         self.earlier_children: dict[str, list[int]] = {}
         self.children_started: set[int] = set()
         self.warned: set[tuple[str, str]] = set()
+        self.warned_of_null: set[int] = set()
         self.sizes: dict[int, int] = {}
         self.held: dict[int, None] = {}
         self.ended = 0

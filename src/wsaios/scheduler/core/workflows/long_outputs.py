@@ -2,24 +2,31 @@
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
+
+import msgspec
 
 from wsaios.definitions.workflow.limits import READ_BYTES
 from wsaios.definitions.workflow.prepared import PreparedStep
 from wsaios.definitions.workflow.stdout_uses import ArgumentPath, includes_stdout, sources_reading
-from wsaios.kernel.command_step import KEPT_BYTES, WHOLE_STDOUT, tail_of
+from wsaios.kernel.command_step import FUNCTION_BYTES, KEPT_BYTES, WHOLE_STDOUT, tail_of
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Expressions
-from wsaios.kernel.run import WHOLE
+from wsaios.kernel.run import STEP_BYTES, WHOLE
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.live_run import LiveRun
 
 LONG_OUTPUTS: Final = "long outputs"
 """A key of the context that no expression can name.
 
-It holds each long output by step id and element: the whole text, or None if only its end was kept.
+It holds each long output by step id and element: a `_WholeOutput`, or None if only its end was kept.
 """
 _USE_A_FILE: Final = "let the command write a file, and pass on its path"
+
+
+class _WholeOutput(NamedTuple):
+    text: str
+    is_only_for_stdin: bool
 
 
 def result_bytes(live_run: LiveRun, step_index: int) -> int:
@@ -27,11 +34,27 @@ def result_bytes(live_run: LiveRun, step_index: int) -> int:
     step = live_run.plan.steps[step_index]
     if step.then or step.id not in live_run.compiled.whole_stdouts:
         return 0
+    limit_bytes = STEP_BYTES if step.id in live_run.compiled.piped_stdouts else FUNCTION_BYTES
     fan_out = live_run.fan_outs.get(step_index)
     if fan_out is None or step.id in live_run.compiled.required_stdouts:
-        return READ_BYTES
+        return limit_bytes
     # The next step reads the results of all elements at once, and needs room for other results too.
-    return READ_BYTES // 2 // len(fan_out.items)
+    return min(limit_bytes, READ_BYTES // 2 // len(fan_out.items))
+
+
+def stdin_bytes(live_run: LiveRun, reads: frozenset[str]) -> int:
+    """Return how much of these steps' results is kept only for a `stdin`, and does not count towards `READ_BYTES`.
+
+    Elements that have no share of a common limit count in full, because nothing else bounds their total.
+    """
+    total = 0
+    for name in reads - live_run.compiled.required_stdouts:
+        step_index = live_run.plan.index[name]
+        if live_run.plan.steps[step_index].command:
+            fan_out = live_run.fan_outs.get(step_index)
+            results = 1 if fan_out is None else len(fan_out.items)
+            total += max(0, live_run.sizes.get(step_index, 0) - results * FUNCTION_BYTES)
+    return total
 
 
 def cut_outputs(live_run: LiveRun, context: dict[str, Any]) -> None:
@@ -45,7 +68,10 @@ def cut_outputs(live_run: LiveRun, context: dict[str, Any]) -> None:
         for item, result in results.items():
             if result is None or not result["truncated"]:
                 continue
-            whole = result["stdout"] if result.pop(WHOLE_STDOUT, False) else None
+            whole = None
+            if WHOLE_STDOUT in result:
+                whole = _WholeOutput(result["stdout"], len(msgspec.json.encode(result)) > FUNCTION_BYTES)
+                del result[WHOLE_STDOUT]
             encoded = result["stdout"].encode()
             # Otherwise only the standard error was cut.
             if len(encoded) >= KEPT_BYTES:
@@ -79,11 +105,12 @@ class LongOutputs:
             item = context["index"] if use.item is None else use.item
             if item not in outputs:
                 continue
-            if outputs[item] is not None:
-                _put(arguments, use.path, outputs[item])
+            whole = outputs[item]
+            if whole is not None and (step.command or not whole.is_only_for_stdin):
+                _put(arguments, use.path, whole.text)
             elif step.command and not _reads_truncated(live_run, use.step, language):
                 reason = f"step {use.step!r} printed more than its result holds, so its output is truncated"
-                after_upgrade = f"if release 0.6.0 or earlier ran {use.step!r}, first retry the run from that step"
+                after_upgrade = f"if release 0.7.0 or earlier ran {use.step!r}, first retry the run from that step"
                 raise ExpressionFailed(use.source, f"{reason}; {_USE_A_FILE} ({after_upgrade})")
             else:
                 self._warn(live_run, step.id, use.step)

@@ -45,6 +45,7 @@ from wsaios.scheduler.core.workflows.event_listener import RunEventListener
 from wsaios.scheduler.core.workflows.event_waits import EventWaits
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow, LiveRun
 from wsaios.scheduler.core.workflows.recovery import ready_again, restore, waiting_at_once
+from wsaios.scheduler.core.workflows.repeated_runs import RepeatedRuns
 from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.core.workflows.risky_steps import update_risky_tasks
 from wsaios.scheduler.core.workflows.step_reuse import withheld_runs
@@ -82,6 +83,7 @@ class Runs:
         self._definitions: dict[str, StoredDefinition] = {}
         self._loading: deque[Run] = deque()
         self._recovered: dict[int, Run] = {}
+        self._repeats = RepeatedRuns(table, self.can_continue)
         self.some_held = False
         self._deferred: dict[int, list[Act | Signal]] = {}
         self._parked: dict[int, str] = {}
@@ -99,6 +101,8 @@ class Runs:
         self._table.active.workflows |= bool(runs)
         self._loading.extend(runs)
         self._recovered = {run.id: run for run in runs}
+        if self._serves:
+            self._repeats.recover(runs)
         self.some_held = any(run.stopping or run.state == RunState.PAUSED for run in runs)
         self._deferred.update((run.id, []) for run in runs)
 
@@ -406,6 +410,7 @@ class Runs:
     def _begin(self, event: StartRun, pairs: list[Pair], sent: list[Pair]) -> None:
         table = self._table
         plan = event.run.plan
+        self._repeats.check(event.run)
         compiled = self._compiled_workflows.get(plan.version)
         if compiled is None:
             self._definitions[plan.version] = StoredDefinition(plan.version, plan.name, table.now_us, plan.content)

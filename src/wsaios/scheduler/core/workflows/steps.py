@@ -12,6 +12,7 @@ from wsaios.definitions.workflow.batches import MAX_BYTES, Draft, PreparedBatch
 from wsaios.definitions.workflow.budget import Budget
 from wsaios.definitions.workflow.definition import Step, handler_of
 from wsaios.definitions.workflow.limits import ARGUMENT_BYTES, MAX_BATCH_ITEMS, MAX_ITEMS, READ_BYTES
+from wsaios.definitions.workflow.null_texts import ON_NULL
 from wsaios.definitions.workflow.prepared import PreparedStep
 from wsaios.definitions.workflow.shared_values import SHARED_VALUES
 from wsaios.definitions.workflow.stdout_uses import direct_uses
@@ -28,7 +29,13 @@ from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
 from wsaios.scheduler.core.workflows.live_run import AS_ENDED, ENDED, FanOut, LiveRun, ResultCache, child_key
-from wsaios.scheduler.core.workflows.long_outputs import LONG_OUTPUTS, LongOutputs, cut_outputs, result_bytes
+from wsaios.scheduler.core.workflows.long_outputs import (
+    LONG_OUTPUTS,
+    LongOutputs,
+    cut_outputs,
+    result_bytes,
+    stdin_bytes,
+)
 from wsaios.scheduler.core.workflows.run_accounts import RunAccounts
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom, RunQuotas
 from wsaios.scheduler.core.workflows.run_traces import RunTraces
@@ -252,7 +259,7 @@ class Steps:
             StepRefused: The results are too large, or the stored data is not valid JSON.
         """
         size = live_run.size_of(reads)
-        if size > READ_BYTES:
+        if size > READ_BYTES and size - stdin_bytes(live_run, reads) > READ_BYTES:
             most = f"the limit is {READ_BYTES >> 20} MiB"
             raise StepRefused(f"it reads {size:,} bytes of results, but {most}; pass a reference to the data instead")
         self._bytes_moved += size
@@ -463,7 +470,9 @@ class Steps:
         fan_out = live_run.fan_outs.get(step_index)
         if _evaluate("args", partial(live_run.lacks_input, step_index, prepared, context)):
             self._skip(live_run, step_index, item)
-        elif fan_out is not None and fan_out.draft is not None:
+            return
+        context[ON_NULL] = partial(self._warn_of_null, live_run, step_index)
+        if fan_out is not None and fan_out.draft is not None:
             row_of = prepared.arguments if prepared.batch is None else prepared.row
             payload = self._encode_arguments(
                 step,
@@ -480,6 +489,20 @@ class Steps:
             payload = self._payload(live_run, step_index, item, prepared, context)
             draft = None if prepared.batch is None else self._draft(live_run, step_index, prepared.batch, context)
             self._start_whole(live_run, step_index, payload, draft)
+
+    def _warn_of_null(self, live_run: LiveRun, step_index: int, source: str) -> None:
+        if step_index in live_run.warned_of_null:
+            return
+        live_run.warned_of_null.add(step_index)
+        step = live_run.plan.steps[step_index]
+        place = "stdin" if step.command else "prompt"
+        self._table.warn(
+            f"a step's {place} got the text 'null'; if that is not intended, skip the step with `when`",
+            run=live_run.name,
+            workflow=live_run.run.name,
+            step=step.id,
+            expression=source,
+        )
 
     def _payload(
         self, live_run: LiveRun, step_index: int, item: int, prepared: PreparedStep, context: dict[str, Any]
@@ -523,6 +546,7 @@ class Steps:
     def _draft(
         self, live_run: LiveRun, step_index: int, options: PreparedBatch | None, context: dict[str, Any]
     ) -> Draft:
+        context = {**context, ON_NULL: partial(self._warn_of_null, live_run, step_index)}
         return self._templates.batch(live_run, step_index, options, context, self.budget(live_run.run))
 
     def _start_batch(self, live_run: LiveRun, step_index: int, fan_out: FanOut, draft: Draft) -> None:
