@@ -86,6 +86,10 @@ class ChunkQueues:
         finally:
             del self._open[queue.address]
 
+    def is_open(self, address: str) -> bool:
+        """Return whether a caller in this process waits at an address."""
+        return address in self._open
+
     def deliver(self, chunk: Chunk) -> None:
         """Pass a chunk to its reader, or drop it if the reader has left."""
         if (queue := self._open.get(chunk.address)) is not None:

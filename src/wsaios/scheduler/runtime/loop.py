@@ -22,6 +22,7 @@ from wsaios.kernel.ports.log import Log
 from wsaios.kernel.reuse import LookUp
 from wsaios.kernel.task import Failure
 from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.runtime.abandoned_calls import without_abandoned_calls
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.scheduler.runtime.clock_check import check_clock
@@ -521,6 +522,9 @@ class Loop:
         return works
 
     async def _dispatch(self, works: list[Work]) -> None:
+        works, cancellations = without_abandoned_calls(works, self.chunks)
+        for event in cancellations:
+            self.post(event)
         works = self.provider_lane.divert(works)
         receipts = await self._engine.submit(works)
         for work, receipt in zip(works, receipts, strict=True):
