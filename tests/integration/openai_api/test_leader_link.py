@@ -1,11 +1,11 @@
-"""A standby's request to a leader that closes the connection, as it does when it stops."""
+"""A standby's request to a leader that closes the connection, as it does when it stops, or that is frozen."""
 
 import asyncio
 import gc
 import re
 import select
 import socket
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from itertools import takewhile
 
 import aiohttp
@@ -38,6 +38,9 @@ class ScriptedLeader:
             await proving
             assert link.may_forward({})
             yield link
+
+    async def serve(self, on_connection):
+        return await asyncio.start_server(on_connection, sock=self._listener.dup())
 
     def close_after_body(self):
         with self._listener.accept()[0] as connection, connection.makefile("rb") as request:
@@ -120,6 +123,36 @@ async def test_a_request_whose_body_the_leader_has_read_fails_because_it_may_hav
         with pytest.raises(CONNECTION_ERRORS):
             await standby.post("/", BODY, {})
         assert await received == BODY
+
+
+async def test_a_failed_check_gives_up_only_the_requests_that_were_not_sent(tmp_path, monkeypatch):
+    monkeypatch.setattr("wsaios.server.rest.leader_link._CHECK_EVERY_S", 0.01)
+    monkeypatch.setattr("wsaios.server.rest.leader_link._SILENCE_S", 3600)
+    arrived = asyncio.Queue()
+    is_healthy = True
+
+    async def serve(reader, writer):
+        with suppress(asyncio.IncompleteReadError, ConnectionError), closing(writer):
+            head = (await reader.readuntil(b"\r\n\r\n")).decode()
+            if challenge := re.search(rf"{CHALLENGE}: (\w+)", head):
+                proof = leader.link.proof(challenge[1]) if is_healthy else "none"
+                writer.write(f"HTTP/1.1 204 No Content\r\n{PROOF}: {proof}\r\n\r\n".encode())
+                return
+            if head.startswith("POST /sent"):
+                writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+                await reader.readexactly(len(BODY))
+            arrived.put_nowait(writer)
+            await reader.read()
+
+    async with scripted_leader(tmp_path) as leader, leader.standby() as standby, await leader.serve(serve):
+        sent = asyncio.create_task(standby.post("/sent", BODY, {}))
+        connection = await arrived.get()
+        unsent = asyncio.create_task(standby.post("/unsent", BODY, {}))
+        await arrived.get()
+        is_healthy = False
+        assert await unsent is None
+        connection.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+        assert (await sent).status == 204
 
 
 async def test_a_connection_error_in_a_task_of_the_application_is_still_logged(tmp_path, asyncio_errors):

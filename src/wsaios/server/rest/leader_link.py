@@ -59,6 +59,8 @@ class LeaderLink:
         self._secret = secrets.token_bytes(32)
         self._leader: _Leader | None = None
         self._unreachable: _Leader | None = None
+        self._unsent: dict[asyncio.Timeout, _Leader] = {}
+        """The timeout of each request whose body its leader has not yet asked for."""
         self._is_recorded = False
         self._session: aiohttp.ClientSession
 
@@ -99,15 +101,17 @@ class LeaderLink:
     async def post(self, path: str, body: bytes, headers: Mapping[str, str]) -> aiohttp.ClientResponse | None:
         """Send a request to the leader. Return None only if its body was not sent, so that it cannot have run.
 
-        Any later failure raises one of `CONNECTION_ERRORS`.
+        Until it is sent, a failed check of the leader ends it. A later failure raises one of `CONNECTION_ERRORS`.
         """
         if (leader := self._leader) is None:
             return None
         is_sent = False
+        timeout = asyncio.timeout(_SILENCE_S)
 
         async def content() -> AsyncIterator[bytes]:
             nonlocal is_sent
             is_sent = True
+            self._unsent.pop(timeout, None)
             yield body
 
         own = {
@@ -116,17 +120,21 @@ class LeaderLink:
             FORWARDED: self._signed(leader.secret, FORWARDED),
         }
         try:
-            async with asyncio.timeout(_SILENCE_S):
+            async with timeout:
+                self._unsent[timeout] = leader
                 # A leader that shuts down may accept a connection and then close it, so it has to ask for the body.
                 return await self._session.post(
                     leader.url + path, data=content(), headers={**headers, **own}, expect100=True, allow_redirects=False
                 )
         except (*CONNECTION_ERRORS, AttributeError):
             # From Python 3.12 on, aiohttp 3.14 raises AttributeError if the connection closes before the headers leave.
-            self._leader = None
+            if self._leader == leader:
+                self._leader = None
             if is_sent:
                 raise
             return None
+        finally:
+            self._unsent.pop(timeout, None)
 
     async def _keep_checking(self, own: OwnAddress, checked: asyncio.Event) -> None:
         while True:
@@ -134,8 +142,15 @@ class LeaderLink:
                 await self._check(own)
             except WsaiosError:
                 self._leader = None
+            self._give_up_unsent()
             checked.set()
             await asyncio.sleep(_CHECK_EVERY_S)
+
+    def _give_up_unsent(self) -> None:
+        """End the wait of the unsent requests to any leader but the one that has just passed the check."""
+        for timeout, leader in self._unsent.items():
+            if leader != self._leader and not timeout.expired():
+                timeout.reschedule(asyncio.get_running_loop().time())
 
     async def _check(self, own: OwnAddress) -> None:
         role = self._role()
