@@ -58,6 +58,16 @@ class ConversationMemory:
             del self._entries[tenant], self._bytes[tenant]
 
 
+def response_key(response_id: object) -> str:
+    """Return the key of a response's input and output."""
+    return f"response {response_id}"
+
+
+def item_key(item_id: object) -> str:
+    """Return the key of one item of a response's output."""
+    return f"item {item_id}"
+
+
 class Caller(NamedTuple):
     """Whom a request is sent for.
 

@@ -20,12 +20,23 @@ class InvalidField(ErrorResponse):
         self.body = {"message": str(error), "param": error.field, "code": code}
 
 
-def response_not_found(response_id: object) -> InvalidField:
+def response_not_found(response_id: object, explanation: str = "") -> InvalidField:
     """Return OpenAI's error for a ``previous_response_id`` that is unknown or has expired."""
-    message = f"Previous response with id {response_id!r:.100} not found."
+    message = f"Previous response with id {response_id!r:.100} not found. {explanation}".rstrip()
     error = InvalidField(InvalidInput("previous_response_id", message), "previous_response_not_found")
     error.body["message"] = message
     return error
+
+
+def no_longer_kept(field: str, wanted_id: object) -> InvalidField:
+    """Return the error for a reference to a response or an item that neither the model nor our memory has."""
+    explanation = (
+        "The model has not stored it, and WSAIOS does not have it in memory, as after a restart or with store=false. "
+        "Send the whole conversation in `input`."
+    )
+    if field == "previous_response_id":
+        return response_not_found(wanted_id, explanation)
+    return InvalidField(InvalidInput(field, f"{wanted_id!r:.100} was not found. {explanation}"), "not_found")
 
 
 class ModelError(Exception):

@@ -1,6 +1,7 @@
 """A server whose dialect depends on the model's name, and which does what the last message says.
 
-``native`` has the Responses API, and the others have only chat. ``strict`` refuses ``stream_options``.
+``native`` has the Responses API and stores responses. ``llama``, ``vllm`` and ``ollama`` have the route but store
+nothing, and ``ollama`` repeats its ids. The others have only chat. ``strict`` refuses ``stream_options``.
 """
 
 import json
@@ -23,6 +24,13 @@ USAGE = {
     "total_tokens": 10,
 }
 _SHARED = {"id": "chatcmpl-theirs", "created": 1, "model": "theirs"}
+_RESPONSE_FIELDS = {
+    "native": {"store": True},
+    "llama": {},
+    "vllm": {},
+    "ollama": {"store": False, "previous_response_id": None},
+}
+_OWNERS = {"llama": "llamacpp", "vllm": "vllm", "ollama": "library"}
 
 
 class Provider(ThreadingHTTPServer):
@@ -30,6 +38,8 @@ class Provider(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Request)
         self.url = f"http://127.0.0.1:{self.server_port}/v1"
         self.requests = []
+        self.look_ups = 0
+        self.lists_models = True
 
     def __enter__(self):
         Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
@@ -44,10 +54,17 @@ class _Request(BaseHTTPRequestHandler):
     def log_message(self, *_):
         pass
 
+    def do_GET(self):
+        self.server.look_ups += 1
+        if self.path == "/v1/models" and self.server.lists_models:
+            self._whole(200, {"data": [{"id": name, "owned_by": owner} for name, owner in _OWNERS.items()]})
+        else:
+            self._whole(404, {"detail": "Not Found"})
+
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["content-length"])))
         self.server.requests.append((self.path, body))
-        if self.path == "/v1/responses" and body["model"] == "native":
+        if self.path == "/v1/responses" and body["model"] in _RESPONSE_FIELDS:
             self._respond(body)
         elif self.path != "/v1/chat/completions":
             self._whole(404, {"detail": "Not Found"})
@@ -65,7 +82,8 @@ class _Request(BaseHTTPRequestHandler):
         if body.get("tools") and last["role"] != "tool":
             function = {"name": body["tools"][0]["function"]["name"], "arguments": '{"city": "Lima"}'}
             calls = [{"id": f"call_{n}", "type": "function", "function": function} for n in range(2)]
-            message, reason = {"content": None, "reasoning_content": "Ask.", "tool_calls": calls}, "tool_calls"
+            thinking_field = "reasoning" if body["model"] == "ollama" else "reasoning_content"
+            message, reason = {"content": None, thinking_field: "Ask.", "tool_calls": calls}, "tool_calls"
         if not body.get("stream"):
             choice = {"index": 0, "message": {"role": "assistant", **message}, "finish_reason": reason}
             self._whole(200, _SHARED | {"object": "chat.completion", "choices": [choice], "usage": CHAT_USAGE})
@@ -77,11 +95,12 @@ class _Request(BaseHTTPRequestHandler):
         self._stream(_SHARED | {"object": "chat.completion.chunk"} | each for each in chunks)
 
     def _respond(self, body):
-        unique, text = uuid4().hex, KEY if body["input"] == "leak" else "native"
+        unique = "1" if body["model"] == "ollama" else uuid4().hex
+        text = KEY if body["input"] == "leak" else "native"
         part = {"type": "output_text", "text": text, "annotations": []}
         item = {"id": f"msg_{unique}", "type": "message", "role": "assistant", "status": "completed", "content": [part]}
         begun = {"id": f"resp_{unique}", "object": "response", "created_at": 1, "model": "theirs", "output": []}
-        begun |= {"parallel_tool_calls": True, "tool_choice": "auto", "tools": []}
+        begun |= {"parallel_tool_calls": True, "tool_choice": "auto", "tools": []} | _RESPONSE_FIELDS[body["model"]]
         response = begun | {"status": "completed", "output": [item], "usage": USAGE}
         if not body.get("stream"):
             self._whole(200, response)
@@ -108,7 +127,7 @@ class _Request(BaseHTTPRequestHandler):
 
 def _deltas(message):
     """Split a message into letters. Those of its tool calls alternate."""
-    for field in ("reasoning_content", "content"):
+    for field in ("reasoning_content", "reasoning", "content"):
         yield from ({field: letter} for letter in message.get(field) or "")
     calls = message.get("tool_calls", [])
     for at, call in enumerate(calls):

@@ -38,6 +38,7 @@ from wsaios.kernel.version import __version__
 from wsaios.system import sockets
 
 _CONNECT_S: Final = 10.0
+_LIST_MODELS_S: Final = 3.0
 _KEEP_ALIVE_S: Final = 4.0
 """Below the 5 s after which uvicorn and llama.cpp close an idle connection, so that no request races with that."""
 _BAD_REQUEST: Final = HTTPStatus.BAD_REQUEST.value
@@ -78,6 +79,24 @@ class HttpClient:
         except (aiohttp.ClientError, TimeoutError) as error:
             raise self._translated(server, error) from None
         return document_of(server, response, data)
+
+    async def list_models(self, server: Server) -> bytes:
+        """Return the body of ``GET /models``; empty after any failure.
+
+        The list may be public, or closed to a valid key. So its status neither confirms the key nor renews it.
+        """
+        try:
+            async with self._session.get(
+                server.url("/models"),
+                headers=server.key.headers,
+                proxy=server.proxy,
+                ssl=server.tls or True,
+                allow_redirects=False,
+                timeout=aiohttp.ClientTimeout(total=min(_LIST_MODELS_S, self._timeout_s)),
+            ) as response:
+                return await response.read() if response.status < NOT_SUCCESSFUL else b""
+        except (aiohttp.ClientError, TimeoutError):
+            return b""
 
     async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
         """Send a request and yield each decoded server-sent event, then None if the stream is known to be complete."""

@@ -1,6 +1,6 @@
 """Send whole OpenAI requests to one of a model's servers, streamed or not."""
 
-from functools import partial
+from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
 from wsaios.inference.backend import OnChunk
@@ -37,7 +37,6 @@ class Forwarder:
         """Return an output whose value is the response. With `on_chunk`, it has only what the chunks leave open."""
         if given.request is None:
             raise TypeError("the input is not a whole request")
-        send = self._post if on_chunk is None else partial(self._stream, on_chunk)
         url = given.request.url
         body = given.request.body
         adapter = self._adapters.of(server)
@@ -45,12 +44,17 @@ class Forwarder:
             # A translation to chat has to name the token limit as the model does.
             params = apply_rules(given.params, Rules(token_limit=adapter.rules.token_limit))
             request = ApiRequest(url, adapter.with_fitting_effort(body))
-            return await self._responses.answer(send, request, params, server)
+            return await self._responses.answer(
+                request, params, server, on_chunk, send=self._send, list_models=self._client.list_models
+            )
         if given.at_most_once:
-            output = await send(ApiRequest(url, adapter.with_fitting_defaults(body)), server)
+            output = await self._send(ApiRequest(url, adapter.with_fitting_defaults(body)), server, on_chunk)
             adapter.note_model(output.origin)
             return output
-        return await adapter.send(lambda sent: send(ApiRequest(url, sent), server), body, whole=True)
+        return await adapter.send(lambda sent: self._send(ApiRequest(url, sent), server, on_chunk), body, whole=True)
+
+    def _send(self, request: ApiRequest, server: Server, on_chunk: OnChunk | None) -> Awaitable[ModelOutput]:
+        return self._post(request, server) if on_chunk is None else self._stream(on_chunk, request, server)
 
     async def _post(self, request: ApiRequest, server: Server) -> ModelOutput:
         document = await self._client.post(server, request.url.removeprefix("/v1"), request.body)
@@ -60,5 +64,5 @@ class Forwarder:
         path = request.url.removeprefix("/v1")
         if request.url == RESPONSES:
             events = self._client.events(server, path, request.body | {"stream": True})
-            return await relay_events(events, server, self._responses.confirming(server, on_chunk))
+            return await relay_events(events, server, on_chunk)
         return await relay(self._streams.events(server, path, request.body), server, on_chunk)

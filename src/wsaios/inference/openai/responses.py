@@ -1,33 +1,66 @@
-"""Answer a Responses request on a server: with its own Responses API if it has one, and otherwise through chat."""
+"""Answer a Responses request on a server: with its own Responses API if that is usable, or else through chat."""
 
 import re
 import secrets
 import time
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
+
+from msgspec.structs import replace
 
 from wsaios.inference.backend import OnChunk
 from wsaios.inference.conversation_memory import current_caller
 from wsaios.inference.errors import InvalidField
 from wsaios.inference.formats.requests import as_chat
 from wsaios.inference.formats.responses_api.from_chat import translated
+from wsaios.inference.openai.distinct_ids import DistinctIds
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.response_events import NotAResponse
 from wsaios.inference.openai.server import Server
+from wsaios.inference.openai.server_software import ListModels, ServerSoftware
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ApiRequest, ModelOutput
 
-Send = Callable[[ApiRequest, Server], Awaitable[ModelOutput]]
-"""Sends a whole request, streamed or not."""
+Send = Callable[[ApiRequest, Server, OnChunk | None], Awaitable[ModelOutput]]
+"""Sends a whole request, which is streamed if there is a receiver for its chunks."""
 _NO_ROUTE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED)
 _BAD_PARAMETER: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 _ONLY_CHAT: Final = re.compile(r"\bmessages\b|/responses|responses api|OperationNotSupported", re.IGNORECASE)
 """In a refusal by a server that reads every request as chat, or that has the API only for other models."""
+_THINKING_FIELDS: Final = ("reasoning_content", "reasoning")
+"""The names that servers give to the thinking in a chat message. A translation writes the first."""
+
+
+class _Dialect:
+    """What one server's answers have shown about it. `has_api` is None until that is known."""
+
+    def __init__(self, *, has_api: bool | None) -> None:
+        self.has_api = has_api
+        self.software = ServerSoftware()
+        self._thinking_field = _THINKING_FIELDS[0]
+
+    def note_thinking(self, completion: dict[str, Any]) -> None:
+        """Learn the server's name for thinking from a chat completion or one of its chunks."""
+        for choice in completion.get("choices") or ():
+            message = choice.get("delta") or choice.get("message")
+            if isinstance(message, dict):
+                self._thinking_field = next(filter(message.get, _THINKING_FIELDS), self._thinking_field)
+
+    def with_thinking_renamed(self, chat: ApiRequest) -> ApiRequest:
+        """Return a translated request with its thinking under the server's name, since Ollama reads no other."""
+        new_names = {_THINKING_FIELDS[0]: self._thinking_field}
+        messages = [
+            {new_names.get(name, name): value for name, value in message.items()} for message in chat.body["messages"]
+        ]
+        return ApiRequest(chat.url, chat.body | {"messages": messages})
 
 
 class ResponsesApi:
-    """Finds out which servers of a model have the API, unless `configured` says so for all of them.
+    """Chooses for each server of a model whether to pass a request on or to translate it, unless that is `configured`.
 
     A translation `for_claude` keeps what only the anthropic backend can read.
     """
@@ -35,52 +68,84 @@ class ResponsesApi:
     def __init__(self, *, configured: bool | None, for_claude: bool = False) -> None:
         self._for_claude = for_claude
         self._configured = configured
-        self._found: dict[tuple[str, str], bool] = {}
+        self._dialects = defaultdict[tuple[str, str], _Dialect](lambda: _Dialect(has_api=configured))
 
     @property
     def found(self) -> bool:
         """Whether any server is known to have the API."""
-        return bool(self._configured) or any(self._found.values())
+        return bool(self._configured) or any(dialect.has_api for dialect in self._dialects.values())
 
-    def confirming(self, server: Server, on_event: OnChunk) -> OnChunk:
-        """Return a receiver for a stream of the API. Its first event shows that the server has the API."""
-        key = server.base_url, server.model
-
-        def confirm(event: dict[str, Any]) -> None:
-            self._found[key] = True
-            on_event(event)
-
-        return on_event if self._found.get(key) else confirm
-
-    async def answer(self, send: Send, request: ApiRequest, params: Mapping[str, Any], server: Server) -> ModelOutput:
+    async def answer(
+        self,
+        request: ApiRequest,
+        params: Mapping[str, Any],
+        server: Server,
+        on_chunk: OnChunk | None,
+        *,
+        send: Send,
+        list_models: ListModels,
+    ) -> ModelOutput:
         """Return an output whose value is the response. `params` are those of the request's `ModelInput`.
 
         Raises:
             InvalidField: the request has to be translated, and cannot be.
         """
-        key = server.base_url, server.model
-        has_api = self._found.get(key, self._configured)
-        if has_api is not False:
+        dialect = self._dialects[server.base_url, server.model]
+        may_pass_on = dialect.has_api is not False
+        chat = None
+        if may_pass_on and not self._configured and await dialect.software.is_llama_cpp(server, list_models):
+            # Its own API ignores schemas and calls a cut answer completed, so that gets only what chat cannot express.
+            with suppress(InvalidField):
+                chat = self._as_chat(request, params)
+        tries_api = may_pass_on and chat is None
+        if tries_api:
             try:
-                output = await send(request, server)
+                return await _pass_on(send, request, server, on_chunk, dialect)
             except (ApiError, NotAResponse) as error:
-                if has_api or self._found.get(key) or not _may_lack_api(error):
+                if dialect.has_api or not _may_lack_api(error):
                     raise
-            else:
-                self._found[key] = True
-                return output
-        try:
-            chat = as_chat(
-                request, params, may_store=current_caller.get().memory is not None, for_claude=self._for_claude
-            )
-        except InvalidInput as error:
-            raise InvalidField(error) from None
-        output = await send(chat, server)
-        # Only this shows that the 404 was not about the model's name or the base URL.
-        self._found.setdefault(key, False)
+        output = await _send_chat(send, chat or self._as_chat(request, params), server, on_chunk, dialect)
+        if tries_api and dialect.has_api is None:
+            # Only this shows that the 404 was not about the model's name or the base URL.
+            dialect.has_api = False
         unique = secrets.token_hex(12)
         now_s = int(time.time())
         return translated(request.body, output, model=server.model, unique=unique, created_s=now_s)
+
+    def _as_chat(self, request: ApiRequest, params: Mapping[str, Any]) -> ApiRequest:
+        may_store = current_caller.get().memory is not None
+        try:
+            return as_chat(request, params, may_store=may_store, for_claude=self._for_claude)
+        except InvalidInput as error:
+            raise InvalidField(error) from None
+
+
+async def _pass_on(
+    send: Send, request: ApiRequest, server: Server, on_event: OnChunk | None, dialect: _Dialect
+) -> ModelOutput:
+    ids = DistinctIds(current_caller.get())
+
+    def receive(deliver: OnChunk, event: dict[str, Any]) -> None:
+        dialect.has_api = True
+        deliver(ids.in_event(event))
+
+    output = await send(request, server, None if on_event is None else partial(receive, on_event))
+    dialect.has_api = True
+    dialect.software.note_answer()
+    return replace(output, value=ids.in_response(output.value))
+
+
+async def _send_chat(
+    send: Send, chat: ApiRequest, server: Server, on_chunk: OnChunk | None, dialect: _Dialect
+) -> ModelOutput:
+    def receive(deliver: OnChunk, chunk: dict[str, Any]) -> None:
+        dialect.note_thinking(chunk)
+        deliver(chunk)
+
+    chat = dialect.with_thinking_renamed(chat)
+    output = await send(chat, server, None if on_chunk is None else partial(receive, on_chunk))
+    dialect.note_thinking(output.value)
+    return output
 
 
 def _may_lack_api(error: ApiError | NotAResponse) -> bool:

@@ -1,4 +1,4 @@
-"""Give a model's requests their tenant's part of the memory, and continue translated responses from it."""
+"""Give a model's requests their tenant's part of the memory, and continue the responses that no server stores."""
 
 import asyncio
 import logging
@@ -10,10 +10,11 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.json_schema import Mismatch, check_schema
-from wsaios.inference.conversation_memory import Caller, ConversationMemory, current_caller
-from wsaios.inference.errors import response_not_found
+from wsaios.inference.conversation_memory import Caller, ConversationMemory, current_caller, item_key, response_key
+from wsaios.inference.errors import no_longer_kept, response_not_found
 from wsaios.inference.formats.requests import RESPONSES, is_request
 from wsaios.inference.formats.responses_api.from_chat import TRANSLATED_PREFIX
+from wsaios.inference.formats.responses_api.references import referenced_id
 from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput, MissingExtra
@@ -54,43 +55,81 @@ class Conversations:
         return [answers[at] for at in range(len(inputs))]
 
     def continued(self, row: object, tenant: str, *, remote: bool) -> object:
-        """Return a row with the whole conversation in place of the id of a translated response.
+        """Return a row with remembered responses and items in place of their ids. Other ids are left to the server.
 
         Raises:
-            InvalidField: that response, or one before it, is not in the memory.
+            InvalidField: the memory lacks something that no server can have.
         """
         body = _responses_body(row)
-        wanted = body.get("previous_response_id")
-        if not (isinstance(wanted, str) and (wanted.startswith(TRANSLATED_PREFIX) or not remote)):
+        if not body:
             return row
         caller = Caller(tenant, self._memory, self._ttl_s)
-        previous = wanted
-        items = _items(body)
-        while previous:
-            if (kept := caller.recall(f"response {previous}")) is None:
-                raise response_not_found(wanted)
-            previous = kept["previous"]
-            items = kept["items"] + items
-        rest = {name: value for name, value in body.items() if name != "previous_response_id"}
-        return {"url": RESPONSES, "body": rest | {"input": items}}
+        previous_id = body.get("previous_response_id")
+        if previous_id and isinstance(previous_id, str):
+            if (history := _history(caller, previous_id)) is not None:
+                body = body | {"input": history + _items(body)}
+                del body["previous_response_id"]
+            elif previous_id.startswith(TRANSLATED_PREFIX) or not remote:
+                raise response_not_found(previous_id)
+        if isinstance(body.get("input"), list):
+            body = body | {"input": _resolve_references(caller, body["input"], remote=remote)}
+        return {"url": RESPONSES, "body": body}
 
     def marked(self, row: object, output: Answer, *, online: bool) -> Answer:
-        """Return a translated response with what it continues, and with whether it will be kept.
-
-        The many responses of a batch would displace those of agents, so they are kept only if the request says so.
-        """
+        """Return a response with what it continues, and a translated one also with whether it will be kept."""
         body = _responses_body(row)
-        if not (body and isinstance(output, ModelOutput) and _is_translated(output.value)):
+        if not (body and isinstance(output, ModelOutput)):
             return output
-        store = self._memory is not None and bool(online if body.get("store") is None else body["store"])
-        fields = {"store": store, "previous_response_id": body.get("previous_response_id")}
-        return replace(output, value=output.value | fields)
+        fields = {"previous_response_id": body.get("previous_response_id")}
+        if _is_translated(output.value):
+            return replace(output, value=output.value | fields | {"store": self._should_store(body, online=online)})
+        if fields["previous_response_id"] and not output.value.get("previous_response_id"):
+            return replace(output, value=output.value | fields)
+        return output
 
-    def keep(self, row: object, tenant: str, response: Any) -> None:
-        """Remember the response that a row's caller got, if `marked` has said so."""
-        if (body := _responses_body(row)) and _is_translated(response) and response["store"]:
-            kept = {"previous": body.get("previous_response_id"), "items": _items(body) + response["output"]}
-            Caller(tenant, self._memory, self._ttl_s).remember(f"response {response['id']}", kept)
+    def keep(self, row: object, tenant: str, response: Any, *, online: bool) -> None:
+        """Remember the response that a row's caller got and wants stored, unless its server says that it does that."""
+        body = _responses_body(row)
+        if not (body and isinstance(response, dict) and self._should_store(body, online=online)):
+            return
+        if response.get("store") is True and not _is_translated(response):
+            return
+        caller = Caller(tenant, self._memory, self._ttl_s)
+        turn = {"previous": body.get("previous_response_id"), "items": _items(body) + response["output"]}
+        if response_id := response.get("id"):
+            caller.remember(response_key(response_id), turn)
+        for item in response["output"]:
+            if item_id := item.get("id"):
+                caller.remember(item_key(item_id), item)
+
+    def _should_store(self, body: dict[str, Any], *, online: bool) -> bool:
+        # The many responses of a batch would displace those of agents, so they are kept only if the request says so.
+        return self._memory is not None and bool(online if body.get("store") is None else body["store"])
+
+
+def _history(caller: Caller, response_id: str) -> list[Any] | None:
+    """Return the items of a response and of all turns before it; None unless the memory has them all."""
+    turns: dict[str, list[Any]] = {}
+    while response_id:
+        turn = caller.recall(response_key(response_id))
+        # A server that repeats an id can make a turn its own predecessor.
+        if turn is None or response_id in turns:
+            return None
+        turns[response_id] = turn["items"]
+        response_id = turn["previous"]
+    return [item for items in reversed(turns.values()) for item in items]
+
+
+def _resolve_references(caller: Caller, items: list[Any], *, remote: bool) -> list[Any]:
+    resolved = list(items)
+    for at, item_id in enumerate(map(referenced_id, items)):
+        if not isinstance(item_id, str):
+            continue
+        if (item := caller.recall(item_key(item_id))) is not None:
+            resolved[at] = item
+        elif not remote:
+            raise no_longer_kept(f"input[{at}].id", item_id)
+    return resolved
 
 
 async def _mismatch_of(text: str, schema: dict[str, Any]) -> str | None:

@@ -50,7 +50,7 @@ class ServedModel:
         price: The user's own, or else the one that its provider has published. `Models` keeps it up to date.
         answered_prices: Corrects a published price by the model that the answers name; None if `family` settles that.
         cache: Answers identical requests; None if the model has no cache.
-        conversations: Keeps what clients need to continue a translated conversation.
+        conversations: Keeps what clients need to continue a conversation that no server stores.
         fallback: The model that answers in its place, while the scheduler is degraded.
     """
 
@@ -174,7 +174,7 @@ class ServedModel:
         result = with_thinking(call.online.result(given.row, result_of(answer)), answer)
         if call.has_responses and isinstance(answer, ModelOutput):
             response = call.online.response(given.row, answer.value)
-            call.conversations.keep(row, call.context.tenants[given.row], response)
+            call.conversations.keep(row, call.context.tenants[given.row], response, online=given.at_most_once)
         return call.meter.metered(given.row, answer, result)
 
     async def _send(self, call: HandlerCall, inputs: Sequence[ModelInput]) -> Sequence[Answer]:

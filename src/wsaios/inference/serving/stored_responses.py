@@ -1,4 +1,4 @@
-"""Keep tenants, who share a model's key, away from each other's responses on its server."""
+"""Let a request refer only to what a server has stored for its own tenant. All tenants share the model's key."""
 
 import hashlib
 import time
@@ -9,10 +9,10 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.inference.errors import InvalidField, response_not_found
+from wsaios.inference.errors import InvalidField, no_longer_kept, response_not_found
 from wsaios.inference.formats.requests import is_responses
 from wsaios.inference.formats.responses_api.from_chat import TRANSLATED_PREFIX
-from wsaios.inference.formats.responses_api.references import confined, created_ids, mentioned_ids
+from wsaios.inference.formats.responses_api.references import confined, created_ids, earlier_turns, mentioned_ids
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
@@ -22,6 +22,8 @@ from wsaios.scheduler.api.records import Records
 
 _KEPT_S: Final = 30 * 86_400
 """As long as OpenAI keeps a response."""
+_UNSTORED: Final = b"unstored"
+"""The value of an id's record if its response said ``store: false``. Any other record is empty."""
 
 
 class StoredResponses:
@@ -45,19 +47,22 @@ class StoredResponses:
         checked = [await _confined(given, tenants[given.row], records, has_api=has_api) for given in inputs]
         allowed = [given for given in checked if isinstance(given, ModelInput)]
         outputs = iter(await call(allowed) if allowed else ())
-        answers = [next(outputs) if isinstance(given, ModelInput) else given for given in checked]
-        keys = [
-            _key(tenants[given.row], stored_id)
+        answers = [
+            _require_earlier_turns(given, next(outputs)) if isinstance(given, ModelInput) else given
+            for given in checked
+        ]
+        expires_us = round((time.time() + _KEPT_S) * 1e6)
+        created = [
+            Record(_key(tenants[given.row], stored_id), _UNSTORED if _is_unstored(answer) else b"", expires_us)
             for given, answer in zip(inputs, answers, strict=True)
             if is_responses(given) and isinstance(answer, ModelOutput)
             if not str(answer.value.get("id")).startswith(TRANSLATED_PREFIX)
             for stored_id in created_ids(answer.value)
         ]
-        if keys and records is not None:
-            expires_us = round((time.time() + _KEPT_S) * 1e6)
+        if created and records is not None:
             # The answer is paid for, so it is returned even if it cannot be continued.
             with suppress(WsaiosError):
-                await records.write(Record(key, b"", expires_us) for key in keys)
+                await records.write(created)
         return answers
 
 
@@ -74,7 +79,29 @@ async def _confined(
         if error.field == "previous_response_id" and not has_api:
             return response_not_found(given.request.body[error.field])
         return InvalidField(error, "not_found")
+    unstored = {ids[key] for key, value in owned.items() if value == _UNSTORED}
+    for field, wanted_id in earlier_turns(given.request.body).items():
+        if wanted_id in unstored:
+            return no_longer_kept(field, wanted_id)
     return replace(given, request=ApiRequest(given.request.url, body))
+
+
+def _require_earlier_turns(given: ModelInput, answer: Answer) -> Answer:
+    """Return an answer, or an error if it shows that the server stores nothing and has ignored the previous response.
+
+    The records cannot foresee that for an id from another server, or for one that release 0.7.0 has recorded.
+    """
+    if given.request is None or not (is_responses(given) and isinstance(answer, ModelOutput)):
+        return answer
+    previous_id = given.request.body.get("previous_response_id")
+    cannot_store = _is_unstored(answer) and given.request.body.get("store") is not False
+    if previous_id and cannot_store and answer.value.get("previous_response_id", previous_id) is None:
+        return no_longer_kept("previous_response_id", previous_id)
+    return answer
+
+
+def _is_unstored(output: ModelOutput) -> bool:
+    return output.value.get("store") is False
 
 
 def _key(tenant: str, stored_id: str) -> str:

@@ -51,6 +51,10 @@ class EventWriter:
     def relay(self, chunk: dict[str, Any]) -> None:
         """Write a provider's own event, or translate its chat chunk. The last event is left to `finish`."""
         if "type" in chunk and "choices" not in chunk:
+            previous_id = self._response["previous_response_id"]
+            if previous_id and isinstance(chunk.get("response"), dict):
+                # The server does not know the id if it got the whole conversation instead.
+                chunk = chunk | {"response": chunk["response"] | {"previous_response_id": previous_id}}
             self._events.write(chunk)
             return
         self._begin_translation()

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from wsaios.inference.formats.responses_api.fields import without_nulls
 from wsaios.inference.formats.responses_api.messages import item_type
 from wsaios.inference.formats.responses_api.output import REASONING_PREFIX
 from wsaios.inference.formats.responses_api.signed_thinking import has_thinking_blocks
@@ -21,6 +22,18 @@ def mentioned_ids(body: dict[str, Any]) -> set[str]:
     """Return all ids in a request by which a server might look something up."""
     ids = [*(value for _, value in _references(body)), *(item.get("id") for item in _items(body))]
     return {identifier for identifier in ids if isinstance(identifier, str)}
+
+
+def earlier_turns(body: dict[str, Any]) -> dict[str, object]:
+    """Return the ids that stand for parts of a request's conversation, by field."""
+    references = {"previous_response_id": body.get("previous_response_id")}
+    references |= {f"input[{at}].id": referenced_id(item) for at, item in enumerate(_items(body))}
+    return without_nulls(references)
+
+
+def referenced_id(item: object) -> object:
+    """Return the id in an ``item_reference``; None for any other item."""
+    return item.get("id") if isinstance(item, dict) and item_type(item) == "item_reference" else None
 
 
 def confined(body: dict[str, Any], own: Collection[str]) -> dict[str, Any]:
@@ -53,14 +66,13 @@ def _has_thinking(item: dict[str, Any]) -> bool:
 def _references(body: dict[str, Any]) -> Iterator[tuple[str, object]]:
     """Yield the field and the id of each reference that the request cannot do without."""
     comparison = _member(body.get("prompt_cache_options"), "comparison_response_id")
-    references = {"previous_response_id": body.get("previous_response_id")}
+    references = earlier_turns(body)
     references["prompt_cache_options.comparison_response_id"] = comparison
     for at, tool in enumerate(body.get("tools") or ()):
         container = _member(tool, "container")
         references[f"tools[{at}].container"] = None if isinstance(container, dict) else container
         references[f"tools[{at}].environment.container_id"] = _member(_member(tool, "environment"), "container_id")
     for at, item in enumerate(_items(body)):
-        references[f"input[{at}].id"] = item.get("id") if item_type(item) == "item_reference" else None
         references[f"input[{at}].container_id"] = item.get("container_id")
         references[f"input[{at}].approval_request_id"] = item.get("approval_request_id")
     return ((field, value) for field, value in references.items() if value is not None)
