@@ -18,6 +18,8 @@ PROMPT_COUNTS: Final = "prompt_token_counts"
 """The key in a batch's `meta` under which each endpoint of each model has its `_Counts`."""
 _CONTEXT_STEP: Final = 512
 _CONTEXT_SLACK: Final = 8
+_SMALLEST_ODD_CONTEXT: Final = 2000
+"""A lower count that is not round is more likely the size into which a user has split a text."""
 # Two whole prompts may have the same count by chance, but hardly a round one.
 _CLEAR_RATIO: Final = 1.2
 _CLEAR_RATIO_IF_ROUND: Final = 1.05
@@ -46,7 +48,10 @@ class _Counts(NamedTuple):
     @property
     def shows_limit(self) -> bool:
         """Whether the endpoint cuts prompts at the `highest` count."""
-        ratio = _CLEAR_RATIO_IF_ROUND if is_round_context(self.highest) else _CLEAR_RATIO
+        is_round = is_round_context(self.highest)
+        if self.highest < _SMALLEST_ODD_CONTEXT and not is_round:
+            return False
+        ratio = _CLEAR_RATIO_IF_ROUND if is_round else _CLEAR_RATIO
         explained = min(self._explained_bytes, self.shortest_bytes * _ALWAYS_CLEAR_RATIO)
         clearly_longer = max(self.shortest_bytes * ratio, self.shortest_bytes + _CLEAR_BYTES, explained)
         return self.lowest < self.highest and self.longest_bytes >= clearly_longer

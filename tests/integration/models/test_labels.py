@@ -206,7 +206,7 @@ def test_pillow_images_are_attached(service, monkeypatch):
 
 def test_rows_that_only_a_later_row_shows_to_be_cut_are_marked_and_stay_so_when_reused(service):
     def script(request):
-        usage = {"prompt_tokens": min(len(first_line(request)), 600), "completion_tokens": 1}
+        usage = {"prompt_tokens": min(len(first_line(request)), 2400), "completion_tokens": 1}
         return Reply(200, chat("no").body | {"usage": usage})
 
     def marks(*lengths):
@@ -214,9 +214,9 @@ def test_rows_that_only_a_later_row_shows_to_be_cut_are_marked_and_stay_so_when_
         return [row.get("prompt_warning") for row in rows]
 
     service.script = script
-    assert marks(610, 20) == [None, None]
-    assert marks(610, 20, 620, 900) == ["cut", None, "cut", "cut"]
-    assert marks(620, 590) == ["cut", None]
+    assert marks(2440, 20) == [None, None]
+    assert marks(2440, 20, 2480, 3600) == ["cut", None, "cut", "cut"]
+    assert marks(2480, 2360) == ["cut", None]
     assert len(service.requests) == 5
 
 

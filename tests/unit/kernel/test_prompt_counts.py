@@ -17,15 +17,17 @@ def limits_in(prompts):
 @pytest.mark.parametrize(
     "prompts, limits",
     [
-        pytest.param([(20, 0), (699, 2800), (700, 2900), (700, 4000)], {700}, id="any limit"),
+        pytest.param([(20, 0), (1999, 8000), (2000, 8300), (2000, 11400)], {2000}, id="any limit from 2,000 on"),
+        pytest.param([(20, 0), (1998, 8000), (1999, 8300), (1999, 11400)], set(), id="parts of under 2,000 tokens"),
+        pytest.param([(20, 0), (510, 2100), (510, 2900)], {510}, id="a small round limit"),
         pytest.param([(900, 3600), (4095, 17000), (4095, 18000)], {4095}, id="a round limit"),
-        pytest.param([(700, 2900), (700, 4000), (700, 10)], set(), id="a constant count"),
-        pytest.param([(20, 0), (700, 2900), (700, 3300)], set(), id="similar lengths"),
-        pytest.param([(20, 0), (700, 2900), (700, 4000), (750, 3000)], set(), id="not the highest"),
-        pytest.param([(300, 1150), (400, 2000), (800, 3100), (800, 4100)], set(), id="a text split by tokens"),
+        pytest.param([(2100, 8700), (2100, 12000), (2100, 30)], set(), id="a constant count"),
+        pytest.param([(20, 0), (2100, 8700), (2100, 9900)], set(), id="similar lengths"),
+        pytest.param([(20, 0), (2100, 8700), (2100, 12000), (2250, 9000)], set(), id="not the highest"),
+        pytest.param([(300, 1150), (400, 2000), (2400, 9300), (2400, 12300)], set(), id="a text split by tokens"),
         pytest.param([(1900, 7500), (2000, 9000), (2044, 8200), (2044, 8900)], set(), id="a round count by chance"),
         pytest.param([(500, 2500), (2048, 6200), (2048, 7500)], {2048}, id="cut in a denser language"),
-        pytest.param([(200, 600), (300, 4500), (700, 2900), (700, 6000)], {700}, id="beside an unusual prompt"),
+        pytest.param([(200, 600), (300, 4500), (2100, 8700), (2100, 18000)], {2100}, id="beside an unusual prompt"),
     ],
 )
 def test_the_same_highest_count_for_different_lengths_is_a_limit_in_any_order(prompts, limits):
