@@ -1,7 +1,8 @@
 """Let a handler wait for a connection of Django while PostgreSQL or Django's pool has none left.
 
 Django keeps a ``DatabaseWrapper`` for each thread. A thread that runs handlers gets its own from a subclass of the
-configured backend. Like any other, it connects only for the first query.
+configured backend. Like any other, it connects only for the first query. It then gets the backend's class back, because
+Django sends that class as the sender of ``connection_created``.
 """
 
 import logging
@@ -108,11 +109,22 @@ def _waiting_subclass(backend: Any, connections: Any) -> Any:
             """The settings at its first use. Until then, a handler may replace them, as for a customer's database."""
             return connections.settings[self.alias]
 
-        def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
-            queue = _QUEUES.setdefault(self.alias, ConnectionQueue(self.alias))
-            return queue.connect(partial(super().get_new_connection, conn_params))
+        def connect(self) -> None:
+            if type(self) is DatabaseWrapper:
+                _restore_class(self, backend)
+            backend.connect(self)
 
     return DatabaseWrapper
+
+
+def _restore_class(wrapper: Any, backend: type) -> None:
+    """Make a wrapper an instance of its backend again, which keeps its settings and waits for each new connection."""
+    settings = wrapper.settings_dict
+    wrapper.__class__ = backend
+    wrapper.settings_dict = settings
+    queue = _QUEUES.setdefault(wrapper.alias, ConnectionQueue(wrapper.alias))
+    open_connection = wrapper.get_new_connection
+    wrapper.get_new_connection = lambda conn_params: queue.connect(partial(open_connection, conn_params))
 
 
 def _may_wait(until_s: float) -> bool:

@@ -6,6 +6,9 @@ from contextlib import suppress
 
 import django
 from django.db import connection
+from django.db.backends.postgresql.base import DatabaseWrapper
+from django.db.backends.signals import connection_created
+from django.dispatch import receiver
 
 from wsaios.django import create_scheduler
 from wsaios.engines.local import django_connection_waits
@@ -16,10 +19,16 @@ refused = threading.Event()
 logging.getLogger("wsaios").addFilter(lambda _: refused.set())
 
 
+@receiver(connection_created, sender=DatabaseWrapper)
+def choose_schema(connection, **_):
+    connection.cursor().execute("SET search_path TO shop")
+
+
 @scheduler.handler(max_attempts=1)
 def query():
     assert connection.connection is None
     connection.ensure_connection()
+    assert connection.connection.execute("SHOW search_path").fetchone() == ("shop",)
     assert refused.wait(60)
 
 
