@@ -19,6 +19,7 @@ from wsaios.scheduler.core.tasks.control import TaskControl, replayed_since
 from wsaios.scheduler.core.workflows.runs import Runs
 
 _FACT: Final = "cancelled_work"
+_REPLACED: Final = "replaced"
 _CHUNK: Final = 1000
 _CLOCK_SKEW_MS: Final = 60_000
 """The ids of tasks that came through the intake follow the database's clock, which may be behind the owner's."""
@@ -33,10 +34,12 @@ class _Cause(NamedTuple):
         cancelled: The outermost cancelled work above it.
         unknown: The tasks between the cancelled work and this work that may have succeeded. Only the ledger knows.
             A `Flag.FOLLOW_UP` stands for a success above it, so it is listed too, even if it is this work.
+        is_routine: Whether all cancelled work above it was only replaced by a trigger's next firing.
     """
 
     cancelled: str
     unknown: list[int]
+    is_routine: bool
 
     @property
     def reason(self) -> str:
@@ -77,7 +80,8 @@ class Cancellations:
 
     - Below a task that has succeeded, the tasks that call no model. That task keeps its result, so the follow-ups that
       it has scheduled are due. Model calls, batches and runs there are cancelled. This includes a task that it has
-      only joined. `SparedWork` refuses their later model calls, and its changes of marks share the scan.
+      only joined. `SparedWork` refuses their later model calls, unless a trigger has only replaced the cancelled work.
+      Its changes of marks share the scan.
     - Work with an idempotency key that another unfinished task has joined, with all that is below it. It is cancelled
       with the last of those tasks.
     """
@@ -99,7 +103,12 @@ class Cancellations:
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
         """Continue the cancellations that the previous owner left unfinished."""
-        self.pending.update((name, (value[0], value[1])) for component, name, value in facts if component == _FACT)
+        for component, name, value in facts:
+            if component == _FACT:
+                created_us, cancelled_us, *notes = value
+                self.pending[name] = created_us, cancelled_us
+                if _REPLACED in notes:
+                    self._table.lineages.replaced.add(name)
 
     def store(self) -> None:
         """Add the new cancellations to the commit, and have `run` called in another step."""
@@ -116,6 +125,7 @@ class Cancellations:
         self._cancel_batches()
         for run, lineage in self._runs.lineages():
             if cause := self._cause(encode(run.id, "run"), lineage, run.created_us):
+                self._pass_on(encode(run.id, "run"), cause)
                 self._runs.end(run.id, cause.reason)
         if self._spared.pending:
             self._spared.change_batches_and_runs(self.pending)
@@ -128,7 +138,8 @@ class Cancellations:
         table = self._table
         for name, created_us in table.lineages.cancelled.items():
             self.pending[name] = created_us, table.now_us
-            table.commit.facts.append((_FACT, name, [created_us, table.now_us]))
+            notes = [_REPLACED] if name in table.lineages.replaced else []
+            table.commit.facts.append((_FACT, name, [created_us, table.now_us, *notes]))
         table.lineages.cancelled = {}
         self._spared.take_changes()
 
@@ -145,6 +156,8 @@ class Cancellations:
         for name in self.pending:
             for work in self._table.lineages.joins.release(name):
                 reason = reason_for(name)
+                if name in self._table.lineages.replaced:
+                    self._table.lineages.replaced.add(work)
                 if kind_of(work) == "run":
                     self._runs.end(decode(work, "run"), reason)
                 else:
@@ -165,7 +178,15 @@ class Cancellations:
         if joins and any(joins.hand_over(work, lineage.above) for work in (*between, name)):
             return None
         tasks = [decode(work) for work in (*between, name) if kind_of(work) == "task"]
-        return _Cause(cancelled[0], list(filter(self._may_have_succeeded, tasks)))
+        replaced = self._table.lineages.replaced
+        replaced.add_children(lineage.above, cancelled)
+        is_routine = all(ancestor in replaced for ancestor in cancelled)
+        return _Cause(cancelled[0], list(filter(self._may_have_succeeded, tasks)), is_routine)
+
+    def _pass_on(self, name: str, cause: _Cause) -> None:
+        """Note that the cancellation of some work is routine, if its cause is."""
+        if cause.is_routine:
+            self._table.lineages.replaced.add(name)
 
     def _may_have_succeeded(self, task_id: int) -> bool:
         table = self._table
@@ -193,14 +214,19 @@ class Cancellations:
             if is_child and not is_model_call:
                 continue
             if is_model_call and not is_child:
-                self._control.cancel(task, cause.reason)
+                self._cancel_task(task, cause)
             elif cause.unknown and outcomes is None:
                 undecided.update(cause.unknown, (task.id,))
             # Below a success, a durable function is spared, so its model calls have to be cancelled without it.
             elif cause.is_below_success(outcomes or {}) == is_child:
-                self._control.cancel(task, cause.reason)
+                self._cancel_task(task, cause)
         if undecided:
             self._table.ask(ById(tuple(sorted(undecided))), self._decide_tasks)
+
+    def _cancel_task(self, task: Task, cause: _Cause) -> None:
+        if task.body.flags & Flag.STARTED_WORK:
+            self._pass_on(encode(task.id), cause)
+        self._control.cancel(task, cause.reason)
 
     def _decide_tasks(self, answer: Answer) -> None:
         self._shared.update(outcome.id for outcome in answer.outcomes if outcome.body.flags & Flag.SHARED)
@@ -208,6 +234,8 @@ class Cancellations:
 
     def _mark(self, task: Task, lineage: Lineage, cause: _Cause) -> None:
         """Mark a task as spared before it is known to be, because it may submit a model call meanwhile."""
+        if cause.is_routine and cause.unknown:
+            return
         if not self._shared.isdisjoint(cause.unknown):
             self._table.lineages.mark(task, "")
         elif not lineage.spared_from or lineage.spared_from in lineage.between(cause.cancelled):
@@ -226,20 +254,21 @@ class Cancellations:
                 # Its submitter may be spared, and learns the reason only if the upload can finish.
                 self._table.lineages.mark_batch(batch, cause.cancelled)
             elif PARENT not in batch.meta:
-                self._cancel_batch(batch, cause.reason)
+                self._cancel_batch(batch, cause)
             elif outcomes is None:
                 undecided.update(cause.unknown)
             elif outcomes.keys() >= set(cause.unknown) and cause.is_below_success(outcomes):
-                self._cancel_batch(batch, cause.reason)
+                self._cancel_batch(batch, cause)
         if undecided:
             self._table.ask(ById(tuple(sorted(undecided))), lambda answer: self._cancel_batches(_outcomes_in(answer)))
 
-    def _cancel_batch(self, batch: Batch, reason: str) -> None:
+    def _cancel_batch(self, batch: Batch, cause: _Cause) -> None:
+        self._pass_on(encode(batch.id, "batch"), cause)
         self._cancelled_batches.add(batch.id)
         if batch.state == BatchState.STAGING:
             self._batches.discard(batch)
         else:
-            self._control.act(Act(None, "cancel", Scope("batch", batch.id), reason))
+            self._control.act(Act(None, "cancel", Scope("batch", batch.id), cause.reason))
 
     def _scan(self, covered: _Covered, after: int, upto: int) -> None:
         self._table.ask(LiveAfter(after, upto, _CHUNK), partial(self._scanned, covered, upto))

@@ -113,6 +113,7 @@ class SparedWork:
         """Add the new changes to `pending` and to the commit."""
         table = self._table
         for name, spared_from in table.lineages.new_marks.items():
+            table.lineages.replaced.withdraw(name)
             self.pending[name] = MarkChange(spared_from, table.now_us)
             table.commit.facts.append((_FACT, name, [spared_from, table.now_us]))
         table.lineages.new_marks = {}

@@ -23,6 +23,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Body, Flag, Shard, Task
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.joins import Joins
+from wsaios.scheduler.core.state.replaced_work import ReplacedWork
 from wsaios.scheduler.core.state.table_listener import TableListener
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
@@ -48,6 +49,7 @@ class Lineages:
         joins: The tasks that have joined a subtask of other work.
         outliving: For each call that goes on after its attempt is over, the lineage of what it starts and uses.
         cancelled: The cancelled work whose descendants have yet to be cancelled, with the time of its creation.
+        replaced: The work that was cancelled only for a trigger's next firing.
         new_marks: The work that has yet to get another `Lineage.spared_from`, with all that is below it.
         new_joins: The work that has just been joined and may be spared, each after the lineage below its joiner.
         unchecked: The tasks and batches that may be model calls of spared work, each with whether it is new.
@@ -60,6 +62,7 @@ class Lineages:
         self.joins = Joins(table, facts)
         self.outliving: dict[Ref, Lineage] = {}
         self.cancelled: dict[str, int] = {}
+        self.replaced = ReplacedWork()
         self.new_marks: dict[str, str] = {}
         self.new_joins: list[tuple[Lineage, str]] = []
         self.unchecked: list[tuple[Task | Batch, bool]] = []

@@ -409,6 +409,8 @@ class TaskControl:
                 self._table.lineages.note_batch_replay(batch)
             if batch is not None and verb == "cancel" and STARTED_WORK in batch.meta:
                 self._table.lineages.cancelled[encode(batch.id, "batch")] = batch.created_us
+                if event.token is not None:
+                    self._table.lineages.replaced.withdraw(encode(batch.id, "batch"))
             if batch is not None and verb == "cancel" and of_ledger(batch.id) and not finished(batch):
                 # Some of its rows may still be in the intake. They are cancelled when they are admitted.
                 stored_reason = self._table.cancelled_batches[batch.id] = reason or "cancelled"

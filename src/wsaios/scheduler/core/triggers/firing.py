@@ -66,6 +66,7 @@ class Firing:
                 self._track(trigger)
             for task_id in status.leaving:
                 self._tasks[task_id] = name
+                self._table.lineages.replaced.add(encode(task_id))
                 self._control.act(Act(None, "cancel", Scope("task", task_id), _replaced(name)))
             # An owner that cannot fire triggers may have recorded a completion without starting the next firing.
             self.next(trigger)
@@ -292,6 +293,7 @@ class Firing:
         """Cancel the work that the trigger started last."""
         status = trigger.status
         reason = _replaced(trigger.spec.name)
+        self._table.lineages.replaced.add(status.last)
         status.live = False
         if status.last.startswith(_RUN):
             # This commit records the cancellation in the run's row, so the trigger need not remember it.
