@@ -77,7 +77,8 @@ def run_and_follow(
     if view.state == "failed" and not view.parent:
         retry = f"wsaios workflow retry {view.id}{out_flags}{ledger_flag(ledger)}"
         print_stderr(
-            "if the definition or the failed function is wrong, correct it and run it again; answers are reused"
+            "if the definition or the failed function is wrong, correct it and run it again; answers are reused "
+            "(if you correct only the input, model steps without foreach need `reuse: true` for that)"
         )
         print_stderr(f"an unchanged command would repeat the finished steps; to keep them, run: {retry}")
     if files.unreadable:
