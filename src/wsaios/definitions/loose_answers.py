@@ -59,6 +59,12 @@ def repaired_fields(text: str, types: Mapping[str, str]) -> dict[str, Any] | Non
     return {name: _as_type(answer.get(name), type_name) for name, type_name in types.items()}
 
 
+def omits_fields(text: str, fields: Mapping[str, Any]) -> bool:
+    """Return whether `repaired_fields` has added a null to the `fields` that were read from this answer."""
+    answer = _only_object(text) if None in fields.values() else None
+    return isinstance(answer, dict) and answer.keys() < fields.keys()
+
+
 def _only_object(text: str) -> object:
     start = text.find("{")
     end = text.rfind("}") + 1

@@ -14,6 +14,7 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
         day: The day of that response, counted from 1970-01-01 in UTC; 0 if it did not say.
         prompt_tokens, prompt_bytes: How many tokens the server has read of the prompt, and how long its text was. Both
             are 0 unless the count could be a context length.
+        omits_fields: Whether a null in the answer does not come from the model, which left that field out.
     """
 
     endpoint: str = ""
@@ -23,6 +24,7 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
     day: int = 0
     prompt_tokens: int = 0
     prompt_bytes: int = 0
+    omits_fields: bool = False
 
 
 class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):

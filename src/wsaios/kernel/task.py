@@ -81,6 +81,8 @@ class Flag:
     """It is a `FOLLOW_UP` of work that has no ancestor in common with it, so it may call models when it is spared."""
     AWAITS_WORKER: Final = 1 << 20
     """It is paused because its lane's workers were too small, and resumes when they are large enough."""
+    OMITTED_FIELDS: Final = 262144
+    """A model left a field out of the row's answer, which has null for it."""
 
 
 class CallOptions(msgspec.Struct, frozen=True):

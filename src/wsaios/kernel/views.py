@@ -186,6 +186,7 @@ class RowResult(msgspec.Struct, frozen=True):
             it, ``"incomplete"`` if a placeholder was null, ``"partial"`` if its text lacks a part of its document,
             and otherwise empty. Only `BatchRowsOf` gives the last three.
         handler: In a batch with several stages, the one at which the row ended without a result; otherwise empty.
+        omitted_fields: Whether the model left out one of the batch's `fields`, which became null.
     """
 
     row: int
@@ -200,6 +201,7 @@ class RowResult(msgspec.Struct, frozen=True):
     model: str = ""
     prompt_warning: str = ""
     handler: str = ""
+    omitted_fields: bool = False
 
 
 BLANK_PROMPT: Final = "blank"

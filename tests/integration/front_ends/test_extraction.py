@@ -448,3 +448,37 @@ def test_an_empty_list_is_a_result_for_a_list_of_fields(run, provider):
     assert column(read("out.csv"), "result") == ["[]"] * 3
     run("--schema", "names.json", out="out.parquet")
     assert len(provider.requests) == 3
+
+
+def test_rows_whose_answers_left_out_a_field_are_named_also_when_they_are_reused(command, provider, capfd):
+    answers = {1: {"title": "Nord", "day": None}, 2: {"title": "Sud"}, 3: {"title": 3, "day": None}}
+    provider.script = lambda request: chat(json.dumps(answers[bill_number(request)]))
+    words = [
+        "batch",
+        "run",
+        "bills",
+        "--model",
+        "chat",
+        "--prompt",
+        "{text}",
+        "--field",
+        "title",
+        "--field",
+        "day date",
+    ]
+    line = "omitted fields: 1 row got null for a field that the model left out; check row 2"
+    assert f"{line} ('b.txt')\n" in command(*words, "--out", "first.csv")
+    Path("bills", "a.txt").unlink()
+    assert command(*words, "--out", "second.csv", "--json")["omitted_fields"] == {"rows": 1, "ids": {"1": "b.txt"}}
+    wsaios.map([{"text": text} for text in TEXTS.values()], model="chat", prompt="{text}", fields=["title", "day date"])
+    assert f"{line}\n" in capfd.readouterr().err
+    assert len(provider.requests) == 3
+
+
+def test_an_answer_from_the_cache_still_shows_that_it_left_out_a_field(provider, capfd):
+    Path("wsaios.toml").write_text(f'[models.cached]\nbase_url = "{provider.url}"\ncache = true\n')
+    provider.script = lambda _: chat('{"title": "Sud"}')
+    for rows in (1, 7):
+        wsaios.map([{"text": "bill"}] * rows, model="cached", prompt="{text}", fields=["title", "day date"])
+    assert "check row 1, row 2, row 3, row 4, row 5 and 2 more\n" in capfd.readouterr().err
+    assert len(provider.requests) == 1

@@ -21,6 +21,7 @@ from wsaios.batches.progress.displays import SilentProgress, progress_for, readi
 from wsaios.batches.progress.notebook import NotebookProgress, notebook_progress
 from wsaios.batches.results.error_counts import one_line
 from wsaios.batches.results.kept_columns import typed_rows
+from wsaios.batches.results.omitted_fields import omitted_field_lines
 from wsaios.batches.results.tally import label_lines, too_long_lines, truncated_lines, warning_lines
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE, source_lines
 from wsaios.batches.trial.report import WRONG_FIELDS, trial_lines
@@ -216,6 +217,8 @@ class MapJob:
         for line in source_lines(self._results.not_in_source):
             self.listener.note(line)
         for line in (*warning_lines(self._results.tally.warnings), *rare_label_warnings(driver.cascade.view)):
+            self._warn(line)
+        for line in omitted_field_lines(self._results.tally.omitted_fields):
             self._warn(line)
         if mixed := mixed_models(driver.batch.meta):
             self._warn(mixed_models_warning(name, mixed))

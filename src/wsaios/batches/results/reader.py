@@ -174,6 +174,8 @@ class ResultReader:
         if warning := (self._warnings and self._warnings.get(number)) or outcome.prompt_warning:
             tally.warnings[warning] += 1
         tally.truncated += outcome.truncated
+        if outcome.omitted_fields:
+            tally.omitted_fields.add(number)
         if outcome.failure is not None:
             tally.too_long += exceeds_context(outcome.failure.message)
         if (tally.labels is not None or trial is not None) and outcome.state not in WITHOUT_OUTCOME:

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from wsaios.batches.results.omitted_fields import OmittedFields
 from wsaios.kernel.message import option
 from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, NULL_IN_PROMPT, PARTIAL_TEXT, amount
 from wsaios.tables.output.table import is_message
@@ -24,6 +25,7 @@ class Tally:
         self.warnings: Counter[str] = Counter()
         self.truncated = 0
         self.too_long = 0
+        self.omitted_fields = OmittedFields()
 
     def add_label(self, result: object) -> None:
         """Count a row's result, which may be a list, and may have logprobs."""

@@ -241,6 +241,8 @@ class BatchRun:
             summary = replace(summary, not_in_source=self._not_in_source)
             unreadable = len(self._plan.table.findings.failed_rows)
             summary = replace(summary, unreadable=unreadable, too_long=self._tally.too_long)
+            if self._tally.omitted_fields.rows:
+                summary = replace(summary, omitted_fields=self._tally.omitted_fields)
         if summary.finished and (trial := self._trial) is not None:
             examples = tuple(trial.examples)
             projection = self._projection

@@ -6,6 +6,7 @@ import msgspec
 
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.error_counts import ErrorCount
+from wsaios.batches.results.omitted_fields import OmittedFields
 from wsaios.batches.results.verbatim import SourceFigures
 from wsaios.batches.trial.report import Example
 from wsaios.kernel.batch_definition import Stop
@@ -40,6 +41,7 @@ class Summary(msgspec.Struct, frozen=True):
         prompt_warnings: the rows of a finished batch that have each `prompt_warning`.
         unreadable: the failed rows that could not be read, and made no call.
         too_long: the failed rows of a finished batch whose prompt does not fit into the model's context.
+        omitted_fields: the rows of a finished batch whose answers lacked a field; None if there are none.
         examples: the first answers of a sample.
         accuracy: how many of a finished batch's answers are the expected ones; None if none are expected.
         projection: what the whole input would cost; None unless the batch is a finished sample with paid calls.
@@ -79,6 +81,7 @@ class Summary(msgspec.Struct, frozen=True):
     unreadable: int = 0
     too_long: int = 0
     mixed_models: tuple[str, ...] = ()
+    omitted_fields: OmittedFields | None = None
 
     @property
     def ended(self) -> int:

@@ -34,6 +34,8 @@ async def temporary_files(
                 if row.outcome.state in WITHOUT_OUTCOME:
                     raise LedgerBroken("the ledger", f"row {row.outcome.row} of {reader.name} has no outcome")
                 files.add(row, row_id)
+                if row.outcome.omitted_fields:
+                    reader.tally.omitted_fields.set_id(row.number, row_id)
             if (written := page[-1].outcome.row) < plan.checked.rows:
                 listener.advance(written)
         next(row_ids, None)  # reading past the last row verifies the input

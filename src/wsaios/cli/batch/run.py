@@ -22,6 +22,7 @@ from wsaios.batches.plan.request import BatchRequest, request_of
 from wsaios.batches.plan.text_forms import parse_params, parse_price
 from wsaios.batches.progress.displays import progress_for, reading_progress
 from wsaios.batches.progress.eta import speed
+from wsaios.batches.results.omitted_fields import omitted_field_lines
 from wsaios.batches.results.tally import label_lines, too_long_lines, truncated_lines, warning_lines
 from wsaios.batches.results.verbatim import source_lines
 from wsaios.batches.run.file_run import BatchRun
@@ -215,7 +216,7 @@ def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_j
     if quiet or as_json:
         for line in warning_lines(summary.prompt_warnings):
             print_stderr(spell(line, flag_spelling))
-        for line in (*_rare_label_lines(summary), *_mixed_lines(summary)):
+        for line in (*omitted_field_lines(summary.omitted_fields), *_rare_label_lines(summary), *_mixed_lines(summary)):
             print_stderr(line)
     if as_json:
         print_json(plain(summary) | {"rate": round(summary.rate, 3)})
@@ -284,6 +285,7 @@ def _finished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     yield from _error_lines(summary)
     yield from map(printable, label_lines(summary.labels))
     yield from (spell(line, flag_spelling) for line in warning_lines(summary.prompt_warnings))
+    yield from omitted_field_lines(summary.omitted_fields)
     yield from _usage_lines(summary, request)
     yield from map(printable, trial_lines(summary.examples, summary.accuracy, summary.projection))
     yield from map(printable, source_lines(summary.not_in_source))

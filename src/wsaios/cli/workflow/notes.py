@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
+from wsaios.batches.results.omitted_fields import omitted_field_lines
 from wsaios.batches.results.reader import ResultReader
 from wsaios.batches.results.tally import Tally, label_lines, too_long_lines, truncated_lines, warning_lines
 from wsaios.cli.flags import flag_spelling
@@ -73,15 +74,17 @@ async def _row_lines(operations: Operations, batches: Sequence[BatchView]) -> li
     warnings: Counter[str] = Counter()
     too_long: dict[str | None, int] = {}
     export = []
+    omitted = []
     for batch in batches:
         tally = await _tally(operations, batch)
         labels.update(tally.labels or {})
         warnings += tally.warnings
+        omitted += [f"{line} of {batch.id}" for line in omitted_field_lines(tally.omitted_fields)]
         # A retry has repeated the failed rows of the run's older batches.
         too_long.setdefault(batch.parent, tally.too_long)
         if tally.warnings:
             export = [f"to write that column: wsaios batch export {batch.id} --out FILE"]
-    return [*label_lines(labels), *warning_lines(warnings), *export, *too_long_lines(sum(too_long.values()))]
+    return [*label_lines(labels), *warning_lines(warnings), *export, *omitted, *too_long_lines(sum(too_long.values()))]
 
 
 async def _tally(operations: Operations, batch: BatchView) -> Tally:

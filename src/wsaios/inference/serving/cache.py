@@ -27,6 +27,7 @@ ANSWERS: Final = MODEL_CACHE
 """The collection of records."""
 _ALSO_STORED: Final = ("thinking", "tool_calls", "logprobs", "prompt_cut")
 _FIRST_ORIGIN_FIELDS: Final = 5
+_LISTED_ORIGIN_FIELDS: Final = 7
 
 
 class AnswerCache:
@@ -158,7 +159,10 @@ class AnswerCache:
         if output.origin:
             # Earlier releases ignore further items, but not an unknown name in the third or a longer fourth.
             origin = msgspec.to_builtins(output.origin)
-            fields += [origin[:_FIRST_ORIGIN_FIELDS], *origin[_FIRST_ORIGIN_FIELDS:]]
+            fields += [origin[:_FIRST_ORIGIN_FIELDS], *origin[_FIRST_ORIGIN_FIELDS:_LISTED_ORIGIN_FIELDS]]
+            # Release 0.7.0 takes no more items than those, but accepts this name and then overwrites its value.
+            if any(newer_fields := origin[_LISTED_ORIGIN_FIELDS:]):
+                more["origin"] = newer_fields
         data = self._writer.write(fields)
         if isinstance(data, bytes):  # otherwise the task fails too
             await _put(records, [Record(key, packed(data), expires_us)])
@@ -176,8 +180,10 @@ def shared(output: ModelOutput) -> ModelOutput:
 
 def _decode(stored: bytes) -> ModelOutput:
     value, finish_reason, *rest = msgspec.json.decode(unpacked(stored))
-    output = ModelOutput(value, finish_reason, **(rest[0] if rest else {}))
-    return replace(output, origin=Origin(*rest[1], *rest[2:])) if rest[1:] else output
+    more = rest[0] if rest else {}
+    newer_fields = more.pop("origin", ())
+    output = ModelOutput(value, finish_reason, **more)
+    return replace(output, origin=Origin(*rest[1], *rest[2:], *newer_fields)) if rest[1:] else output
 
 
 def _key(model: str, tenant: str, given: ModelInput) -> str:

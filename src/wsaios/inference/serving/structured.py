@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from wsaios.definitions.json_schema import Mismatch, with_correction
 from wsaios.definitions.labels import is_multi_label, labels_in
+from wsaios.definitions.loose_answers import omits_fields
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.label_logprobs import label_logprobs
@@ -17,6 +18,7 @@ from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.serving.answer_checks import TooCostly, checked_answer, checked_fields
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.results import reasoning_hint
+from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput, UnusableAnswer
 
 _REMEMBERED_SCHEMAS: Final = 1000
@@ -113,6 +115,8 @@ async def _checked(
         return replace(given, messages=with_correction(given.messages, text, mismatch, given.schema))
     if labels is not None and answer.logprobs is not None:
         answer = replace(answer, logprobs=label_logprobs(answer.logprobs, value, labels))
+    if has_fields and isinstance(value, dict) and omits_fields(text, value):
+        answer = replace(answer, origin=replace(answer.origin or Origin(), omits_fields=True))
     return replace(answer, value=value)
 
 

@@ -21,7 +21,7 @@ from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.prompt_counts import was_cut
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Failure, Outcome
+from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Failure, Flag, Outcome
 from wsaios.kernel.usage import NOTHING
 from wsaios.kernel.value_type import ValueType
 from wsaios.kernel.views import CUT_PROMPT, RowResult
@@ -81,7 +81,18 @@ def _row_result(
         model = cheap_model if is_kept(body.cascade) else stages[0].removeprefix(MODEL)
     is_cut = spend.cut_prompts or (spend.longest_prompts and _has_cut_prompt(batch, body))
     warning = CUT_PROMPT if is_cut else ""
-    return RowResult(row, name, _SUCCEEDED, result, None, spend.truncated > 0, None, b"", body.thinking, model, warning)
+    return RowResult(
+        row,
+        name,
+        _SUCCEEDED,
+        result,
+        None,
+        truncated=spend.truncated > 0,
+        thinking=body.thinking,
+        model=model,
+        prompt_warning=warning,
+        omitted_fields=bool(body.flags & Flag.OMITTED_FIELDS),
+    )
 
 
 def _has_cut_prompt(batch: Batch, body: Body) -> bool:

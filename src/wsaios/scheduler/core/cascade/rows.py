@@ -14,7 +14,7 @@ from wsaios.kernel.cascade import WAITS, Cascade, CascadeRow, Place, cascade_of
 from wsaios.kernel.ports.model import UnusableAnswer
 from wsaios.kernel.prompt_counts import was_cut
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, Failure, NewTask, Shard, Task
+from wsaios.kernel.task import MODEL, Batch, Failure, Flag, NewTask, Shard, Task
 from wsaios.kernel.usage import NOTHING
 from wsaios.scheduler.core.cascade.answers import (
     Scored,
@@ -201,6 +201,9 @@ class CascadeRows:
 
     def _release(self, task: Task, row: CascadeRow, place: int) -> None:
         row.place = place
+        if place == Place.EXPENSIVE:
+            # The mark belongs to the cheap model's answer, which the row does not keep.
+            task.body.flags &= ~Flag.OMITTED_FIELDS
         if task.state == State.PAUSED:
             task.body.resume_to = State.READY
             self._table.touch(task)

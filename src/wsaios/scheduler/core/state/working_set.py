@@ -14,7 +14,7 @@ from wsaios.kernel.ports.events import Effects, Reply, Token
 from wsaios.kernel.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryState
 from wsaios.kernel.states import State
 from wsaios.kernel.step_outages import StepOutages
-from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, priority_class_of
+from wsaios.kernel.task import Batch, BatchState, Flag, NewTask, Shard, Task, priority_class_of
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.state.active_features import ActiveFeatures
 from wsaios.scheduler.core.state.blob_uses import record_blob_uses
@@ -154,8 +154,10 @@ class WorkingSet:
         if PARENT in batch.meta:
             self.active.functions = True
 
-    def note_version(self, task: Task, origin: Origin) -> None:
-        """Record in a row's batch which version of a model has answered it."""
+    def note_answer(self, task: Task, origin: Origin) -> None:
+        """Record in a row's batch which version of a model has answered it, and in the row if it left out a field."""
+        if origin.omits_fields:
+            task.body.flags |= Flag.OMITTED_FIELDS
         batch = self.batches.get(self.shards[task.shard].batch)
         if batch is not None and origin.version and note_version(batch.meta, origin, self.now_us):
             self.touch_batch(batch)

@@ -153,7 +153,7 @@ class Reports:
         if self._probes.series:
             self._probes.succeeded(task)
         if report.origin is not None:
-            table.note_version(task, report.origin)
+            table.note_answer(task, report.origin)
         if task.looked_up:
             self._reuse.answered(task, report)
         if task.body.cascade is not None and self._cascades.succeeded(task, report.result):

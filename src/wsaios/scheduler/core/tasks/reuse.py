@@ -271,7 +271,7 @@ class Reuse:
         if entry.occurrence:
             self._note_origin(batch, ended.origin)
         if ended.origin is not None:
-            table.note_version(task, ended.origin)
+            table.note_answer(task, ended.origin)
         table.move(task, State.RUNNING, reason, fence=True)
         body.thinking = row.thinking or body.thinking
         body.spend = (body.spend or NOTHING) + Spend(
