@@ -42,7 +42,7 @@ $(DEMO_READY): FORCE
 endif
 
 $(DEMO_READY): $(PINS)
-	@tools/setup.sh $(VENV) embeddings,fast
+	@tools/setup.sh $(VENV) classifier,embeddings,fast
 	@touch $@
 
 $(CLUSTER_READY): $(DEMO_READY)
@@ -109,6 +109,7 @@ test-slow-setup: $(READY)
 	@tools/apt_install.sh chromium prometheus iproute2 rabbitmq-server
 	@tools/conda_install.sh $(VENV) seaweedfs weed
 	-@$(PY) -m tests.servers.transformers_serve
+	-@$(PY) -m wsaios model pull multilingual-MiniLM >/dev/null
 	@test -d $(OPENAI_2) || $(PY) -m pip -q --disable-pip-version-check install --no-deps --target $(OPENAI_2) $(OPENAI_2_PINS)
 
 # Each target installs what it needs. This one does so in advance, so that .ci/run can download during the fast tests.

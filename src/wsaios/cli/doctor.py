@@ -34,7 +34,7 @@ def doctor(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
 
 def health_lines(health: "Health") -> Iterator[str]:
     """Format the report as text."""
-    from wsaios.inference.weights import MINILM_WEIGHTS
+    from wsaios.inference.weights import MINILM, pull_command
 
     counts = [f"{count:,} {word}" for word, count in (*health.live.items(), *health.ended.items())]
     sync_ms = None if health.fdatasync_ms is None else f"{health.fdatasync_ms:.2f} ms"
@@ -42,7 +42,7 @@ def health_lines(health: "Health") -> Iterator[str]:
         [
             *health.versions.items(),
             *(("model", f"{name} {verdict}") for name, verdict in health.models.items()),
-            *([] if health.models else [("model", f"not installed (optional): {MINILM_WEIGHTS}")]),
+            *([] if health.models else [("model", f"not installed (optional): {pull_command(MINILM)}")]),
             ("unavailable", ", ".join(health.unavailable) or None),
             ("ledger", health.ledger),
             ("size", None if health.size_bytes is None else f"{health.size_bytes / (1 << 20):,.1f} MiB"),

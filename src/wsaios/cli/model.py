@@ -14,7 +14,7 @@ model = typer.Typer(name="model", help="List models, and download local ones.", 
 
 @model.command("list")
 def list_(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
-    """List the models in the configuration file and the built-in one, with their prices. Nothing is contacted."""
+    """List the models in the configuration file and the built-in ones, with their prices. Nothing is contacted."""
     with reporting_errors(as_json=as_json):
         from wsaios.config.file import read_config
         from wsaios.inference.serving.listing import list_models
@@ -30,13 +30,16 @@ def list_(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
 
 @model.command()
 def pull(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="all-MiniLM-L6-v2, or hf:NAME for any other model.")],
+    name: Annotated[
+        str,
+        typer.Argument(metavar="NAME", help="all-MiniLM-L6-v2, multilingual-MiniLM, or hf:NAME for any other model."),
+    ],
     *,
     as_json: JsonOption = False,
 ) -> None:
     """Download a model's missing files from the Hugging Face Hub and check that it loads.
 
-    The files go into the Hugging Face cache; those of the built-in model go into WSAIOS_MODELS if that is set.
+    The files go into the Hugging Face cache; those of a built-in model go into WSAIOS_MODELS if that is set.
     """
     with reporting_errors(as_json=as_json):
         from wsaios.inference import models

@@ -62,6 +62,7 @@ class Needs:
     out: str | None = None
     models: Sequence[str | None] = ()
     cheap_model: str | None = None
+    has_examples: bool = False
     definition: str | None = None
     base_url: str | None = None
     max_cost: float | None = None
@@ -71,7 +72,7 @@ class Needs:
         """Yield the extras, some of them repeatedly. This lists the folders among the inputs."""
         from wsaios.bootstrap.ledgers import ledger_url
         from wsaios.config.file import FILE_NAME
-        from wsaios.inference.weights import MINILM
+        from wsaios.inference.weights import BUILT_IN
         from wsaios.ledger.location import is_service
         from wsaios.ledger.postgres.driver.address import is_postgres
 
@@ -86,19 +87,19 @@ class Needs:
         if self.role != "worker" and is_service(url):
             return
         yield from self._extras_of_models()
-        if self.cheap_model == MINILM:
+        if self.cheap_model in BUILT_IN or (self.has_examples and BUILT_IN.keys() & self.models):
             yield "classifier"
         if self.role != "batch":
             yield from self._extras_of_tables(_text(self.config or FILE_NAME))
 
     def _extras_of_models(self) -> Iterator[str]:
         from wsaios.config.models import LOCAL_FORM, ON_SERVER, OPENAI, TRANSFORMERS, ModelConfig, backend_in
-        from wsaios.inference.weights import MINILM, MINILM_EXTRA
+        from wsaios.inference.weights import BUILT_IN, MINILM_EXTRA
 
         config = _valid_config(self.config)
         for name in self._model_names(config):
             model = config.models.get(name) or ModelConfig(backend=backend_in(name) or OPENAI, base_url=self.base_url)
-            if name == MINILM:
+            if name in BUILT_IN:
                 yield MINILM_EXTRA
             elif name.startswith(LOCAL_FORM) or model.backend == TRANSFORMERS:
                 yield TRANSFORMERS
@@ -142,13 +143,13 @@ def naming_missing_extras(needs: Needs) -> Iterator[None]:
         yield
     except MissingExtra as error:
         if others := _missing(needs) - {error.extra}:
-            raise _with_others(error, others) from error
+            raise _with_others(error, others, needs) from error
         raise
     except InvalidInput as error:
         missing = _missing(needs) if error.code == "no_price" else set()
         if "prices" in missing and (others := missing - {"prices"}):
             what = "genai-prices, which --max-cost needs unless you give each model's price,"
-            raise _with_others(MissingExtra(what, "prices"), others) from error
+            raise _with_others(MissingExtra(what, "prices"), others, needs) from error
         raise
 
 
@@ -156,10 +157,11 @@ def _missing(needs: Needs) -> set[str]:
     return {extra for extra in needs.extras() if not all(map(find_spec, _MODULES[extra]))}
 
 
-def _with_others(error: MissingExtra, others: set[str]) -> MissingExtra:
-    from wsaios.inference.weights import MINILM_EXTRA, MINILM_WEIGHTS
+def _with_others(error: MissingExtra, others: set[str], needs: Needs) -> MissingExtra:
+    from wsaios.inference.weights import MINILM, MINILM_EXTRA, MULTILINGUAL, pull_command
 
-    then = MINILM_WEIGHTS if MINILM_EXTRA in others else error.then
+    model = MULTILINGUAL if MULTILINGUAL in (*needs.models, needs.cheap_model) else MINILM
+    then = pull_command(model) if MINILM_EXTRA in others else error.then
     return MissingExtra(error.what, error.extra, then, others=sorted(others))
 
 

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from wsaios.definitions.cascade_options import cascade_fields
 from wsaios.definitions.decision_models import check_decision_options
+from wsaios.definitions.examples import check_examples_for, encode_examples
 from wsaios.definitions.provider_batch_options import check_provider_batch
 from wsaios.kernel.accounts import LINEAGE, STARTED_WORK, put_lineage
 from wsaios.kernel.batch_definition import DEFINITION, STOP, BatchDefinition, put_definition
@@ -94,6 +95,8 @@ def new_definition(options: Mapping[str, Any], handler: str, stages: Sequence[St
             # Otherwise each stage would replace the row, and the results could not show its columns.
             fields["store_columns"] = True
     fields |= cascade_fields(fields, handlers, specs)
+    if "examples" in fields:
+        fields["examples"] = encode_examples(fields["examples"])
     prompts = stage_prompts(fields.pop("then_prompt", ()), handlers[1:])
     definition = changed(BatchDefinition(then_prompts=prompts), fields, handlers, specs)
     return replace(definition, embeds=embeds) if definition.renders else definition
@@ -107,11 +110,13 @@ def _check_model_options(options: Mapping[str, Any], handler: str, spec: Handler
         raise InvalidInput(option("labels"), reason, code="conflict")
     if "labels" in options and "response_format" in options.get("params", {}):
         raise InvalidInput(option("labels"), "cannot be combined with the parameter response_format", code="conflict")
-    for name in ("prompt", "system", "fields", "schema", "labels", "params"):
+    for name in ("prompt", "system", "fields", "schema", "examples", "labels", "params"):
         if options.get(name, False) is not False and not handler.startswith(MODEL):
             raise no_effect(name, f"applies only to a model, and {handler} is not one")
     if model is not None and model.embeds:
         _check_embedding_options(options, handler)
+    if model is not None and "examples" in options:
+        check_examples_for(model, options["examples"], options["labels"])
     unsupported = {} if model is None else model.unsupported
     for name, value in options.get("params", {}).items():
         if name in unsupported and value not in (None, unsupported[name]):

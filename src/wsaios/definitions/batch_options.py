@@ -9,6 +9,7 @@ import msgspec
 from wsaios.definitions.calls import ATTEMPT_CHECKS, check_integer, seconds
 from wsaios.definitions.cascade_options import model_name, share, shares_by_label
 from wsaios.definitions.credentials import HIDDEN, has_hidden
+from wsaios.definitions.examples import Example, check_examples, labels_for_examples
 from wsaios.definitions.fields import check_fields, schema_of_fields
 from wsaios.definitions.json_schema import check_schema
 from wsaios.definitions.labels import check_labels
@@ -121,6 +122,7 @@ class BatchOptions(msgspec.Struct, frozen=True, kw_only=True):
     fields: Annotated[list[str] | None, Rule(check_fields, identity=True)] = None
     labels: Annotated[list[str] | dict[str, str | None] | None, Rule(check_labels, identity=True)] = None
     multi_label: Annotated[bool | None, Rule(_boolean, identity=True)] = None
+    examples: Annotated[list[Example] | None, Rule(check_examples, identity=True)] = None
     params: Annotated[dict[str, Any] | None, Rule(_params, identity=True)] = None
     then_prompt: Annotated[str | list[str | None] | None, Rule(_templates, identity=True)] = None
     id_column: Annotated[str | None, Rule(_column, identity=True)] = None
@@ -159,7 +161,7 @@ _DEFAULT: Final = BatchDefinition()
 def check_options(given: Mapping[str, Any], kind: type[msgspec.Struct] = BatchOptions) -> dict[str, Any]:
     """Return the validated values of the options that `kind` declares, without those that are None.
 
-    With `fields`, they also have the `schema` that those stand for.
+    With `fields`, they also have the `schema` that those stand for. With `examples`, they always have `labels`.
 
     Raises:
         InvalidInput: a value is invalid.
@@ -169,6 +171,8 @@ def check_options(given: Mapping[str, Any], kind: type[msgspec.Struct] = BatchOp
         for name, declaration in declared(kind).items()
         if given.get(name) is not None
     }
+    if "examples" in options:
+        options["labels"] = labels_for_examples(options)
     if "fields" in options:
         options["schema"] = _fields_schema(options)
     return options

@@ -39,6 +39,8 @@ def check_decision_options(
             raise refusal(
                 option("fields" if "fields" in options else "schema"), name, "takes no schema; give " + option("labels")
             )
+        if "examples" in options:
+            raise refusal(option("examples"), name, "takes no examples; describe the labels instead")
         if options.get("multi_label"):
             raise refusal(option("multi_label"), name, "chooses exactly one label")
         _check_labels(option("labels"), name, options.get("labels"), most)

@@ -35,6 +35,7 @@ _FENCED: Final = re.compile(r"```\w*\n(.*)```", re.DOTALL)
 _BOLD: Final = re.compile(r"\*\*([^*]+)\*\*[.\u3002]?")
 _SEPARATORS: Final = tuple(map(re.compile, (r"[;\uff1b\n]", r"[,\uff0c\u3001|]|(?<=') (?=')", r"/|\s(?:and|&|\+)\s")))
 """What people put between labels. A later one applies only to a part that is no label, as a label may contain it."""
+_CHINESE_COMMAS: Final = re.compile(r"[\uff0c\u3001]")
 NO_LABELS: Final = frozenset({"none", "(none)", "-", "\u65e0"})
 
 
@@ -58,7 +59,7 @@ def check_labels(field: str, value: object) -> dict[str, str]:
             or storable(label + description) != label + description
         ):
             raise InvalidInput(field, f"each label must be one line of valid text, not {given!r:.80}")
-        if (key := _folded(label)) in seen:
+        if (key := folded_label(label)) in seen:
             reason = "is given twice" if seen[key] == label else f"cannot be told from {seen[key]!r:.80} in an answer"
             raise InvalidInput(field, f"the label {label!r:.80} {reason}")
         labels[label] = description
@@ -68,6 +69,11 @@ def check_labels(field: str, value: object) -> dict[str, str]:
     if len(msgspec.json.encode(labels)) > _MAX_BYTES:
         raise InvalidInput(field, _TOO_LARGE)
     return labels
+
+
+def split_labels(text: str) -> list[str]:
+    """Split a list at its commas. Only a list without any is split at Chinese ones, which a label may contain."""
+    return text.split(",") if "," in text else _CHINESE_COMMAS.split(text)
 
 
 def within_size(field: str, pairs: Iterable[tuple[object, object]]) -> list[tuple[object, object]]:
@@ -141,7 +147,7 @@ def find_labels(text: str, labels: Sequence[str]) -> list[str]:
         chosen = {find_label(str(element), labels) or str(element) for element in value}
     elif (label := find_label(text, labels)) is not None:
         chosen = {label}
-    elif _folded(text) in NO_LABELS:
+    elif folded_label(text) in NO_LABELS:
         chosen = set()
     else:
         chosen = set(_items(text[1:-1] if text[:1] + text[-1:] in {"[]", "{}"} else text, labels, _SEPARATORS)) or {
@@ -164,7 +170,7 @@ def find_label(text: str, labels: Sequence[str]) -> str | None:
     text = text.strip()
     if fenced := _FENCED.fullmatch(text):
         text = fenced[1]
-    elif (bold := _BOLD.fullmatch(text)) and _folded(text) not in _by_folded_form(tuple(labels)):
+    elif (bold := _BOLD.fullmatch(text)) and folded_label(text) not in _by_folded_form(tuple(labels)):
         text = bold[1]
     with suppress(msgspec.MsgspecError, ValueError, RecursionError):
         value = msgspec.json.decode(text)
@@ -174,7 +180,7 @@ def find_label(text: str, labels: Sequence[str]) -> str | None:
             text = bytes(msgspec.json.decode(text, type=dict[str, msgspec.Raw])[LABEL_KEY]).decode()
         if isinstance(value, str) and text not in labels:
             text = value
-    return text if text in labels else _by_folded_form(tuple(labels)).get(_folded(text))
+    return text if text in labels else _by_folded_form(tuple(labels)).get(folded_label(text))
 
 
 @lru_cache(maxsize=64)
@@ -182,10 +188,11 @@ def _by_folded_form(labels: tuple[str, ...]) -> dict[str, str | None]:
     """Return each label by its folded form. A form that two values of a schema's ``enum`` share gives None."""
     by_form: dict[str, str | None] = {}
     for label in labels:
-        by_form[_folded(label)] = None if _folded(label) in by_form else label
+        by_form[folded_label(label)] = None if folded_label(label) in by_form else label
     return by_form
 
 
-def _folded(text: str) -> str:
+def folded_label(text: str) -> str:
+    """Return the form that all spellings of a label share, whatever their case, spaces, quotes and full stop."""
     plain = " ".join(unicodedata.normalize("NFC", text).casefold().split())
     return plain.lstrip(_QUOTES).rstrip(_QUOTES + _FULL_STOPS) or plain

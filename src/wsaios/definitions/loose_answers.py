@@ -8,7 +8,10 @@ from wsaios.definitions.labels import find_label, find_labels
 from wsaios.definitions.template import decoded
 
 _BULLET: Final = "- "
-_DESCRIBED: Final = ("{}: {}", "**{}**: {}", "**{}:** {}", "{} - {}", "{} \u2013 {}", "{} \u2014 {}", "{} ({})")
+_DESCRIBED: Final = (
+    *("{}: {}", "**{}**: {}", "**{}:** {}", "{} - {}", "{} \u2013 {}", "{} \u2014 {}", "{} ({})"),
+    *("{}\uff1a{}", "{}\uff1a {}", "**{}**\uff1a{}", "**{}\uff1a**{}", "**{}\uff1a** {}"),
+)
 """How models write a label with its description. The first is how the prompt does."""
 _STRING: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?')
 _ESCAPED_BREAKS: Final = str.maketrans({"\n": r"\n", "\r": r"\r"})

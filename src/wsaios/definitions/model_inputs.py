@@ -3,8 +3,10 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from wsaios.definitions.examples import examples_instruction
 from wsaios.definitions.json_schema import check_schema, with_instruction
 from wsaios.definitions.labels import is_multi_label, labels_in
+from wsaios.kernel.batch_definition import EXAMPLES
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ModelInput
@@ -42,10 +44,11 @@ def model_input(
     own_params = check_params("params", row["params"]) if "params" in row else {}
     merged = merge_params(params, own_params)
     if embeds and "schema" in row and labels_in(row["schema"]) is not None:
-        return ModelInput([{"role": "user", "content": text_to_label(row)}], merged, schema=row["schema"])
+        message = {"role": "user", "content": text_to_label(row)}
+        return ModelInput([message], merged, schema=row["schema"], examples=examples_in(row))
     if embeds:
         return ModelInput([{"role": "user", "content": check_text("text", row.get("text"))}], merged)
-    if unknown := row.keys() - GENERATION_ARGUMENTS:
+    if unknown := row.keys() - GENERATION_ARGUMENTS - {EXAMPLES}:
         raise InvalidInput(min(unknown), f"no such argument; a model takes {', '.join(GENERATION_ARGUMENTS)}")
     if ("prompt" in row) == ("messages" in row):
         raise InvalidInput("arguments", "give either `prompt` or `messages`")
@@ -54,11 +57,28 @@ def model_input(
     else:
         messages = check_messages("messages", row["messages"])
     messages = with_system(messages, row.get("system", system))
+    if examples := examples_in(row):
+        messages = _after_system_text(messages, examples_instruction(examples))
     schema = row.get("schema", schema)
     if schema is None:
         return ModelInput(messages, merged)
     checked = check_schema("schema", schema)
     return ModelInput(with_instruction(messages, checked), merged, schema=checked)
+
+
+def examples_in(row: Mapping[str, Any]) -> str:
+    """Return the encoded examples among a task's arguments, or an empty text. Raises `InvalidInput`."""
+    return check_text(EXAMPLES, row.get(EXAMPLES, ""))
+
+
+def _after_system_text(messages: list[dict[str, Any]], text: str) -> list[dict[str, Any]]:
+    """Add a text to the system message. Many chat templates allow only one such message."""
+    if not starts_with_system(messages):
+        return with_system(messages, text)
+    system, *others = messages
+    content = system.get("content") or ""
+    longer = [*content, {"type": "text", "text": text}] if isinstance(content, list) else f"{content}\n\n{text}"
+    return [{**system, "content": longer}, *others]
 
 
 def text_to_label(row: Mapping[str, Any]) -> str:

@@ -10,6 +10,7 @@ from wsaios.definitions.batch_options import split_options
 from wsaios.definitions.calls import stages_of
 from wsaios.definitions.chains import Chain
 from wsaios.definitions.decision_models import check_decision_row, max_labels_of
+from wsaios.definitions.examples import with_examples
 from wsaios.definitions.model_inputs import model_input
 from wsaios.definitions.provider_batch_options import check_url
 from wsaios.definitions.rendering import ARGUMENTS, render_row, stage_columns, why_unreadable
@@ -60,7 +61,8 @@ class RowCheck:
         if spec is not None:
             check_names(arguments, spec)
             if spec.model is not None and not templated and arguments.keys() != {"url", "body"}:
-                model_input(arguments, embeds=spec.model.embeds, system=None, params={})
+                complete = with_examples(arguments, self._definition.examples)
+                model_input(complete, embeds=spec.model.embeds, system=None, params={})
         if not templated:
             check_decision_row(arguments, self._max_labels)
         return arguments
@@ -94,6 +96,6 @@ def first_calls(
     for number, row in enumerate(rows, 1):
         try:
             if why_unreadable(row) is None:
-                yield render_row(definition, row, handler, spec)
+                yield with_examples(render_row(definition, row, handler, spec), definition.examples)
         except InvalidInput as error:
             raise error.in_row(number) from error

@@ -53,6 +53,7 @@ class Backend(ABC):
         text_only: Whether it is known that the model cannot read attachments.
         limits_answers: Whether every request gets a limit on its output tokens, even if the user gives none.
         needs_caller: Whether every request reads `current_caller`, and not only those to the Responses API.
+        chooses_labels: Whether it is an embedding model that answers an input with labels itself.
         chat_model, max_labels: As in `ModelSpec`.
         user_code: Whether the answers depend on code of the user's, of which `revision` covers only the file.
         is_looked_up: Whether the model has been looked up, so that `api` needs no network.
@@ -69,6 +70,7 @@ class Backend(ABC):
     text_only = False
     limits_answers = False
     needs_caller = False
+    chooses_labels = False
     chat_model = ""
     max_labels = 0
     user_code = False

@@ -1,9 +1,10 @@
-"""A BERT encoder in NumPy. The result for a row is bit-identical regardless of the other rows in its batch."""
+"""A BERT encoder in NumPy. It multiplies rows one by one for repeatable vectors, or together for speed."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate, pairwise
 from typing import Final, TypeAlias
 
 import numpy as np
@@ -13,6 +14,9 @@ from wsaios.inference.gelu import twice_gelu
 
 # BLAS kernels process four tokens at a time: padding with zeros is cheaper than multiplying a remainder.
 _STEP: Final = 4
+# The activation makes many passes over its buffers. For so many tokens, they stay in the CPU cache.
+_GELU_TOKENS: Final = 16
+WORDS: Final = "embeddings.word_embeddings.weight"
 
 Floats: TypeAlias = NDArray[np.float32]
 Ids: TypeAlias = NDArray[np.int64]
@@ -72,23 +76,26 @@ class _Scratch:
     context: Floats  # (n_tokens, dim); must start finite, because padding positions are read without being written
     attended: Floats  # (n_tokens, dim)
     wide: Floats  # (n_tokens, inner)
-    gelu: Floats  # (3, n_tokens, inner)
+    gelu: Floats  # (3, _GELU_TOKENS, inner)
 
 
 class BertEncoder:
     """Maps token ids to one unit vector per row: the normalised mean over the tokens of the last layer.
 
     tensors: plain BertModel names, float32; linear weights (n_out, n_in) as PyTorch stores them.
+    words: returns the rows of the table `WORDS` for some token ids, if `tensors` lacks that table.
     Source: Devlin et al., "BERT", arXiv 1810.04805; Reimers & Gurevych, "Sentence-BERT", arXiv 1908.10084, section 3.
     """
 
-    def __init__(self, tensors: Mapping[str, Floats], shape: Shape) -> None:
+    def __init__(
+        self, tensors: Mapping[str, Floats], shape: Shape, words: Callable[[Ids], Floats] | None = None
+    ) -> None:
         self._heads = shape.num_attention_heads
-        self._words = tensors["embeddings.word_embeddings.weight"]
+        self._words = words or tensors[WORDS].__getitem__
         self._places = (
             tensors["embeddings.position_embeddings.weight"] + tensors["embeddings.token_type_embeddings.weight"][0]
         )
-        self.dim = self._words.shape[1]
+        self.dim = self._places.shape[1]
         eps = np.float32(shape.layer_norm_eps)
         self._norm = _norm(tensors, "embeddings.LayerNorm", eps)
         self._layers = [
@@ -108,37 +115,57 @@ class BertEncoder:
         # Go layer by layer: one layer's weights fit into the CPU cache together with the rows, but all layers do not.
         for layer in self._layers:
             for x, n_tokens in zip(hidden, lengths, strict=True):
-                self._attend(layer, x, n_tokens, scratch)
+                self._attend(layer, x, [slice(n_tokens)], scratch)
                 self._transform(layer, x, scratch)
         return self._pooled([x[:n_tokens] for x, n_tokens in zip(hidden, lengths, strict=True)])
 
+    def embed_packed(self, rows: Sequence[Ids]) -> Floats:
+        """Embed one or more rows with all their tokens in one matrix, which is faster than `embed` for short rows.
+
+        A row's vector then depends on its neighbours by about 1e-7.
+        """
+        spans = [slice(start, end) for start, end in pairwise(accumulate(map(len, rows), initial=0))]
+        x = np.concatenate([self._embedded(ids)[: len(ids)] for ids in rows])
+        scratch = self._scratch(len(x))
+        for layer in self._layers:
+            self._attend(layer, x, spans, scratch)
+            self._transform(layer, x, scratch)
+        return self._pooled([x[span] for span in spans])
+
     def _embedded(self, ids: Ids) -> Floats:
         x = np.zeros((len(ids) + -len(ids) % _STEP, self.dim), np.float32)
-        np.add(self._words[ids], self._places[: len(ids)], out=x[: len(ids)])
+        np.add(self._words(ids), self._places[: len(ids)], out=x[: len(ids)])
         self._norm.apply(x)
         return x
 
-    def _attend(self, layer: _Layer, x: Floats, n_tokens: int, scratch: _Scratch) -> None:
+    def _attend(self, layer: _Layer, x: Floats, spans: Sequence[slice], scratch: _Scratch) -> None:
         projected = scratch.projected[: len(x)]
         context = scratch.context[: len(x)]
         layer.query_key_value.into(projected, x)
-        by_head = projected[:n_tokens].reshape(n_tokens, 3, self._heads, -1)
-        query, key, value = by_head.transpose(1, 2, 0, 3)  # each (heads, n_tokens, dim / heads), a view
-        scores = np.matmul(query, key.transpose(0, 2, 1))
-        scores -= scores.max(axis=-1, keepdims=True)
-        np.exp(scores, out=scores)
-        scores /= scores.sum(axis=-1, keepdims=True)
-        np.matmul(scores, value, out=context[:n_tokens].reshape(n_tokens, self._heads, -1).transpose(1, 0, 2))
+        for span in spans:
+            self._attend_within_row(projected[span], context[span])
         attended = scratch.attended[: len(x)]
         layer.attention_out.into(attended, context)
         x += attended
         layer.attention_norm.apply(x)
 
+    def _attend_within_row(self, projected: Floats, context: Floats) -> None:
+        n_tokens = len(projected)
+        by_head = projected.reshape(n_tokens, 3, self._heads, -1)
+        query, key, value = by_head.transpose(1, 2, 0, 3)  # each (heads, n_tokens, dim / heads), a view
+        scores = np.matmul(query, key.transpose(0, 2, 1))
+        scores -= scores.max(axis=-1, keepdims=True)
+        np.exp(scores, out=scores)
+        scores /= scores.sum(axis=-1, keepdims=True)
+        np.matmul(scores, value, out=context.reshape(n_tokens, self._heads, -1).transpose(1, 0, 2))
+
     def _transform(self, layer: _Layer, x: Floats, scratch: _Scratch) -> None:
         wide = scratch.wide[: len(x)]
         narrow = scratch.attended[: len(x)]
         layer.widen.into(wide, x)
-        twice_gelu(wide, scratch.gelu[:, : len(x)])
+        for first in range(0, len(x), _GELU_TOKENS):
+            block = wide[first : first + _GELU_TOKENS]
+            twice_gelu(block, scratch.gelu[:, : len(block)])
         layer.narrow.into(narrow, wide)
         x += narrow
         layer.norm.apply(x)
@@ -157,7 +184,7 @@ class BertEncoder:
             context=np.zeros((n_tokens, self.dim), np.float32),
             attended=np.empty((n_tokens, self.dim), np.float32),
             wide=np.empty((n_tokens, inner), np.float32),
-            gelu=np.empty((3, n_tokens, inner), np.float32),
+            gelu=np.empty((3, _GELU_TOKENS, inner), np.float32),
         )
 
 

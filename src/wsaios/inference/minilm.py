@@ -1,84 +1,146 @@
-"""The sentence-embedding model all-MiniLM-L6-v2 in NumPy.
+"""The built-in sentence-embedding models in NumPy.
 
 Source: Wang et al., "MiniLM", arXiv 2002.10957; trained for sentences by the sentence-transformers project.
 """
 
 from __future__ import annotations
 
+import math
 import os
 import threading
-from collections.abc import Iterator, Sequence
+import unicodedata
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import cached_property, lru_cache
+from functools import cached_property, lru_cache, partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 import numpy as np
-from safetensors.numpy import load_file
 from threadpoolctl import ThreadpoolController  # type: ignore[import-untyped]  # it ships no types
 from tokenizers import Tokenizer
 
 from wsaios.definitions.labels import labels_in
-from wsaios.definitions.model_inputs import text_to_label
-from wsaios.inference.encoder import BertEncoder, Floats, Ids, Shape
-from wsaios.inference.nearest_label import KEPT_LABEL_SETS, label_texts, nearest_label, unit_vector
-from wsaios.inference.weights import MINILM, load_failure
+from wsaios.definitions.model_inputs import examples_in, text_to_label
+from wsaios.inference.encoder import WORDS, BertEncoder, Floats, Ids, Shape
+from wsaios.inference.nearest_label import KEPT_LABEL_SETS, Choice, LabelSet, label_texts
+from wsaios.inference.tensor_file import TensorFile
+from wsaios.inference.weights import BUILT_IN, MINILM, load_failure
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
+from wsaios.kernel.ports.model import ModelOutput
+from wsaios.kernel.views import CUT_PROMPT, UNREADABLE_PROMPT
 
-MAX_TOKENS: Final = 256  # the training length: max_seq_length in the model's sentence_bert_config.json
 DECIMALS: Final = 6
 _ROWS_A_SHARE: Final = 4
+_PACKED_TOKENS: Final = 256
+"""The size of a packed matrix. A larger one is hardly faster, and leaves a call fewer parts for other cores."""
+_NEARLY_TIED: Final = 1e-4
+"""Packing changes a label's lead by far less than this."""
+_MAX_UNKNOWN_SHARE: Final = 0.3
 _TEST_SENTENCE: Final = "The weather is lovely today."
 _MISSING: Final = object()
+_BLAS_LOCK: Final = threading.Lock()
+"""Is held while a model or its classifier limits the threads of BLAS, which is a setting of the whole process."""
 
 
 class MiniLm:
-    """Embeds texts. Loads its weights (90 MB) from `folder` on `load` or on the first call.
+    """Embeds and labels texts. Loads the built-in model `name` from `folder` on `load` or on the first call.
 
     On the same processor and library versions, a text gets a bit-identical vector regardless of its batch, its position
     and the number of threads. Concurrent calls run one at a time, and each uses all cores.
 
-    max_tokens: the length at which a text is truncated, 3 to 512, including the start and end tokens.
+    max_tokens: the length at which a text is truncated, 3 to 512, including the start and end tokens. By default, it is
+        the model's training length.
     """
 
-    def __init__(self, folder: Path, max_tokens: int = MAX_TOKENS) -> None:
+    def __init__(self, folder: Path, max_tokens: int | None = None, *, name: str = MINILM) -> None:
+        self.name = name
         self._folder = folder
-        self._max_tokens = max_tokens
-        self._lock = threading.Lock()
+        self._facts = BUILT_IN[name]
+        self._max_tokens = max_tokens or self._facts.max_tokens
         self._labels_lock = threading.Lock()
-        self._label_vectors = lru_cache(KEPT_LABEL_SETS)(self._embed_labels)
+        self._label_set = lru_cache(KEPT_LABEL_SETS)(self._fit_labels)
 
     def __call__(self, rows: list[dict[str, object]]) -> list[Any]:
         """Embed the `text` of every row. Returns 384 numbers per row, rounded to 6 decimals, in the order of the rows.
 
-        A row whose `schema` stands for labels gets the nearest label instead.
+        A row whose `schema` stands for labels gets a label instead.
 
         Raises:
             InvalidInput: a row's `text` is missing or not a string.
         """
-        row_labels = list(map(_labels, rows))
-        texts = [text_to_label(row) if labels else _text(row) for row, labels in zip(rows, row_labels, strict=True)]
+        return [output.value for output in self.answer(rows)]
+
+    def answer(self, rows: list[dict[str, object]]) -> list[ModelOutput]:
+        """Return what a call returns, together with the margin and the warning of each label."""
+        groups = defaultdict[LabelSet | None, dict[int, str]](dict)
         # The labels come first. Otherwise no call could finish until the rows of all waiting calls are embedded.
-        row_choices = [self._vectors_of(labels) if labels else () for labels in row_labels]
-        return [
-            nearest_label(vector, labels, choices) if labels else vector
-            for vector, labels, choices in zip(self._rounded_vectors(texts), row_labels, row_choices, strict=True)
-        ]
+        for at, row in enumerate(rows):
+            labels = self._labels_of(row)
+            groups[labels][at] = _text(row) if labels is None else text_to_label(row)
+        outputs: dict[int, ModelOutput] = {}
+        for labels, texts in groups.items():
+            if labels is None:
+                outputs |= zip(texts, map(ModelOutput, _rounded(self.embed(list(texts.values())))), strict=True)
+            else:
+                outputs |= self._label(texts, labels)
+        return [outputs[at] for at in range(len(rows))]
 
-    def _vectors_of(self, labels: dict[str, str]) -> list[tuple[float, ...]]:
+    def alike_labels(self, labels: Mapping[str, str]) -> list[str]:
+        """Return the labels that have the same tokens as another, and so the same vector."""
+        tokens = [self.token_ids(text).tobytes() for text in label_texts(labels)]
+        counts = Counter(tokens)
+        return [label for label, ids in zip(labels, tokens, strict=True) if counts[ids] > 1]
+
+    def _labels_of(self, row: object) -> LabelSet | None:
+        if not isinstance(row, dict) or (labels := labels_in(row.get("schema"))) is None:
+            return None
         with self._labels_lock:
-            return self._label_vectors(tuple(labels.items()))
+            return self._label_set(tuple(labels.items()), examples_in(row))
 
-    def _embed_labels(self, labels: tuple[tuple[str, str], ...]) -> list[tuple[float, ...]]:
-        return list(map(unit_vector, self._rounded_vectors(label_texts(dict(labels)))))
+    def _fit_labels(self, labels: tuple[tuple[str, str], ...], examples: str) -> LabelSet:
+        label_set = LabelSet(dict(labels), examples)
+        # Examples are sorted, so each has the same neighbours in every process.
+        vectors = list(self._embed_packed(label_set.texts)) if examples else _rounded(self.embed(label_set.texts))
+        with _BLAS_LOCK:
+            label_set.fit(vectors)
+        return label_set
 
-    def _rounded_vectors(self, texts: Sequence[str]) -> list[list[float]]:
-        vectors = np.round(self.embed(texts).astype(np.float64), DECIMALS)
-        vectors += 0.0  # −0.0 becomes 0.0
-        numbers: list[list[float]] = vectors.tolist()
-        return numbers
+    def _label(self, texts: Mapping[int, str], labels: LabelSet) -> dict[int, ModelOutput]:
+        """Return the label of each text. A near tie is computed again alone, so that no neighbour can decide it."""
+        outputs = {at: known for at, text in texts.items() if (known := labels.known(text)) is not None}
+        asked = {at: text for at, text in texts.items() if at not in outputs}
+        embed = self._embed_packed if len(asked) > 1 else self.embed
+        choices = dict(zip(asked, _choose(labels, embed(list(asked.values()))), strict=True))
+        for at, text in asked.items():
+            choice = choices[at]
+            if choice.lead < _NEARLY_TIED:
+                (choice,) = _choose(labels, self.embed([text]))
+            outputs[at] = ModelOutput(choice.label, margin=labels.margin(choice), label_warning=self._warning(text))
+        return outputs
+
+    def _warning(self, text: str) -> str:
+        """Return the `label_warning` of a text."""
+        if not text.isascii() and self._is_unreadable(text):
+            return UNREADABLE_PROMPT
+        return CUT_PROMPT if len(self._tokenizer.encode(text).ids) > self._max_tokens else ""
+
+    def _is_unreadable(self, text: str) -> bool:
+        letters = list(filter(str.isalpha, text))
+        latin = sum("LATIN" in unicodedata.name(letter, "") for letter in letters)
+        if self._facts.latin_only and latin < len(letters) / 2:
+            return True
+        # Emoji are often unknown, but the words beside them are still read.
+        words = "".join(" " if unicodedata.category(char).startswith("S") else char for char in text)
+        ids = self.token_ids(words if letters else text)[1:-1]
+        return bool(np.count_nonzero(ids == self._facts.unknown_token) > _MAX_UNKNOWN_SHARE * len(ids))
+
+    @property
+    def dimensions(self) -> int:
+        """The length of its vectors."""
+        return int(self._encoder.dim)
 
     def load(self) -> None:
         """Read the model's files and embed one sentence, so that a broken installation fails before any row does.
@@ -88,18 +150,33 @@ class MiniLm:
         """
         with self._loading():
             if not np.isclose(np.linalg.norm(self.embed([_TEST_SENTENCE])), 1):
-                raise ValueError(f"the weights of {MINILM} do not produce a unit vector")
+                raise ValueError(f"the weights of {self.name} do not produce a unit vector")
 
     def embed(self, texts: Sequence[str]) -> Floats:
         """Embed texts. Returns unit vectors of shape (n_texts, 384). The empty string also has a vector."""
         ids = [self.token_ids(text) for text in texts]
         longest_first = sorted(range(len(ids)), key=lambda row: len(ids[row]), reverse=True)
         shares = [longest_first[at : at + _ROWS_A_SHARE] for at in range(0, len(ids), _ROWS_A_SHARE)]
-        with self._lock:
+        return self._in_parallel(BertEncoder.embed, ids, shares)
+
+    def _embed_packed(self, texts: Sequence[str]) -> Floats:
+        """Like `embed`, but faster. A vector's last digits depend on the other texts, though not on the cores."""
+        ids = [self.token_ids(text) for text in texts]
+        n_tokens = sum(map(len, ids))
+        n_shares = min(len(ids), math.ceil(n_tokens / _PACKED_TOKENS))
+        longest_first = sorted(range(len(ids)), key=lambda row: len(ids[row]), reverse=True)
+        shares = [longest_first[first::n_shares] for first in range(n_shares)]
+        return self._in_parallel(BertEncoder.embed_packed, ids, shares)
+
+    def _in_parallel(
+        self, embed: Callable[[BertEncoder, Sequence[Ids]], Floats], ids: Sequence[Ids], shares: Sequence[list[int]]
+    ) -> Floats:
+        """Embed each share of the rows in one call of `embed`."""
+        with _BLAS_LOCK:
             vectors = np.empty((len(ids), self._encoder.dim), np.float32)
 
             def fill(share: list[int]) -> None:
-                vectors[share] = self._encoder.embed([ids[row] for row in share])
+                vectors[share] = embed(self._encoder, [ids[row] for row in share])
 
             # One row's matrix products are too small to split across cores; running rows in parallel halves the time.
             with self._blas.limit(limits=1, user_api="blas"), ThreadPoolExecutor(_n_cores()) as pool:
@@ -108,17 +185,19 @@ class MiniLm:
 
     def token_ids(self, text: str) -> Ids:
         """Return the token ids of a text, shape (n_tokens,) with 2 ≤ n_tokens ≤ max_tokens."""
-        return np.array(self._tokenizer.encode(text).ids, np.int64)
+        *tokens, end = self._tokenizer.encode(text).ids
+        return np.array([*tokens[: self._max_tokens - 1], end], np.int64)
 
     @cached_property
     def _tokenizer(self) -> Any:
         with self._loading("tokenizer.json"):
-            spec = msgspec.json.decode((self._folder / "tokenizer.json").read_bytes(), type=dict[str, Any])
+            content = (self._folder / "tokenizer.json").read_bytes()
+            spec: dict[str, Any] = msgspec.json.decode(content, type=dict[str, msgspec.Raw])
             # The file truncates and pads every text to 128 tokens. Override that in the JSON, whose format is the same
             # in tokenizers 0.x and 1.x; the methods that set these options are not.
             spec["padding"] = None
             spec["truncation"] = {
-                "max_length": self._max_tokens,
+                "max_length": self._max_tokens + 1,  # the further token shows that a text is cut
                 "direction": "Right",
                 "strategy": "LongestFirst",
                 "stride": 0,
@@ -132,7 +211,8 @@ class MiniLm:
         with self._loading("config.json"):
             shape = msgspec.json.decode((self._folder / "config.json").read_bytes(), type=Shape)
         with self._loading("model.safetensors"):
-            return BertEncoder(load_file(self._folder / "model.safetensors"), shape)
+            tensors = TensorFile(self._folder / "model.safetensors")
+            return BertEncoder(tensors, shape, partial(tensors.rows, WORDS) if self._facts.words_on_disk else None)
 
     @cached_property
     def _blas(self) -> ThreadpoolController:
@@ -146,11 +226,19 @@ class MiniLm:
         except ModelUnavailable:
             raise
         except Exception as error:
-            raise load_failure(self._folder, file, error) from error
+            raise load_failure(self.name, self._folder, file, error) from error
 
 
-def _labels(row: object) -> dict[str, str] | None:
-    return labels_in(row["schema"]) if isinstance(row, dict) and "schema" in row else None
+def _choose(labels: LabelSet, vectors: Floats) -> list[Choice]:
+    with _BLAS_LOCK:
+        return labels.choose(_rounded(vectors))
+
+
+def _rounded(vectors: Floats) -> list[list[float]]:
+    rounded = np.round(vectors.astype(np.float64), DECIMALS)
+    rounded += 0.0  # −0.0 becomes 0.0
+    numbers: list[list[float]] = rounded.tolist()
+    return numbers
 
 
 def _text(row: object) -> str:

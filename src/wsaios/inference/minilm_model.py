@@ -1,29 +1,59 @@
-"""The built-in embedding model as a model class, so that it can answer whole OpenAI requests."""
+"""A built-in embedding model as a model class, so that it can answer whole OpenAI requests."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, cast
+from pathlib import Path
+from typing import Final
 
+from msgspec.structs import replace
+
+from wsaios.inference.backend import Instance, Revision
+from wsaios.inference.custom import CustomModel
+from wsaios.inference.custom_backend import CustomBackend
 from wsaios.inference.errors import InvalidRequest
-from wsaios.inference.models import resolve
+from wsaios.inference.models import open_model
 from wsaios.inference.weights import MINILM
+from wsaios.kernel.batch_definition import EXAMPLES
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
-if TYPE_CHECKING:
-    from wsaios.inference.minilm import MiniLm
+_REVISION: Final = "93d55583ec4c572c8a2df2c035b9b600f72fdf9ceb65839be815cc8c7fde87f1"
+"""Ledgers store answers under this, the digest of this file in release 0.7.0. Change it only if the vectors change."""
 
 
 class MiniLmModel:
-    """Gives the same vectors as the built-in handler, and also counts tokens."""
+    """Gives the same vectors and labels as the built-in handler, and also counts tokens."""
 
-    def __init__(self) -> None:
-        self._model = cast("MiniLm", resolve(MINILM).function)
+    def __init__(self, name: str = MINILM) -> None:
+        self._model = open_model(name)
+        self._model.load()
 
     def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
-        """Compute a vector for each input."""
-        vectors = self._model([{"text": given.text} for given in inputs])
+        """Compute a vector for each input, or a label for one that has labels."""
+        model = self._model
+        outputs = model.answer(
+            [{"text": given.text, "schema": given.schema, EXAMPLES: given.examples} for given in inputs]
+        )
         return [
-            ModelOutput(vector, None, len(self._model.token_ids(given.text)))
-            if given.params.get("dimensions", len(vector)) == len(vector)
-            else InvalidRequest(f"dimensions: the vectors of {MINILM} always have {len(vector)}")
-            for given, vector in zip(inputs, vectors, strict=True)
+            replace(output, input_tokens=len(model.token_ids(given.text)))
+            if given.params.get("dimensions", model.dimensions) == model.dimensions
+            else InvalidRequest(f"dimensions: the vectors of {model.name} always have {model.dimensions}")
+            for given, output in zip(inputs, outputs, strict=True)
         ]
+
+
+class BuiltInBackend(CustomBackend):
+    """The backend of `MiniLmModel`. Unlike a user's class, it keeps its answers when its source changes."""
+
+    chooses_labels = True
+
+    async def create(self, _index: int) -> Instance:
+        """Return an instance of the built-in model that has this backend's name."""
+        config = replace(self._config, options={"name": self._name})
+        return CustomModel(self._name, config, MiniLmModel, config.running or 1)
+
+    def revision(self) -> Revision:
+        """Return the fixed revision."""
+        return "source", [_REVISION]
+
+    def local_identity(self, folder: Path) -> list[object]:  # noqa: ARG002  # it reads no file
+        """Return the model's name and the fixed revision, in the form that `CustomBackend` has."""
+        return [self._name, _REVISION, None]

@@ -5,15 +5,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from wsaios.config.models import LOCAL_FORM, TRANSFORMERS, ModelConfig
+from wsaios.engines.invoke.usage import Metered, label_notes
 from wsaios.inference.huggingface.backend import TransformersBackend
-from wsaios.inference.weights import MINILM, MINILM_EXTRA, MINILM_WEIGHTS, minilm_folder
+from wsaios.inference.weights import BUILT_IN, MINILM_EXTRA, minilm_folder, pull_command
 from wsaios.kernel.errors import MissingExtra, ModelUnavailable, UnknownModel
+
+if TYPE_CHECKING:
+    from wsaios.inference.minilm import MiniLm
 
 BatchedFunction = Callable[[list[dict[str, object]]], list[Any]]
 
@@ -25,6 +30,7 @@ class ModelHandler(msgspec.Struct, frozen=True):
     argument: the name of the argument that every row must have.
     batch_size: the default number of rows per call.
     lane: the default lane for its calls.
+    reporting: like `function`, but its results also have what the scheduler records beside them.
     """
 
     name: str
@@ -32,6 +38,23 @@ class ModelHandler(msgspec.Struct, frozen=True):
     argument: str
     batch_size: int
     lane: str
+    reporting: BatchedFunction | None = None
+
+    @property
+    def handler(self) -> BatchedFunction:
+        """The function to register with a scheduler."""
+        return self.reporting or self.function
+
+
+class BuiltInHandler:
+    """The handler of a built-in model, which reports the margin and the warning of each label."""
+
+    def __init__(self, model: MiniLm) -> None:
+        self.model = model
+
+    def __call__(self, rows: list[dict[str, object]]) -> list[Any]:
+        """Return the vector or the label of each row."""
+        return [Metered(output.value, label_notes(output)) for output in self.model.answer(rows)]
 
 
 class ModelCatalog:
@@ -55,13 +78,13 @@ class ModelCatalog:
 
 def resolve(name: str) -> ModelHandler:
     """Load a built-in model and return its handler. Raises the same errors as `ModelCatalog.resolve`."""
-    return ModelCatalog({MINILM: _minilm}).resolve(name)
+    return ModelCatalog({model: partial(_loaded, model) for model in BUILT_IN}).resolve(name)
 
 
 def check_model(name: str) -> None:
     """Raise `UnknownModel` unless a built-in model has this name. The model need not be installed."""
-    if name != MINILM:
-        raise UnknownModel(name, [MINILM])
+    if name not in BUILT_IN:
+        raise UnknownModel(name, sorted(BUILT_IN))
 
 
 def pull(name: str) -> Path:
@@ -73,7 +96,7 @@ def pull(name: str) -> Path:
         config = ModelConfig(backend=TRANSFORMERS, model=name.removeprefix(LOCAL_FORM))
         return asyncio.run(TransformersBackend(name, config, Path.cwd()).pull())
     check_model(name)
-    folder = minilm_folder(pull=True)
+    folder = minilm_folder(name, pull=True)
     with suppress(MissingExtra):
         resolve(name)
     return folder
@@ -81,22 +104,28 @@ def pull(name: str) -> Path:
 
 def downloaded() -> list[str]:
     """Return the names of the built-in models whose files are all present. Loads nothing and uses no network."""
-    try:
-        minilm_folder()
-    except (MissingExtra, ModelUnavailable):
-        return []
-    return [MINILM]
+    names = []
+    for name in BUILT_IN:
+        with suppress(MissingExtra, ModelUnavailable):
+            minilm_folder(name)
+            names.append(name)
+    return names
 
 
-def _minilm() -> ModelHandler:
+def open_model(name: str) -> MiniLm:
+    """Return a built-in model that reads each of its files on first use. Raises as `resolve` does."""
     try:
         from wsaios.inference.minilm import MiniLm  # noqa: PLC0415  # needs an optional extra
     except ModuleNotFoundError as error:
-        what = f"{error.name}, which the model {MINILM} needs,"
-        raise MissingExtra(what, MINILM_EXTRA, MINILM_WEIGHTS) from error
+        what = f"{error.name}, which the model {name} needs,"
+        raise MissingExtra(what, MINILM_EXTRA, pull_command(name)) from error
     except Exception as error:  # an installed library can fail in any way, e.g. if it was built for another NumPy
         cause = f"a library that it needs cannot be imported ({type(error).__name__}: {error})"
-        raise ModelUnavailable(MINILM, f"{cause}; reinstall the packages of the `{MINILM_EXTRA}` extra") from error
-    model = MiniLm(minilm_folder())
+        raise ModelUnavailable(name, f"{cause}; reinstall the packages of the `{MINILM_EXTRA}` extra") from error
+    return MiniLm(minilm_folder(name), name=name)
+
+
+def _loaded(name: str) -> ModelHandler:
+    model = open_model(name)
     model.load()
-    return ModelHandler(name=MINILM, function=model, argument="text", batch_size=32, lane="thread")
+    return ModelHandler(name, model, argument="text", batch_size=32, lane="thread", reporting=BuiltInHandler(model))

@@ -1,11 +1,74 @@
-"""Choose the label whose vector is nearest to that of a text."""
+"""Choose the label for a text's vector: the nearest one, or the one that a classifier has learned from examples."""
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from wsaios.definitions.examples import decode_examples, prompt_key
+from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.ports.model import ModelOutput
+
+if TYPE_CHECKING:
+    from wsaios.scheduler.service.learning.classifier import Classifier
 
 KEPT_LABEL_SETS: Final = 32
 """How many sets of labels a model keeps the vectors of."""
+_MARGIN_DECIMALS: Final = 4
+Vector = Sequence[float]
+
+
+class Choice(NamedTuple):
+    """A label, and its lead over the next best: in probability if it was learned, and otherwise in distance."""
+
+    label: str
+    lead: float
+
+
+class LabelSet:
+    """Labels with their descriptions, and the encoded `examples` of them, if there are any.
+
+    Embed its `texts`, and give their vectors to `fit` before the first `choose`.
+    """
+
+    def __init__(self, labels: Mapping[str, str], examples: str = "") -> None:
+        pairs = [(prompt, str(label)) for prompt, label in decode_examples(examples)] if examples else []
+        self.texts = [*label_texts(labels), *(prompt for prompt, _ in pairs)]
+        self._labels_of_texts = [*labels, *(label for _, label in pairs)]
+        self._known = {prompt_key(prompt): label for prompt, label in pairs}
+        self._classifier: Classifier | None = None
+        self._by_vector: dict[tuple[float, ...], str] = {}
+
+    def fit(self, vectors: Sequence[Vector]) -> None:
+        """Learn from the vectors of the `texts`. With examples, this takes seconds and may raise `MissingExtra`."""
+        if self._known:
+            self._classifier = _fitted_classifier(vectors, self._labels_of_texts)
+            return
+        for label, vector in zip(self._labels_of_texts, vectors, strict=True):
+            self._by_vector.setdefault(unit_vector(vector), label)
+
+    def known(self, text: str) -> ModelOutput | None:
+        """Return the user's own label for a text that is among the examples."""
+        label = self._known.get(prompt_key(text))
+        return None if label is None else ModelOutput(label, margin=1.0)
+
+    def choose(self, vectors: Sequence[Vector]) -> list[Choice]:
+        """Return the label for each vector."""
+        if self._classifier is None:
+            return list(map(self._nearest, vectors))
+        predictions = self._classifier.predict(dict(enumerate(vectors)))
+        return [Choice(prediction.label, prediction.margin) for prediction in predictions.values()]
+
+    def margin(self, choice: Choice) -> float | None:
+        """Return the margin to report. Only a learned label has one."""
+        return None if self._classifier is None else round(choice.lead, _MARGIN_DECIMALS)
+
+    def _nearest(self, vector: Vector) -> Choice:
+        """Return the label with the highest cosine. Of equal ones, the first wins."""
+        # Among unit vectors, the closest has the highest cosine. `math.dist` is fast on tuples, and needs no NumPy.
+        point = tuple(vector)
+        distances = [math.dist(point, other) for other in self._by_vector]
+        nearest, second, *_ = sorted([*distances, math.inf])
+        return Choice(list(self._by_vector.values())[distances.index(nearest)], second - nearest)
 
 
 def label_texts(labels: Mapping[str, str]) -> tuple[str, ...]:
@@ -23,9 +86,9 @@ def unit_vector(vector: Sequence[float]) -> tuple[float, ...]:
     return tuple(number / length for number in vector)
 
 
-def nearest_label(vector: Sequence[float], labels: Iterable[str], unit_vectors: Iterable[Sequence[float]]) -> str:
-    """Return the label whose unit vector has the highest cosine with `vector`. Of equal ones, the first wins."""
-    # Among unit vectors, the closest has the highest cosine. `math.dist` is fast on tuples, and needs no NumPy.
-    point = tuple(vector)
-    distances = [math.dist(point, other) for other in unit_vectors]
-    return list(labels)[distances.index(min(distances))]
+def _fitted_classifier(vectors: Sequence[Vector], labels: Sequence[str]) -> "Classifier":
+    try:
+        from wsaios.scheduler.service.learning.classifier import Classifier  # noqa: PLC0415  # needs an optional extra
+    except ModuleNotFoundError as error:
+        raise MissingExtra("scikit-learn, which learns the labels from examples,", "classifier") from error
+    return Classifier(dict(enumerate(vectors)), dict(enumerate(labels)))

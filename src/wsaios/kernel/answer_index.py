@@ -38,6 +38,7 @@ class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):
         score_only: Whether it is a cheap model's answer of which only the sum of the logprobs is left.
         cut_prompt: Whether the server may have read only a part of the prompt.
         origin: None if there is nothing to record, and for the answers of earlier releases.
+        margin, label_warning: As in `ModelOutput`.
     """
 
     finish_reason: str | None = None
@@ -48,6 +49,8 @@ class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     score_only: bool = False
     cut_prompt: bool = False
     origin: Origin | None = None
+    margin: float | None = None
+    label_warning: str = ""
 
 
 class IndexEntry(msgspec.Struct, array_like=True, gc=False):

@@ -1,7 +1,8 @@
 """What a batch asks of the scheduler, and why it has stopped. Both are stored in the batch's metadata."""
 
 from collections.abc import Mapping
-from functools import cached_property
+from functools import cached_property, lru_cache
+from hashlib import sha256
 from typing import Any, Final, Literal
 
 import msgspec
@@ -39,6 +40,8 @@ INTERRUPTED: Final = "interrupted"
 """The reason of the stop that a command records when it is interrupted."""
 LABELS: Final = "x-wsaios-labels"
 """The keyword under which the schema of `label_schema` has the labels with their descriptions."""
+EXAMPLES: Final = "$examples"
+"""The argument in which a model gets `BatchDefinition.examples`. Until the call is made, it has only their digest."""
 OnStop = Literal["fail", "pause"]
 
 
@@ -58,6 +61,8 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         fields: The fields from which `schema` was made, each as ``NAME [TYPE][: DESCRIPTION]``.
         labels: The labels among which the first model chooses, each with its description or an empty text.
         multi_label: Whether an answer is a list with any number of the labels, and not exactly one.
+        examples: Sorted pairs of a prompt and its right label, as JSON. It is one text, because a definition is decoded
+            for each call, and there may be thousands of pairs.
         then_prompts: The templates of later stages, by handler. They see the row and the previous answer.
         id_column: The column that identifies each row.
         store_columns: Store the rows' columns, even if no other field needs them.
@@ -96,6 +101,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     multi_label: bool = False
     recall: dict[str, float] | None = None
     fields: list[str] | None = None
+    examples: str | None = None
 
     @cached_property
     def cheap_handler(self) -> str | None:
@@ -106,7 +112,8 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     def shared(self) -> Mapping[str, Any]:
         """The arguments that all rows send to the first model."""
         given = (("system", self.system), ("params", self.params), ("schema", self.answer_schema))
-        return {name: value for name, value in given if value is not None}
+        shared = {name: value for name, value in given if value is not None}
+        return shared if self.examples is None else shared | {EXAMPLES: examples_digest(self.examples)}
 
     @property
     def answer_schema(self) -> dict[str, Any] | None:
@@ -168,6 +175,12 @@ def label_schema(labels: dict[str, str], *, several: bool = False) -> dict[str, 
     """Return the JSON Schema that stands for one of these labels in a model's arguments, or for a list of them."""
     choice = {"type": "string", "enum": list(labels)}
     return ({"type": "array", "items": choice} if several else choice) | {LABELS: labels}
+
+
+@lru_cache(maxsize=8)
+def examples_digest(examples: str) -> str:
+    """Return what stands for `BatchDefinition.examples` in a row's arguments, and so in the digest of its request."""
+    return f"sha256:{sha256(examples.encode()).hexdigest()}"
 
 
 def definition_of(meta: Meta) -> BatchDefinition:

@@ -97,7 +97,8 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """`Usage` as the ledger stores it, with the finish reason of the latest answer.
 
     `cut_prompts` counts the answers for which the server read only a part of the prompt. A batch's row also has its
-    `longest_prompts`: those that other rows may yet show to have been cut.
+    `longest_prompts`: those that other rows may yet show to have been cut. `margin` and `label_warning` are those of a
+    task's `ModelOutput`.
     """
 
     calls: int = 0
@@ -116,6 +117,8 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
     cut_prompts: int = 0
     stated_nanodollars: int = 0
     longest_prompts: tuple[PromptCount, ...] = ()
+    margin: float | None = None
+    label_warning: str = ""
 
     def __add__(self, later: "Spend") -> "Spend":
         return Spend(
@@ -135,6 +138,8 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
             self.cut_prompts + later.cut_prompts,
             self.stated_nanodollars + later.stated_nanodollars,
             self.longest_prompts + later.longest_prompts,
+            self.margin if later.margin is None else later.margin,
+            later.label_warning or self.label_warning,
         )
 
     def view(self) -> Usage:

@@ -182,9 +182,11 @@ class RowResult(msgspec.Struct, frozen=True):
         arguments: Its arguments as JSON, if `BatchRowsOf` asked for them and the ledger has them; otherwise empty.
         thinking: As in `Status`.
         model: In a batch with a cheap model, the one of the two whose answer the row has; otherwise empty.
-        prompt_warning: ``"cut"`` if the server read only a part of the prompt, ``"blank"`` if the row had no text for
-            it, ``"incomplete"`` if a placeholder was null, ``"partial"`` if its text lacks a part of its document,
-            and otherwise empty. Only `BatchRowsOf` gives the last three.
+        prompt_warning: ``"cut"`` if the model read only a part of the prompt, ``"unreadable"`` if a built-in model does
+            not know its characters, ``"blank"`` if the row had no text for it, ``"incomplete"`` if a placeholder was
+            null, ``"partial"`` if its text lacks a part of its document, and otherwise empty. Only `BatchRowsOf` gives
+            the last three.
+        margin: As in `ModelOutput`.
         handler: In a batch with several stages, the one at which the row ended without a result; otherwise empty.
         omitted_fields: Whether the model left out one of the batch's `fields`, which became null.
     """
@@ -202,11 +204,13 @@ class RowResult(msgspec.Struct, frozen=True):
     prompt_warning: str = ""
     handler: str = ""
     omitted_fields: bool = False
+    margin: float | None = None
 
 
 BLANK_PROMPT: Final = "blank"
 NULL_IN_PROMPT: Final = "incomplete"
 CUT_PROMPT: Final = "cut"
+UNREADABLE_PROMPT: Final = "unreadable"
 PARTIAL_TEXT: Final = "partial"
 
 

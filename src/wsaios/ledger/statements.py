@@ -11,11 +11,13 @@ _OPTIONAL_FOR_CLIENTS: Final = {
     ("sqlite", 7),
     ("sqlite", 8),
     ("sqlite", 9),
+    ("sqlite", 10),
     ("postgres", 11),
     ("postgres", 12),
     ("postgres", 13),
     ("postgres", 14),
     ("postgres", 15),
+    ("postgres", 16),
 }
 """Migrations that only add tables, indexes and columns that only an owner reads.
 

@@ -31,7 +31,7 @@ from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.rate_limits import announced_in
 from wsaios.inference.serving.registry import Models, completed, declaration, is_served
-from wsaios.inference.weights import MINILM
+from wsaios.inference.weights import BUILT_IN
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler
 from wsaios.kernel.message import option
@@ -181,7 +181,7 @@ class Registry:
     def _fingerprints(self, handler: Handler) -> tuple[str, ...]:
         if isinstance(handler.function, ServedModel):
             return fingerprints_of(handler.function, self.models.config.folder)
-        return (MINILM,) if handler.name == MODEL + MINILM else ()
+        return (handler.name.removeprefix(MODEL),) if _is_built_in(handler) else ()
 
     def publish(self, spec: HandlerSpec) -> None:
         """Store a handler's new or changed spec, and report it."""
@@ -319,7 +319,7 @@ class Registry:
             self.add_model(model, *declaration(model, "openai", {}), implicit=True)
         else:
             built_in = resolve(model)
-            self.add_handler(name, built_in.function, lane=built_in.lane, batch_size=built_in.batch_size, implicit=True)
+            self.add_handler(name, built_in.handler, lane=built_in.lane, batch_size=built_in.batch_size, implicit=True)
 
 
 def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
@@ -336,7 +336,11 @@ def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
         chat_model = model.backend.chat_model
         max_labels = model.backend.max_labels
         return ModelSpec(model.embeds, schema, unsupported, batch_api, limited, system, limits, chat_model, max_labels)
-    return ModelSpec(embeds=True) if handler.name == MODEL + MINILM else None
+    return ModelSpec(embeds=True) if _is_built_in(handler) else None
+
+
+def _is_built_in(handler: Handler) -> bool:
+    return handler.name.startswith(MODEL) and handler.name.removeprefix(MODEL) in BUILT_IN
 
 
 def look_up(name: str, models: Collection[str] = ()) -> Handler | None:

@@ -265,6 +265,7 @@ class WorkerProgram:
             release=__version__,
             cleans_up=True,
             embeds_labels=True,
+            takes_examples=True,
             started_s=self._started_s,
             config_version=self._config.version,
             config_error=self._config.error,

@@ -5,21 +5,22 @@ from wsaios.inference.backend import BATCH_SIZE
 from wsaios.inference.minilm_model import MiniLmModel
 from wsaios.inference.models import downloaded
 from wsaios.inference.serving.registry import Models, declaration
-from wsaios.inference.weights import MINILM
+from wsaios.inference.weights import BUILT_IN
 from wsaios.kernel.task import MODEL
 from wsaios.registry.registry import Registry
 
 
 def prepare_models(registry: Registry) -> None:
-    """Declare the built-in model if it is downloaded, and reserve a part of each model's calls.
+    """Declare the built-in models that are downloaded, and reserve a part of each model's calls.
 
     Raises:
         InvalidInput: a model reserves all its calls.
     """
-    if MODEL + MINILM not in registry.specs and MINILM in downloaded():
-        # It costs nothing unless [prices] says otherwise. Without a price, a cost cap would refuse it.
-        price = None if MINILM in registry.models.config.prices else {"input": 0}
-        registry.add_model(MINILM, *declaration(MINILM, MiniLmModel, {"batch_size": BATCH_SIZE, "price": price}))
+    for name in downloaded():
+        if MODEL + name not in registry.specs:
+            # It costs nothing unless [prices] says otherwise. Without a price, a cost cap would refuse it.
+            price = None if name in registry.models.config.prices else {"input": 0}
+            registry.add_model(name, *declaration(name, MiniLmModel, {"batch_size": BATCH_SIZE, "price": price}))
     registry.reserve_for_online_calls()
 
 
@@ -35,7 +36,7 @@ def model_api(registry: Registry, name: str) -> str:
 def has_chat_model(registry: Registry) -> bool:
     """Return whether any model answers prompts."""
     names = (handler.removeprefix(MODEL) for handler in registry.specs if handler.startswith(MODEL))
-    return any(name != MINILM and model_api(registry, name) != "embeddings" for name in names)
+    return any(name not in BUILT_IN and model_api(registry, name) != "embeddings" for name in names)
 
 
 def online_wait_s(models: Models, handler: str) -> float:

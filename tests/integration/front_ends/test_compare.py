@@ -204,7 +204,10 @@ def test_bad_options_are_refused_before_any_call(command, calls, words, message)
 def test_the_command_is_quoted_for_powershell_on_windows(monkeypatch):
     monkeypatch.setattr("wsaios.cli.compare.run.shell", windows_shell)
     found = full_run_command("a b.csv", {"prompt": "Is {x} $5?", "params": ["n=1"]})
-    assert found == """wsaios batch run "a b.csv" --prompt 'Is {x} $5?' --param n=1 --out "a b-results.csv\""""
+    assert (
+        found
+        == """wsaios batch run "a b.csv" --prompt 'Is {x} $5?' --param n=1 --keep-columns --out "a b-results.csv\""""
+    )
 
 
 @pytest.mark.slow

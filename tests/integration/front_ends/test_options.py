@@ -51,6 +51,10 @@ CASES = [
     ({"labels": {"good": "Praise, or thanks.", "bad": ""}}, {}),
     ({"labels": ["good", "bad"], "multi_label": True}, {"labels": {"good": "", "bad": ""}}),
     ({"labels": ["good", "bad"], "multi_label": True, "cheap_model": "unpriced"}, ("conflict", "multi_label")),
+    (
+        {"examples": [["Say sour", "bad"], ["Say fresh", "good"]]},
+        {"labels": {"bad": "", "good": ""}, "examples": '[["Say fresh","good"],["Say sour","bad"]]'},
+    ),
     ({"multi_label": True}, ("no_effect", "multi_label")),
     (
         {"labels": ["good", "a=b"], "cheap_model": "unpriced", "recall": ["A=B=0.9"]},
@@ -77,6 +81,15 @@ CASES = [
 ]
 
 
+def with_examples_in_a_file(options):
+    """The command and `map` take a table in place of the pairs."""
+    if "examples" not in options:
+        return options
+    lines = (f"{prompt.removeprefix('Say ')},{label}\n" for prompt, label in options["examples"])
+    Path("examples.csv").write_text("text,label\n" + "".join(lines))
+    return options | {"examples": "examples.csv"}
+
+
 class FrontEnds:
     """Each method submits `ROWS` with some options. It returns the stored definition, or the refusal."""
 
@@ -88,7 +101,7 @@ class FrontEnds:
     def command(self, options):
         Path("schema.json").write_text(json.dumps(SCHEMA))
         words = ["batch", "run", "in.jsonl", "--model", "chat", "--out", "out.jsonl", "--ledger", LEDGER, "--json"]
-        for name, value in options.items():
+        for name, value in with_examples_in_a_file(options).items():
             flag = flag_spelling(Option(name))
             if name == "params":
                 words += [f"{flag}={key}={each}" for key, each in value.items()]
@@ -109,7 +122,7 @@ class FrontEnds:
 
     def map(self, options):
         with suppress(BatchStopped):
-            wsaios.map(ROWS, model="chat", ledger=LEDGER, quiet=True, **options)
+            wsaios.map(ROWS, model="chat", ledger=LEDGER, quiet=True, **with_examples_in_a_file(options))
         return asyncio.run(stored())
 
     def submit_many(self, options):

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from wsaios.inference.models import ModelCatalog, ModelHandler, resolve
-from wsaios.inference.weights import MINILM, minilm_folder
+from wsaios.inference.weights import MINILM, MULTILINGUAL, minilm_folder
 from wsaios.kernel.errors import ModelUnavailable, UnknownModel
 
 
@@ -17,7 +17,7 @@ def handler(name: str) -> ModelHandler:
 def test_an_unknown_name_is_refused_with_the_names_there_are() -> None:
     with pytest.raises(UnknownModel, match=r"no model 'all-MiniLM'; known models: all-MiniLM-L6-v2") as caught:
         resolve("all-MiniLM")
-    assert caught.value.known == [MINILM]
+    assert caught.value.known == [MINILM, MULTILINGUAL]
 
 
 def test_only_the_model_that_is_asked_for_is_built() -> None:

@@ -8,6 +8,7 @@ from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.trial.trial import SAMPLE
 from wsaios.inference.serving.identity import changes, chooses_other_models, has_moved
+from wsaios.kernel.batch_definition import EXAMPLES
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import joined, option
@@ -44,6 +45,7 @@ _LABELS: Final = {
     "params": option("params"),
     "schema": _any_of("schema", "fields"),
     "labels": option("labels"),
+    EXAMPLES: option("examples"),
     "cheap": _any_of("cheap_model", "agreement", "recall", "confidence"),
     "models": "the model's settings",
 }

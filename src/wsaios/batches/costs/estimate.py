@@ -14,6 +14,7 @@ from wsaios.batches.plan.own_loop import on_own_loop
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.reader import Ask
 from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.examples import decode_examples, with_examples
 from wsaios.definitions.model_inputs import model_input
 from wsaios.inference.backend import Backend
 from wsaios.inference.formats.requests import is_request, request_input
@@ -90,6 +91,9 @@ def estimate(
             continue
         attached += count_attachments(given.messages)
         estimator.add(given)
+        if given.examples and count == skipped + 1:  # an embedding model reads them once, before its first row
+            for prompt, _ in decode_examples(given.examples):
+                estimator.add(ModelInput([{"role": "user", "content": prompt}], given.params))
     ways = estimator.ways()
     described = None if model.price is None else format_price(model.price, now_us)
     tokens = (estimator.input_tokens, estimator.max_output_tokens)
@@ -115,7 +119,7 @@ async def estimate_plan(
     await keep_answered_texts(plan, partial(answered_rows_on, plan, ask))
     await note_changed_texts(plan, ask, partial(answered_rows_on, plan, ask))
     reused = await answered_rows_on(plan, ask)
-    return await asyncio.to_thread(estimate, progress.counted(plan.arguments()), models[0], reused, *models[1:])
+    return await asyncio.to_thread(estimate, _calls(plan, progress), models[0], reused, *models[1:])
 
 
 def estimate_alone(plan: BatchPlan, ledger: str | None, progress: ReadingProgress) -> Preview:
@@ -123,7 +127,12 @@ def estimate_alone(plan: BatchPlan, ledger: str | None, progress: ReadingProgres
     model, *cheap = (_planned_model(plan, name) for name in _model_handlers(plan))
     on_own_loop(keep_answered_texts(plan, partial(asyncio.to_thread, answered_rows, plan, ledger)))
     on_own_loop(note_changed_texts_alone(plan, ledger))
-    return estimate(progress.counted(plan.arguments()), model, answered_rows(plan, ledger), *cheap)
+    return estimate(_calls(plan, progress), model, answered_rows(plan, ledger), *cheap)
+
+
+def _calls(plan: BatchPlan, progress: ReadingProgress) -> Iterable[Mapping[str, object]]:
+    examples = plan.request.encoded_examples
+    return (with_examples(arguments, examples) for arguments in progress.counted(plan.arguments()))
 
 
 def _model_handlers(plan: BatchPlan) -> tuple[str, ...]:

@@ -10,8 +10,8 @@ from wsaios.kernel.errors import InvalidInput
 _KINDS: Final = "a pandas or Polars DataFrame, an Arrow table, a list of dicts, or the path of a file"
 
 
-def frame_of(data: object) -> Frame:
-    """Return the frame for what the user gave.
+def frame_of(data: object, field: str = "data") -> Frame:
+    """Return the frame for what the user gave as the argument `field`.
 
     Raises:
         InvalidInput: it is of another kind.
@@ -25,7 +25,7 @@ def frame_of(data: object) -> Frame:
         if (frame := arrow_frame(data)) is not None:
             return frame
     if hasattr(data, "to_frame"):
-        raise InvalidInput("data", f"must be {_KINDS}; for a Series, call to_frame() first")
+        raise InvalidInput(field, f"must be {_KINDS}; for a Series, call to_frame() first")
     if isinstance(data, Mapping | bytes) or not isinstance(data, Iterable):
-        raise InvalidInput("data", f"must be {_KINDS}, not {type(data).__name__}")
+        raise InvalidInput(field, f"must be {_KINDS}, not {type(data).__name__}")
     return DictRows(data)

@@ -24,7 +24,7 @@ from wsaios.batches.results.kept_columns import typed_rows
 from wsaios.batches.results.omitted_fields import omitted_field_lines
 from wsaios.batches.results.tally import label_lines, too_long_lines, truncated_lines, warning_lines
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE, source_lines
-from wsaios.batches.trial.report import WRONG_FIELDS, trial_lines
+from wsaios.batches.trial.report import WRONG_FIELDS, example_lines, trial_lines
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
 from wsaios.kernel.codec.text import listed
@@ -146,6 +146,8 @@ class MapJob:
         """Protect the user's columns whose names start with `into`, and name those that an earlier schema left."""
         names = self._frame.names
         replaced = replaced_beside(into, self.plan.layout)
+        if self.plan.gives_margins:
+            replaced.add(f"{into}_margin")
         is_repeated = f"{into}_error" in names
         if own := [name for name in names if name in replaced and not is_repeated]:
             reason = f"it would also replace {listed(own)}; drop or rename that first, or name another column"
@@ -153,7 +155,7 @@ class MapJob:
         if into in names and (is_repeated or into == "result"):
             results = (row.get(into) for row in self._frame.records([into]))
             keys = {key for result in results if isinstance(result, dict) for key in result}
-            earlier = {f"{into}_{key}" for key in (*keys, "correct", WRONG_FIELDS, NOT_IN_SOURCE)}
+            earlier = {f"{into}_{key}" for key in (*keys, "margin", "correct", WRONG_FIELDS, NOT_IN_SOURCE)}
             if into == "result":
                 earlier |= {"error", *keys}  # a call without `into` gives its columns no prefix
             if stale := [name for name in names if name in earlier and name not in replaced]:
@@ -212,11 +214,13 @@ class MapJob:
             self.listener.note(line)
         if trial is not None:
             in_notebook = isinstance(self.listener, NotebookProgress)
-            for line in trial_lines(tuple(trial.examples), trial.accuracy, self.projection, whole=in_notebook):
+            grades = trial_lines(tuple(trial.examples), trial.accuracy, self.projection, whole=in_notebook)
+            for line in (*grades, *example_lines(trial.example_rows)):
                 self.listener.note(line)
         for line in source_lines(self._results.not_in_source):
             self.listener.note(line)
-        for line in (*warning_lines(self._results.tally.warnings), *rare_label_warnings(driver.cascade.view)):
+        warnings = warning_lines(self._results.tally.warnings, self.plan.request.model)
+        for line in (*warnings, *rare_label_warnings(driver.cascade.view)):
             self._warn(line)
         for line in omitted_field_lines(self._results.tally.omitted_fields):
             self._warn(line)

@@ -38,6 +38,8 @@ class MapOptions(TypedDict, total=False):
     labels: object  # a list, a dict of descriptions, an `Enum`, or a `Literal`, for which there is no narrower type
     labels_file: FilePath | None
     multi_label: bool | None
+    examples: Table | ListInput | None
+    examples_column: str | int | None
     params: Mapping[str, Any] | Sequence[str] | None
     attach: Sequence[str] | None
     attach_scans: bool | None

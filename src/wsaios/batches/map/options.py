@@ -9,8 +9,10 @@ from typing import Annotated, Any, Final, NoReturn
 
 import msgspec
 
+from wsaios.batches.map.inputs import frame_of
 from wsaios.batches.map.option_types import MapOptions
 from wsaios.batches.plan.request import BatchRequest, request_of
+from wsaios.batches.plan.supplied import InputRows
 from wsaios.batches.plan.text_forms import parse_params, parse_price
 from wsaios.batches.results.answer_class import AnswerClass, is_pydantic_class
 from wsaios.bootstrap.settings import GRACE_S
@@ -24,6 +26,7 @@ from wsaios.inference.openai.api_key import GivenKey
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.tables.files.opening import named_in
 from wsaios.tables.formats.mapping import ColumnMapping
 
 NAMES: Final = frozenset({*MapOptions.__annotations__, "dry_run"})
@@ -99,6 +102,8 @@ def parse(source: str | tuple[str, ...], options: Mapping[str, Any]) -> MapCall:
         given[name] = spelled
     if ("handler" in given) == ("model" in given):
         raise InvalidInput(option("model"), "give either model=NAME or handler=FUNCTION", code="conflict")
+    if (examples := values.get("examples")) is not None:
+        values["examples"] = named_in(examples) or InputRows(frame_of(examples, option("examples")), label="examples")
     request = request_of(values, Path.cwd())
     run = RunOptions(**check_options(values, RunOptions))
     return MapCall(request, run, functions, given, _answer_class(options.get("schema"), request, run))
@@ -148,7 +153,7 @@ def _convert(name: str, value: Any, functions: dict[str, Callable[..., Any]]) ->
             value = _columns_by_argument(value)
         case "price" | "cheap_price":
             value = parse_price(option(name), value if isinstance(value, str) else _as_list(value))
-        case "id_column":
+        case "id_column" | "examples_column":
             value = _column_name(value)
         case "expect":
             value = list(map(_column_name, _as_list(value)))

@@ -34,6 +34,7 @@ class Results:
         self.truncated: set[int] = set()
         self.thinking: dict[int, str] = {}
         self.warnings: dict[int, str] = {}
+        self.margins: dict[int, float] = {}
         self.models: list[str | None] = []
         self.correct: list[bool | None] = []
         self.flags: dict[int, Mapping[str, Sequence[str]]] = {}
@@ -55,6 +56,7 @@ class Results:
             self.truncated.update(at for at, row in placed if row.outcome.truncated)
             self.thinking.update((at, row.outcome.thinking) for at, row in placed if row.outcome.thinking)
             self.warnings.update((at, row.warning) for at, row in placed if row.warning)
+            self.margins.update((at, row.outcome.margin) for at, row in placed if row.outcome.margin is not None)
             self.models += [row.outcome.model or None for row in page]
             self.correct += [row.correct for row in page]
             self.flags.update((at, row.flags) for at, row in placed if row.flags)
@@ -72,7 +74,7 @@ class Results:
         """Return the columns to add, and the types that the schema declares for them.
 
         They are ``result``, the layout's fields, ``correct``, its flags and ``model`` if it has them, ``truncated``,
-        ``prompt_warning`` and ``thinking`` if any row has them, and ``error``.
+        ``margin``, ``prompt_warning`` and ``thinking`` if any row has them, and ``error``.
         A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
         With `into`, that is the name of the results and the prefix of all other names, so they replace earlier ones.
         """
@@ -93,6 +95,11 @@ class Results:
         marker = flags | marker
         if layout.correct is not None:
             marker = {free_name("correct", taken, _PREFIX): self.correct, **marker}
+        if self.margins:
+            marker = {
+                free_name("margin", taken, _PREFIX): list(map(self.margins.get, range(len(self.values)))),
+                **marker,
+            }
         for name, texts in (("prompt_warning", self.warnings), ("thinking", self.thinking)):
             if texts:
                 marker[free_name(name, taken, _PREFIX)] = [texts.get(at) for at in range(len(self.values))]

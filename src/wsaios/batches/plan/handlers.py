@@ -180,7 +180,7 @@ def add_callee(
         return handler, frozenset(), Prompts(served.embeds).accepted
     model = resolve(request.model)
     handler = registry.add_handler(
-        request.callee, model.function, options, lane=lane or model.lane, batch_size=size or model.batch_size
+        request.callee, model.handler, options, lane=lane or model.lane, batch_size=size or model.batch_size
     )
     names = frozenset({model.argument})
     return handler, names, names
@@ -199,7 +199,7 @@ def add_cheap_model(request: BatchRequest, registry: Registry) -> None:
         options = attempt_options(request)
         # It is a plain function, which cannot run in a local lane that the request names for a served model.
         lane = lane if lane in remote_lanes(models.config.lanes) else model.lane
-        registry.add_handler(MODEL + name, model.function, options, lane=lane, batch_size=model.batch_size)
+        registry.add_handler(MODEL + name, model.handler, options, lane=lane, batch_size=model.batch_size)
         return
     if lane in remote_lanes(models.config.lanes):
         refuse_model_settings(models.config.models.get(name), base_url=request.base_url, cache=request.cache)
@@ -219,7 +219,7 @@ def add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder
         registry.install_model(served, options)
     else:
         model = resolve(stage.removeprefix(MODEL))
-        registry.add_handler(stage, model.function, options, lane=model.lane, batch_size=model.batch_size)
+        registry.add_handler(stage, model.handler, options, lane=model.lane, batch_size=model.batch_size)
 
 
 def attempt_options(request: BatchRequest) -> dict[str, Any]:

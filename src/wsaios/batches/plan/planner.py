@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.batches.plan.attachments import Attachments
+from wsaios.batches.plan.built_in_labels import built_in_warnings
 from wsaios.batches.plan.documents import DocumentAttachments, document_use
 from wsaios.batches.plan.handlers import (
     add_callee,
@@ -68,6 +69,7 @@ from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.registry.handler_info import DESCRIBED
 from wsaios.registry.registry import Registry
 from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
+from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.tables.documents.versions import readers_version
 from wsaios.tables.files.documents import DocumentTable
 from wsaios.tables.files.file_set import FileSet
@@ -159,6 +161,11 @@ class BatchPlan(msgspec.Struct, frozen=True):
         model = next((spec for spec in self.specs if spec.name.startswith(MODEL)), None)
         is_wanted = request.model is None and request.reuse is None and not request.fresh
         return is_wanted and model is not None and bool(model.fingerprints)
+
+    @property
+    def gives_margins(self) -> bool:
+        """Whether an embedding model learns from examples, so that each row gets a margin."""
+        return self.request.examples is not None and self.intake.prompts is not None and self.intake.prompts.embeds
 
     @property
     def openai_format(self) -> bool:
@@ -287,7 +294,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     def definition(self) -> dict[str, Any]:
         """Return the options to submit with `rows`, which say what each row asks. None are needed for plain calls."""
         request = self.request
-        others = request.identity(BatchOptions) | request.given(["fields"])
+        others = request.identity(BatchOptions) | request.given(["fields", "examples"])
         if self.table.findings.failed_rows or not (self.file.can_reopen or self.openai_format):
             others["store_columns"] = True
         plain = self.openai_format or (request.model is None and not self.intake.then_prompts)
@@ -380,6 +387,8 @@ def prepare(
     attachments = given.attachments or _attachments(request, file, table, folder, models, prompt_columns)
     schema = result_schema(request.stages, prompts, models.served)
     note_fields(request, models, on_note, quiet=given.quiet)
+    for note in (*request.example_notes, *built_in_warnings(request, handler, prompts)):
+        on_note(note)
     try:
         intake = RowSelection(
             file.name,
@@ -491,6 +500,9 @@ def _with_handlers(
         chain = Chain(option("then"), request.stages, registry.specs.get, then_prompts)
         chain.check_answer({} if prompts is None else prompts.shared)
     check_definition(request, registry, prompts)
+    runs_here = request.callee not in given.revisions and request.lane not in remote_lanes(models.config.lanes)
+    if request.examples is not None and runs_here:
+        require_classifier(registry.specs[request.callee])
     return _Callee(request, registry, handler, required, accepted, prompts)
 
 
@@ -545,7 +557,7 @@ def with_request_lines(
     if lines is None:
         return request, None
     unfit = request.given(("system", "fields", "schema", "labels", "keep_failed", "attach", "then", "keep_columns"))
-    unfit |= request.given(("expect", "expect_file", "verbatim", "explode"))
+    unfit |= request.given(("examples", "expect", "expect_file", "verbatim", "explode"))
     unfit["id_column"] = request.id_column not in {None, ID_FIELD}
     # The results of an upload are not written in that format, so they can have other ids and later stages.
     refuse_options(unfit | ({"then": False, "id_column": False} if is_upload else {}))

@@ -6,10 +6,11 @@ from wsaios.batches.rows.prompts import Prompts, RequestLines
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.batch_options import BatchOptions
 from wsaios.definitions.decision_models import refusal
+from wsaios.definitions.examples import encode_examples
 from wsaios.definitions.labels import check_labels
 from wsaios.definitions.template import Template
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batch_definition import EXAMPLES, examples_digest, label_schema
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 
@@ -43,7 +44,8 @@ def prompts_of(
         raise InvalidInput(option("mapping"), reason, code="conflict")
     labels = None if options.labels is None else check_labels(option("labels"), options.labels)
     schema = options.schema if labels is None else label_schema(labels, several=bool(options.multi_label))
-    given = (("system", options.system), ("params", options.params or None), ("schema", schema))
+    examples = None if options.examples is None else examples_digest(encode_examples(options.examples))
+    given = (("system", options.system), ("params", options.params or None), ("schema", schema), (EXAMPLES, examples))
     shared: dict[str, Any] = {name: value for name, value in given if value is not None}
     embeds = model is None or model.embeds
     for name, what in (

@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from wsaios.batches.plan.examples import LABEL_COLUMN, ExampleTable
 from wsaios.batches.plan.given_key import check_key
 from wsaios.batches.rows.reader import MAX_ROWS
 from wsaios.batches.trial.trial import MAX_SAMPLE, check_sample
@@ -15,7 +16,7 @@ from wsaios.config.labels_file import read_labels
 from wsaios.config.models import check_base_url
 from wsaios.config.prices import Price
 from wsaios.config.schema_file import read_schema
-from wsaios.definitions.batch_definitions import check_multi_label
+from wsaios.definitions.batch_definitions import check_multi_label, no_effect
 from wsaios.definitions.batch_options import (
     CHANGEABLE,
     OPTIONS,
@@ -30,6 +31,8 @@ from wsaios.definitions.batch_options import (
 )
 from wsaios.definitions.calls import ATTEMPT_CHECKS, check_name, seconds
 from wsaios.definitions.cascade_options import cascade_fields
+from wsaios.definitions.examples import check_examples, encode_examples, labels_for_examples
+from wsaios.definitions.labels import split_labels
 from wsaios.definitions.limits import MAX_TASKS
 from wsaios.definitions.template import Template
 from wsaios.inference.backend import KeyFunction
@@ -40,12 +43,26 @@ from wsaios.kernel.message import option
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL
 from wsaios.tables.files.documents import PATH_COLUMN
+from wsaios.tables.files.opening import Named, names_of, open_source
 from wsaios.tables.input_file import STANDARD_INPUT
 from wsaios.tables.options import TableOptions
+from wsaios.tables.source import Source
 
 _MAX_RATE: Final = 1e10
 _SHAPE_ROWS: Final = frozenset(
-    {"prompt", "system", "schema", "fields", "labels", "multi_label", "params", "then_prompt", "id_column", "attach"}
+    {
+        "prompt",
+        "system",
+        "schema",
+        "fields",
+        "labels",
+        "multi_label",
+        "examples",
+        "params",
+        "then_prompt",
+        "id_column",
+        "attach",
+    }
 )
 """The options that reach the batch's definition and key through its `RowSelection`."""
 _OWN_PLACE_IN_KEY: Final = frozenset({"handler", "model", "mapping", "limit", "then", "buffer", "overflow"})
@@ -106,6 +123,11 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     verbatim: Annotated[tuple[str, ...], Rule(_names)] = ()
     explode: Annotated[str | None, Rule(text)] = None
 
+    examples_column: Annotated[str | None, Rule(text)] = None
+    # `request_of` sets these two when it reads `examples`.
+    example_files: tuple[str, ...] = ()
+    example_notes: tuple[str, ...] = ()
+
     no_wait: bool = False
     keep_going: bool = False
     resume: bool = False
@@ -135,8 +157,14 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 
     @property
     def answer_files(self) -> list[Path]:
-        """The real path of `expect_file`, if it is given. It is no part of the input, even if it is in that folder."""
-        return [] if self.expect_file is None else [Path(os.path.realpath(self.expect_file))]
+        """The real paths of `expect_file` and the examples. They are no part of an input folder that has them."""
+        names = filter(None, (self.expect_file, *self.example_files))
+        return [Path(os.path.realpath(name)) for name in names]
+
+    @property
+    def encoded_examples(self) -> str | None:
+        """The examples in the form that the batch's definition has."""
+        return None if self.examples is None else encode_examples(self.examples)
 
     @property
     def results_have_fields(self) -> bool:
@@ -200,30 +228,60 @@ def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
     """Return the request that a front end's options describe. None counts as not given.
 
     They are the request's fields, those of `TableOptions`, ``prompt_file`` and ``labels_file``. ``schema`` may be the
-    name of a file, and ``labels`` a text with commas between them. Files are relative to `folder`.
+    name of a file, and ``labels`` a text with commas between them. Files are relative to `folder`. ``examples`` is
+    a `Source` or names one, and has its labels in ``examples_column``.
 
     Raises:
         InvalidInput, InputError: a value is invalid, or a file cannot be read.
     """
-    given = {**options, "reading": TableOptions(**check_options(options, TableOptions))}
+    given = {**options, "examples": None, "reading": TableOptions(**check_options(options, TableOptions))}
     if isinstance(schema := options.get("schema"), str):
         given["schema"] = read_schema(text(option("schema"), schema), folder)
     if (file := options.get("prompt_file")) is not None:
         given["prompt"] = _read_prompt(file, folder, options)
     if isinstance(labels := options.get("labels"), str):
-        given["labels"] = labels.split(",")
+        given["labels"] = split_labels(labels)
     if (file := options.get("labels_file")) is not None:
         field = option("labels_file")
         if labels is not None:
             raise InvalidInput(field, "give either " + option("labels") + " or " + field, code="conflict")
         given["labels"] = read_labels(text(field, file), folder)
     request = BatchRequest(**check_options(given, BatchRequest))
+    if options.get("examples") is not None:
+        request = _with_examples(request, options["examples"])
+    elif request.examples_column is not None:
+        raise no_effect("examples_column", "applies only with " + option("examples"))
     if not request.attach_scans:
         return request
     if request.attach:
         reason = "it sends only the scans as files, and " + option("attach") + " all; give only one of them"
         raise InvalidInput(option("attach_scans"), reason, code="conflict")
     return msgspec.structs.replace(request, attach=(PATH_COLUMN,))
+
+
+def _with_examples(request: BatchRequest, given: Source | Named) -> BatchRequest:
+    """Return the request with the examples of a table and, unless it has labels, with theirs."""
+    if request.model is None:
+        raise no_effect("examples", "applies only with " + option("model"))
+    if request.attach_option:
+        reason = "an example has only text, so they cannot be combined with " + option(request.attach_option)
+        raise InvalidInput(option("examples"), reason, code="conflict")
+    names = () if isinstance(given, Source) else names_of(given)
+    if STANDARD_INPUT in names:
+        raise InvalidInput(option("examples"), "cannot be standard input; name a file")
+    inputs = set(map(os.path.realpath, names_of(request.source)))
+    own_files = tuple(name for name in names if os.path.realpath(name) not in inputs)
+    is_input = bool(names) and not own_files
+    reading = request.reading if is_input else TableOptions()
+    source = given if isinstance(given, Source) else open_source(given, reading)
+    label_column = LABEL_COLUMN if request.examples_column is None else request.examples_column
+    table = ExampleTable(source, reading, label_column, request, request.mapping)
+    examples = check_examples(option("examples"), table.examples())
+    labels = labels_for_examples(request.given(OPTIONS) | {"examples": examples})
+    notes = tuple(table.notes) if own_files else ()
+    return msgspec.structs.replace(
+        request, examples=examples, labels=labels, example_files=own_files, example_notes=notes
+    )
 
 
 def check_combination(request: BatchRequest) -> None:

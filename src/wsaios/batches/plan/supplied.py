@@ -36,10 +36,11 @@ class Records(Protocol):
 class InputRows(Source):
     """Rows in memory, which a batch reads as JSON Lines. The columns in `attach` may hold Pillow images."""
 
-    def __init__(self, rows: Records, attach: Collection[str] = ()) -> None:
+    def __init__(self, rows: Records, attach: Collection[str] = (), *, label: str = "") -> None:
         self._rows = rows
         self._attach = set(map(folded, attach))
-        super().__init__(rows.label, Path(rows.label), Content(io.BytesIO(), rows.label))
+        name = label or rows.label
+        super().__init__(name, Path(name), Content(io.BytesIO(), name))
 
     def table(
         self, options: TableOptions, wanted: Sequence[str], text_column: str, *, only_wanted: bool = False

@@ -2,12 +2,13 @@
 
 from array import array
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
 
 from msgspec.structs import replace
 
 from wsaios.batches.plan.request import BatchRequest
-from wsaios.batches.rows.reader import RowSelection, wanted_columns
+from wsaios.batches.rows.reader import RowSelection, entries, wanted_columns
 from wsaios.batches.trial.answers_file import AnswersFile, InputIds
 from wsaios.batches.trial.expected import Expected, Note, check_unused, read_expected
 from wsaios.batches.trial.grading import Grader
@@ -15,6 +16,7 @@ from wsaios.batches.trial.report import input_text
 from wsaios.batches.trial.trial import Trial, draw
 from wsaios.batches.trial.values import has_answer
 from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.examples import Example, encode_examples, examples_instruction, prompt_key
 from wsaios.definitions.json_schema import instruction_for, schema_fields
 from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.definitions.schema_types import type_of
@@ -51,15 +53,34 @@ def plan_trial(
         reason = "an embedding model gives no answers to compare without " + option("labels")
         raise no_effect("expect" if request.expect else "expect_file", reason)
     # The length of an attachment is not known without opening it.
-    lengths = () if request.sample is None or request.attach else array("L", _prompt_lengths(table, intake, progress))
+    lengths = (
+        ()
+        if request.sample is None or request.attach
+        else array("L", _prompt_lengths(request, table, intake, progress))
+    )
     if request.expect_file is not None:
         trial = _with_joined_answers(request.expect_file, request, file, table, intake, schema, note)
     elif request.expect:
         trial = _with_own_answers(request, file, table, intake, schema, note, progress)
     else:
         trial = Trial(len(lengths) or sum(1 for _ in islice(table.reported_rows(progress), request.limit)))
+    if request.examples is not None and request.grades:
+        trial = replace(trial, example_rows=_example_rows(request.examples, table, intake, trial.graded_rows))
     table.only = numbers or draw(trial.rows, request.sample, trial.graded_rows)
     return replace(trial, numbers=table.only, lengths=lengths)
+
+
+def _example_rows(examples: list[Example], table: InputTable, intake: RowSelection, graded: set[int]) -> frozenset[int]:
+    """Return the numbers of the `graded` rows whose prompt is among the examples."""
+    known = {prompt_key(prompt) for prompt, _ in examples}
+    numbers = set()
+    for row in islice(table.rows(), intake.limit):
+        if row.number in graded and not row.failure:
+            with suppress(InputError):  # only a row of the sample has to be valid
+                arguments = next(entries([row], intake)).arguments
+                if prompt_key(arguments.get("text") or arguments.get("prompt") or "") in known:
+                    numbers.add(row.number)
+    return frozenset(numbers)
 
 
 def _with_own_answers(
@@ -137,7 +158,9 @@ def _graded_columns(answers: AnswersFile, request: BatchRequest, fields: list[st
     raise InputError(answers.name, "", reason)
 
 
-def _prompt_lengths(table: InputTable, intake: RowSelection, progress: ReadingProgress) -> Iterator[int]:
+def _prompt_lengths(
+    request: BatchRequest, table: InputTable, intake: RowSelection, progress: ReadingProgress
+) -> Iterator[int]:
     """Yield the estimated input tokens of each row, or nothing if the rows are not sent to a model."""
     if (prompts := intake.prompts) is None:
         return
@@ -146,6 +169,8 @@ def _prompt_lengths(table: InputTable, intake: RowSelection, progress: ReadingPr
     shared = estimate_text_tokens(
         prompts.shared.get("system", "") + ("" if schema is None else instruction_for(schema))
     )
+    if request.examples is not None and not prompts.embeds:
+        shared += estimate_text_tokens(examples_instruction(encode_examples(request.examples)))
     for row in islice(table.reported_rows(progress), intake.limit):
         try:
             text = input_text(row.values, columns) if prompts.template is None else prompts.template.render(row.values)

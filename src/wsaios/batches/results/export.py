@@ -54,6 +54,7 @@ class BatchExport:
         self._names = names
         self._original = original
         self._any_thinking = False
+        self._any_margin = False
         self.states = reader.tally.states
 
     @classmethod
@@ -135,6 +136,7 @@ class BatchExport:
         inputs = bool(self._names) or self._reader.trial is not None
         async for page in self._reader.pages(inputs=inputs if self._original is None else self._original.rows()):
             self._any_thinking |= any(row.outcome.thinking for row in page)
+            self._any_margin |= any(row.outcome.margin is not None for row in page)
             yield _encode_lines(list(map(self._line, page)))
 
     async def write(self, path: Path, name: Path | None = None) -> list[str]:
@@ -159,6 +161,7 @@ class BatchExport:
                 name or path,
                 any_truncated=self._reader.tally.truncated > 0,
                 any_thinking=self._any_thinking,
+                any_margin=self._any_margin,
                 any_warning=bool(self._reader.tally.warnings),
             )
             return await in_thread(lambda: (write_table or write_jsonl)(table, path), stop)
@@ -180,6 +183,8 @@ class BatchExport:
             line |= {"row": row.number, "id": outcome.id, "state": outcome.state, "result": result, "failure": details}
         if layout.own[0] != "row":
             line[layout.own[0]] = row.input_id
+        if outcome.margin is not None:
+            line[layout.margin] = outcome.margin
         if layout.correct is not None:
             line[layout.correct] = row.correct
         line.update((column, row.flags.get(name)) for name, column in layout.flags.items())

@@ -93,6 +93,7 @@ class ResultFiles:
         self._errors = errors
         self._failed = False
         self._any_thinking = self._any_truncated = self._any_warning = False
+        self._any_margin = False
         self._error_thinking = False
         self._layout = layout
         self._inputs = None if kept is None else kept.values()
@@ -116,6 +117,9 @@ class ResultFiles:
         if row.warning:
             more = {layout.prompt_warning: row.warning, **more}
             self._any_warning = True
+        if outcome.margin is not None:
+            more = {layout.margin: outcome.margin, **more}
+            self._any_margin = True
         if (failure := outcome.failure) is None:
             if layout.model is not None:
                 more = {layout.model: outcome.model, **more}
@@ -219,6 +223,7 @@ class ResultFiles:
             any_truncated=self._any_truncated,
             any_thinking=self._any_thinking,
             any_warning=self._any_warning,
+            any_margin=self._any_margin,
             skip=skip,
         )
 

@@ -7,8 +7,6 @@ from typing import Any
 from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import CheckedInput, RowSelection
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.errors import InputError
-from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL
 from wsaios.tables.originals import Originals, python_values
 from wsaios.tables.output.layout import INPUT_PREFIX, RESULT_COLUMNS, free_name, free_names
@@ -30,21 +28,17 @@ class KeptColumns:
         Without `keep_all`, only the table's `always_kept` columns are kept.
 
         Raises:
-            InputError: a column is named ``result``, or the input has changed since it was checked.
+            InputError: the input has changed since it was checked.
         """
         self._table = table
         self._count = checked.rows
         columns = dict.fromkeys(table.always_kept)
         if keep_all:
             for row in table.verified_rows(self._count):
-                if "result" in row.values:
-                    flag = option("keep_columns")
-                    reason = flag + " cannot keep the column 'result', because the results have one of that name"
-                    raise InputError(table.name, row.place, reason + "; rename the column, or omit " + flag)
                 columns.update(dict.fromkeys(row.values))
         if selection.id_column == "id":
             columns.pop("id", None)
-        # Refusing a column `id` would send the user to `id_column`, which makes another batch and runs every row again.
+        # The input may be a results file, with its own `id` and `result`.
         self._names = free_names(columns, RESULT_COLUMNS, INPUT_PREFIX)
         self.names = tuple(self._names.values())
         is_typed = table.has_types and Path(out).suffix.lower()[1:] in TYPED_KINDS

@@ -5,8 +5,9 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from wsaios.batches.results.omitted_fields import OmittedFields
+from wsaios.inference.weights import BUILT_IN, MINILM, MULTILINGUAL, other_model_hint
 from wsaios.kernel.message import option
-from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, NULL_IN_PROMPT, PARTIAL_TEXT, amount
+from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, NULL_IN_PROMPT, PARTIAL_TEXT, UNREADABLE_PROMPT, amount
 from wsaios.tables.output.table import is_message
 
 _SHOWN_LABELS: Final = 20
@@ -45,15 +46,27 @@ def label_lines(counts: Mapping[str, int] | None) -> Iterator[str]:
         yield f"labels: {', '.join(parts)}"
 
 
-def warning_lines(counts: Mapping[str, int]) -> Iterator[str]:
-    """Yield the summary's lines on the rows whose prompts were blank, incomplete, partial or cut."""
+def warning_lines(counts: Mapping[str, int], model: str | None = None) -> Iterator[str]:
+    """Yield the summary's lines on the rows whose prompts have a warning. `model` is the batch's first."""
     if blank := counts.get(BLANK_PROMPT):
         yield f"blank prompts: {amount(blank, 'row')} had no text to ask about; see the column prompt_warning"
     if null := counts.get(NULL_IN_PROMPT):
         yield f"incomplete prompts: {amount(null, 'row')} had null for a placeholder; see the column prompt_warning"
     if partial := counts.get(PARTIAL_TEXT):
         yield f"partly read: the text of {amount(partial, 'document')} is incomplete; see the column prompt_warning"
-    if cut := counts.get(CUT_PROMPT):
+    if unreadable := counts.get(UNREADABLE_PROMPT):
+        problem = (
+            f"the model cannot read the characters of {amount(unreadable, 'row')}, so the labels there are guesses"
+        )
+        yield f"unreadable prompts: {problem}; see the column prompt_warning" + other_model_hint(model)
+    cut = counts.get(CUT_PROMPT)
+    if cut and model in BUILT_IN:
+        problem = f"{model} read only the first {BUILT_IN[model].max_tokens} tokens of {amount(cut, 'row')}"
+        remedy = "shorten the text, or use a language model"
+        if model == MULTILINGUAL:
+            remedy += f"; of English text, {MINILM} reads {BUILT_IN[MINILM].max_tokens} tokens"
+        yield f"cut prompts: {problem}; see the column prompt_warning; {remedy}"
+    elif cut:
         remedy = "raise its context length, and ask again with " + option("fresh", value=True)
         yield (
             f"cut prompts: the server read only a part of {amount(cut, 'row')}; see the column prompt_warning; "

@@ -9,6 +9,7 @@ from wsaios.batches.rows.reader import InputEntry, RowSelection
 from wsaios.definitions.labels import is_multi_label
 from wsaios.definitions.rendering import ARGUMENTS, PARTIAL, row_with_arguments, unreadable_row
 from wsaios.definitions.template import template_of
+from wsaios.kernel.batch_definition import EXAMPLES
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
 
 _encode: Final = msgspec.json.Encoder().encode
@@ -19,6 +20,7 @@ def definition_options(selection: RowSelection, stages: Sequence[str] = ()) -> d
     options: dict[str, Any] = {} if selection.id_column is None else {"id_column": selection.id_column}
     if (prompts := selection.prompts) is not None and prompts.lines is None:
         options |= prompts.shared
+        options.pop(EXAMPLES, None)  # only their digest
         if prompts.labels is not None:
             if is_multi_label(options.pop("schema")):
                 options["multi_label"] = True

@@ -247,6 +247,7 @@ class BatchRun:
             examples = tuple(trial.examples)
             projection = self._projection
             summary = replace(summary, examples=examples, accuracy=trial.accuracy, projection=projection)
+            summary = replace(summary, ungraded_examples=trial.example_rows)
         summary = replace(summary, mixed_models=tuple(mixed_models(driver.batch.meta if driver.batch else {})))
         usage = driver.spent.view() if driver.spent.calls else None
         truncated = driver.spent.truncated if self._truncated is None else self._truncated

@@ -47,6 +47,7 @@ class Summary(msgspec.Struct, frozen=True):
         projection: what the whole input would cost; None unless the batch is a finished sample with paid calls.
         mixed_models: the handlers whose model or server was changed while the batch ran.
         not_in_source: the rows of a finished batch with a value that is not in their text; None without `verbatim`.
+        ungraded_examples: the input's rows that are left out of `accuracy`, because the model got them as examples.
     """
 
     id: str | None
@@ -80,6 +81,7 @@ class Summary(msgspec.Struct, frozen=True):
     not_in_source: SourceFigures | None = None
     unreadable: int = 0
     too_long: int = 0
+    ungraded_examples: int = 0
     mixed_models: tuple[str, ...] = ()
     omitted_fields: OmittedFields | None = None
 

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.examples import decode_examples
 from wsaios.definitions.model_inputs import merge_params
 from wsaios.kernel.batch_definition import METHOD, BatchDefinition
 from wsaios.kernel.model_versions import ModelVersion, merged
@@ -25,6 +26,7 @@ class Method(msgspec.Struct, frozen=True):
     params: dict[str, Any] | None
     submitted_at: datetime | None = None
     model_versions: tuple[ModelVersion, ...] = ()
+    examples: int = 0
 
 
 def method_of(asked: BatchDefinition, meta: Mapping[str, Any]) -> Method:
@@ -32,7 +34,9 @@ def method_of(asked: BatchDefinition, meta: Mapping[str, Any]) -> Method:
     more = meta.get(METHOD, {})
     system = more.get("system") if asked.system is None else asked.system
     params = merge_params(more.get("params", {}), asked.params or {}) or None
-    return Method(asked.prompt or more.get("prompt"), system, asked.labels, asked.multi_label, asked.schema, params)
+    prompt = asked.prompt or more.get("prompt")
+    examples = 0 if asked.examples is None else len(decode_examples(asked.examples))
+    return Method(prompt, system, asked.labels, asked.multi_label, asked.schema, params, examples=examples)
 
 
 def with_batch(method: Method, batch: BatchView) -> Method:
@@ -48,6 +52,7 @@ def method_fields(method: Method) -> Iterator[tuple[str, str]]:
         "prompt": method.prompt,
         "system text": method.system,
         "labels (any number)" if method.multi_label else "labels": "\n".join(labels),
+        "examples": f"{method.examples:,}" if method.examples else "",
         "schema": method.schema and json_text(method.schema),
         "parameters": method.params and json_text(method.params),
         "submitted": method.submitted_at and f"{method.submitted_at:%Y-%m-%d %H:%M} UTC",

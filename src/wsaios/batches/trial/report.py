@@ -42,6 +42,7 @@ class TrialResults:
         self._warn = warn
         self._warned: set[str] = set()
         self.examples: list[Example] = []
+        self.example_rows = len(trial.example_rows)
 
     def add(
         self, number: int, result: object, columns: Mapping[str, object], *, failed: bool, model: str = ""
@@ -50,6 +51,8 @@ class TrialResults:
         if number in self._inputs and not failed:
             example = Example(number, _shortened(self._inputs[number]), _shortened(self._answer_text(result)))
             self.examples.append(example)
+        if number in self._trial.example_rows:
+            return Grade()
         grade = self._score.add(self._trial.cells(number, columns), result, failed=failed, model=model)
         if grade.wrong_fields:
             self._warn_of_missing_fields(number, result)
@@ -118,6 +121,12 @@ def trial_lines(
         yield from _scope_lines(accuracy)
     if projection is not None:
         yield _projection_line(projection)
+
+
+def example_lines(count: int) -> Iterator[str]:
+    """Yield the summary's line on the rows that are not graded, because the model was given their labels."""
+    if count:
+        yield f"left out of the grades: {amount(count, 'row')} whose prompt is among the examples"
 
 
 def _accuracy_lines(accuracy: Accuracy) -> Iterator[str]:

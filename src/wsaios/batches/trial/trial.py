@@ -33,6 +33,7 @@ class Trial(msgspec.Struct, frozen=True):
         expected: The expected answers of the whole input, by column. A trial from `trial_in` has only their graders.
         is_in_rows: Whether the batch's rows have these columns, so that it can be graded later.
         lengths: For a sample, the estimated tokens of each prompt of the input; empty if they are not known.
+        example_rows: The rows that have an expected answer but are not graded, because they are among the examples.
     """
 
     rows: int
@@ -40,6 +41,7 @@ class Trial(msgspec.Struct, frozen=True):
     expected: dict[str, Expected] = {}
     is_in_rows: bool = False
     lengths: Sequence[int] = ()
+    example_rows: frozenset[int] = frozenset()
 
     @property
     def graders(self) -> dict[str, Grader]:
@@ -48,8 +50,8 @@ class Trial(msgspec.Struct, frozen=True):
 
     @property
     def graded_rows(self) -> set[int]:
-        """The numbers of the rows that have any expected answer."""
-        return {number for expected in self.expected.values() for number in expected.answers}
+        """The numbers of the rows that have any expected answer, and are no examples."""
+        return {number for expected in self.expected.values() for number in expected.answers} - self.example_rows
 
     def cells(self, number: int, columns: Mapping[str, object]) -> dict[str, object]:
         """Return a row's expected answers by column: those read when the batch was planned, or those in `columns`."""
@@ -63,7 +65,8 @@ class Trial(msgspec.Struct, frozen=True):
         meta: dict[str, object] = {}
         if self.is_in_rows:
             first, *others = (_StoredColumn(column, grader) for column, grader in self.graders.items())
-            meta[EXPECT] = msgspec.to_builtins(msgspec.structs.replace(first, others=tuple(others)))
+            stored = msgspec.structs.replace(first, others=tuple(others), example_rows=tuple(sorted(self.example_rows)))
+            meta[EXPECT] = msgspec.to_builtins(stored)
         if self.lengths:
             meta[LENGTHS] = [fmean(self.lengths[number - 1] for number in numbers), fmean(self.lengths)]
         return meta
@@ -75,6 +78,7 @@ class _StoredColumn(msgspec.Struct, frozen=True, omit_defaults=True):
     column: str
     grader: Grader
     others: tuple["_StoredColumn", ...] = ()
+    example_rows: tuple[int, ...] = ()
 
 
 def trial_in(meta: Mapping[str, object], rows: int) -> Trial | None:
@@ -84,7 +88,7 @@ def trial_in(meta: Mapping[str, object], rows: int) -> Trial | None:
     except msgspec.ValidationError:  # it is absent, or the submitter has used the key for something else
         return None
     expected = {stored.column: Expected(stored.grader, {}) for stored in (first, *first.others)}
-    return Trial(rows, sample_in(meta, rows), expected, is_in_rows=True)
+    return Trial(rows, sample_in(meta, rows), expected, is_in_rows=True, example_rows=frozenset(first.example_rows))
 
 
 def draw(rows: int, size: int | None, preferred: Collection[int] = ()) -> list[int] | None:

@@ -16,6 +16,8 @@ from wsaios.batches.progress.displays import progress_for, reading_progress
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.examples import encode_examples, examples_instruction
+from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.inference.formats.refusals import BREAKPOINT
 from wsaios.inference.serving.cost_estimates import Preview, WayEstimate
 from wsaios.kernel.usage import format_cost
@@ -48,6 +50,20 @@ def print_preview(
     else:
         hint = "an operator can set one" if plan.is_described(plan.request.callee) else "give --price to see estimates"
         print_lines(map(printable, _lines(estimate, model, price_hint=hint if model in plan.models.served else None)))
+        print_lines(_example_lines(plan, estimate))
+
+
+def _example_lines(plan: BatchPlan, estimate: Preview) -> Iterator[str]:
+    """Yield the line on the examples' part in the estimates."""
+    if (examples := plan.request.examples) is None:
+        return
+    if plan.gives_margins:
+        yield f"examples: {len(examples):,}, which are embedded once; the estimates include them"
+        return
+    tokens = estimate_text_tokens(examples_instruction(encode_examples(examples)))
+    total = tokens * (estimate.rows - estimate.reused)
+    size = f"about {amount(tokens, 'token')} before each row and {total:,} in all"
+    yield f"examples: {len(examples):,}, with {size}; the estimates include them"
 
 
 async def _estimate(request: BatchRequest, url: str, *, checks_out: bool, quiet: bool) -> tuple[BatchPlan, Preview]:

@@ -135,6 +135,19 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             "--labels-file", metavar="FILE", help="Read the labels from a file, one LABEL or LABEL: DESCRIPTION a line."
         ),
     ] = None
+    examples: Annotated[
+        str | None,
+        typer.Option(
+            "--examples",
+            metavar="FILE",
+            help="Learn from a table with the prompt's columns and a label. Rows without a label are skipped. "
+            "Without --labels, the examples give the labels.",
+        ),
+    ] = None
+    examples_column: Annotated[
+        str | None,
+        typer.Option("--examples-column", metavar="COLUMN", help="The column of labels in --examples. Default: label."),
+    ] = None
     multi_label: Annotated[
         bool, typer.Option("--multi-label", help="Give each row any number of the labels, and not exactly one.")
     ] = False
@@ -402,6 +415,8 @@ class RunCommand(GroupedOptions):
             "--handler",
             "--prompt-file",
             "--labels-file",
+            "--examples",
+            "--examples-column",
             "--multi-label",
             "--system",
             "--attach",

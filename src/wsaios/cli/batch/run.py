@@ -27,7 +27,7 @@ from wsaios.batches.results.tally import label_lines, too_long_lines, truncated_
 from wsaios.batches.results.verbatim import source_lines
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.batches.run.summary import Summary
-from wsaios.batches.trial.report import trial_lines
+from wsaios.batches.trial.report import example_lines, trial_lines
 from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.errors import reporting_errors, status_of_stop
 from wsaios.cli.exit_codes import INTERRUPTED, OK, SOME_FAILED, TRY_AGAIN
@@ -136,7 +136,8 @@ def _needs_of(flags: RunFlags) -> Needs:
     return Needs(
         ledger=flags.ledger,
         flags={"schema": flags.schema or flags.fields},
-        inputs=[*flags.source, flags.expect_file],
+        inputs=[*flags.source, flags.expect_file, flags.examples],
+        has_examples=flags.examples is not None,
         out=flags.out,
         models=[flags.model],
         cheap_model=flags.cheap_model,
@@ -214,7 +215,7 @@ def _run(
 
 def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool) -> None:
     if quiet or as_json:
-        for line in warning_lines(summary.prompt_warnings):
+        for line in warning_lines(summary.prompt_warnings, request.model):
             print_stderr(spell(line, flag_spelling))
         for line in (*omitted_field_lines(summary.omitted_fields), *_rare_label_lines(summary), *_mixed_lines(summary)):
             print_stderr(line)
@@ -284,10 +285,11 @@ def _finished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     yield f"{_title(summary, request)}: {amount(summary.rows, 'row')}, {_counts(summary)}"
     yield from _error_lines(summary)
     yield from map(printable, label_lines(summary.labels))
-    yield from (spell(line, flag_spelling) for line in warning_lines(summary.prompt_warnings))
+    yield from (spell(line, flag_spelling) for line in warning_lines(summary.prompt_warnings, request.model))
     yield from omitted_field_lines(summary.omitted_fields)
     yield from _usage_lines(summary, request)
     yield from map(printable, trial_lines(summary.examples, summary.accuracy, summary.projection))
+    yield from example_lines(summary.ungraded_examples)
     yield from map(printable, source_lines(summary.not_in_source))
     if summary.ran:
         before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""

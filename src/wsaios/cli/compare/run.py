@@ -33,7 +33,8 @@ def run_compare(flags: dict[str, Any]) -> None:
     needs = Needs(
         ledger=flags["ledger"],
         flags={"schema": flags["schema"] or flags["fields"]},
-        inputs=[*source, flags["expect_file"]],
+        inputs=[*source, flags["expect_file"], flags["examples"]],
+        has_examples=flags["examples"] is not None,
         out=flags["out"],
         models=flags["model"] or (),
         config=flags["config"],
@@ -79,5 +80,5 @@ def full_run_command(source: Named, options: Mapping[str, Any]) -> str:
         for argument in value if isinstance(value, list | tuple) else [value]:
             words += [flag_spelling(Option(name)), *([] if argument is True else [str(argument)])]
     names = (f"{stem}-results{f'-{number}' if number > 1 else ''}.csv" for number in count(1))
-    words += ["--out", next(name for name in names if not Path(name).exists())]
+    words += ["--keep-columns", "--out", next(name for name in names if not Path(name).exists())]
     return " ".join(map(shell.quote, words))

@@ -11,6 +11,7 @@ from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.owner import Owner
 from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.kernel.batch_definition import EXAMPLES
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Chunk
@@ -50,6 +51,15 @@ def arguments_of(attempt: Attempt, handler: Handler) -> dict[str, Any]:
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise InvalidInput("arguments", f"the payload is not an object of keyword arguments: {error}") from None
     raise InvalidInput("arguments", f"codec {attempt.codec} cannot carry keyword arguments; use JSON or msgpack")
+
+
+def row_of(attempt: Attempt, run: Execution) -> dict[str, Any]:
+    """Return `arguments_of` one attempt of a batched call, with the call's examples in place of their digest."""
+    row = arguments_of(attempt, run.handler)
+    examples = run.work.examples
+    if examples and isinstance(row, dict) and (digest := str(row.get(EXAMPLES))) in examples:
+        row[EXAMPLES] = examples[digest]
+    return row
 
 
 def _checked(given: dict[str, Any], handler: Handler) -> dict[str, Any]:

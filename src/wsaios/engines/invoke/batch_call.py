@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from wsaios.engines.invoke.arguments import arguments_of
+from wsaios.engines.invoke.arguments import row_of
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.outcomes import failed, raised, returned, stopped, unawaited
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
@@ -42,7 +42,7 @@ class BatchCall:
             rows: list[dict[str, Any]] = []
             for attempt in self._parts.pop():
                 try:
-                    rows.append(arguments_of(attempt, self._run.handler))
+                    rows.append(row_of(attempt, self._run))
                     part.append(attempt)
                 except InvalidInput as error:
                     self._ended += raised((attempt,), error)

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.ports.engine import Ended
+from wsaios.kernel.ports.model import ModelOutput
 from wsaios.kernel.usage import NOTHING, Charge, Spend, shares
 
 UsedByRows = dict[tuple[int, ...], Mapping[str, float]]
@@ -19,6 +20,13 @@ class Metered:
         self.value = value
         self.spend = spend
         self.origin = origin
+
+
+def label_notes(output: ModelOutput) -> Spend | None:
+    """Return the margin and the warning of an embedding model's label, or None if it has neither."""
+    if output.margin is None and not output.label_warning:
+        return None
+    return Spend(margin=output.margin, label_warning=output.label_warning)
 
 
 def add_used(ended: Sequence[Ended], used: UsedByRows) -> None:

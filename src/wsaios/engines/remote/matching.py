@@ -7,12 +7,13 @@ import msgspec
 
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.messages import Registration
-from wsaios.kernel.batch_definition import LABELS
+from wsaios.kernel.batch_definition import EXAMPLES, LABELS
 from wsaios.kernel.ports.engine import Attempt, Work
 from wsaios.kernel.task import MODEL, Codec
 
 _RESPONSES: Final = b'"/v1/responses"'
 _LABELS: Final = f'"{LABELS}"'.encode()
+_EXAMPLES: Final = f'"{EXAMPLES}":"'.encode()
 _DECODERS: Final = {
     Codec.JSON.value: msgspec.json.Decoder(dict[str, msgspec.Raw]).decode,
     Codec.MSGPACK.value: msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode,
@@ -27,12 +28,14 @@ class Needs(NamedTuple):
         responses_api: It is a request to a model's Responses API, which release 0.2.0 does not have.
         cleans_up: It is the clean-up of a cancelled durable function, which release 0.3.0 would run as a new task.
         has_labels: It asks a model for a label. An embedding model of release 0.6.0 would return a vector.
+        has_examples: It gives a model examples, which an embedding model of release 0.7.0 would ignore.
     """
 
     names: frozenset[frozenset[str]] = frozenset()
     responses_api: bool = False
     cleans_up: bool = False
     has_labels: bool = False
+    has_examples: bool = False
 
 
 def needs_of(work: Work) -> Needs:
@@ -42,6 +45,7 @@ def needs_of(work: Work) -> Needs:
         return Needs(
             responses_api=any(bytes(fields.get("url", b"")) == _RESPONSES for fields in asked),
             has_labels=any(_LABELS in attempt.payload for attempt in work.attempts),
+            has_examples=any(_EXAMPLES in attempt.payload for attempt in work.attempts),
         )
     names = frozenset([frozenset(fields) for attempt in work.attempts if (fields := _fields(attempt)) is not None])
     return Needs(names, cleans_up=bool(work.attempts[0].cleans))
@@ -67,6 +71,8 @@ def _missing_feature(handler: str, needs: Needs, registration: Registration) -> 
         return "has the Responses API; upgrade the workers of release 0.2.0"
     if needs.cleans_up and not registration.cleans_up:
         return "can run the clean-up of a cancelled function; upgrade the workers of release 0.3.0"
+    if needs.has_examples and not registration.takes_examples:
+        return "can learn from examples; upgrade the workers of release 0.7.0"
     model = registration.handlers[handler].spec.model
     if needs.has_labels and model is not None and model.embeds and not registration.embeds_labels:
         return "can choose labels with an embedding model; upgrade the workers of release 0.6.0"

@@ -54,6 +54,7 @@ class Registration(msgspec.Struct, frozen=True):
         triggers: The names of the triggers which that application declares.
         shares_limits: The limits of its handlers apply to all workers together, not to each.
         embeds_labels: Its embedding models answer labels with the nearest one.
+        takes_examples: Its models learn from a batch's examples.
     """
 
     slots: Annotated[int, msgspec.Meta(ge=1)]
@@ -70,6 +71,7 @@ class Registration(msgspec.Struct, frozen=True):
     triggers: tuple[str, ...] = ()
     shares_limits: bool = False
     embeds_labels: bool = False
+    takes_examples: bool = False
 
 
 class Load(msgspec.Struct, frozen=True):

@@ -14,6 +14,7 @@ from wsaios.inference.formats.endings import is_reusable
 from wsaios.inference.serving.answer_checks import still_fits
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.batch_definition import examples_digest
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.vectors import packed, unpacked
 from wsaios.kernel.errors import WsaiosError
@@ -153,6 +154,8 @@ class AnswerCache:
         if not is_reusable(output):
             return
         more = {name: value for name in _ALSO_STORED if (value := getattr(output, name))}
+        if output.margin is not None:
+            more["margin"] = output.margin
         fields = [output.value, output.finish_reason]
         if more or output.origin:
             fields.append(more)
@@ -189,5 +192,7 @@ def _decode(stored: bytes) -> ModelOutput:
 def _key(model: str, tenant: str, given: ModelInput) -> str:
     # Only the parameters are sorted: the order of a schema's properties is the order in which a model writes them.
     request = given.request and (given.request.url, sorted(given.request.body.items()))
-    parts = (model, tenant, given.messages, sorted(given.params.items()), given.schema, request)
+    parts = [model, tenant, given.messages, sorted(given.params.items()), given.schema, request]
+    if given.examples:
+        parts.append(examples_digest(given.examples))
     return hashlib.sha256(msgspec.json.encode(parts)).hexdigest()

@@ -7,7 +7,7 @@ import msgspec
 from wsaios.definitions.model_inputs import estimate_tokens
 from wsaios.inference.formats.requests import outputs_of
 from wsaios.inference.serving.sent_requests import SentRequests
-from wsaios.inference.weights import MINILM
+from wsaios.inference.weights import BUILT_IN
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.prices import BATCH_TIER, PriceList
 
@@ -138,7 +138,7 @@ class CostEstimator:
         return self._estimate(way, self._cost(self._model, batched=batched), note)
 
     def _with_cheap(self, way: Way, cheap: Candidate, *, batched: bool) -> WayEstimate:
-        is_known = cheap.price or cheap.name == MINILM
+        is_known = cheap.price or cheap.name in BUILT_IN
         if reason := self._why_not(batched=batched) or ("" if is_known else f"{cheap.name} has no price"):
             return WayEstimate(way, None, None, reason)
         first = self._cost(cheap, batched=batched and cheap.batch_api)

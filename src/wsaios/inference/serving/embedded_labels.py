@@ -1,6 +1,7 @@
 """Answer with labels from a served embedding model."""
 
 import asyncio
+from array import array
 from collections import defaultdict
 from collections.abc import Sequence
 from functools import lru_cache
@@ -9,68 +10,85 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.labels import labels_in
-from wsaios.inference.nearest_label import KEPT_LABEL_SETS, label_texts, nearest_label, unit_vector
+from wsaios.inference.nearest_label import KEPT_LABEL_SETS, LabelSet, Vector
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.ports.model import ModelInput, UnusableAnswer
 
 
-class _LabelSet:
-    """The vectors of one set of labels. `key` is the JSON of its schema and of the model's parameters."""
+class _ServedLabels:
+    """Gets the vectors of a `LabelSet` from a model. `key` is the JSON of its schema and of the model's parameters."""
 
-    def __init__(self, key: bytes) -> None:
+    def __init__(self, key: bytes, examples: str) -> None:
         schema, _ = msgspec.json.decode(key)
-        self._labels = labels_in(schema) or {}
-        self._texts = label_texts(self._labels)
-        self._vectors: dict[str, tuple[float, ...]] = {}
+        self.labels = LabelSet(labels_in(schema) or {}, examples)
+        self._vectors: dict[str, Vector] = {}
+        self._is_fitted = False
         self._lock = asyncio.Lock()
 
-    async def embed(self, call: Call, payer: ModelInput, batch_size: int) -> Exception | None:
-        """Embed the labels that have no vector yet, and charge the row of `payer`. Return the model's error, if any."""
+    async def fit(self, call: Call, payer: ModelInput, batch_size: int) -> Exception | None:
+        """Embed the texts that have no vector yet, and charge the row of `payer`. Return the model's error, if any."""
         async with self._lock:
-            while texts := [text for text in self._texts if text not in self._vectors][:batch_size]:
-                inputs = [replace(payer, messages=[{"role": "user", "content": text}], schema=None) for text in texts]
-                error = None
-                for text, answer in zip(texts, await call(inputs), strict=True):
-                    if isinstance(answer, Exception):
-                        error = answer
-                    else:
-                        self._vectors[text] = unit_vector(answer.value)
-                if error is not None:
+            if self._is_fitted:
+                return None
+            missing = [text for text in dict.fromkeys(self.labels.texts) if text not in self._vectors]
+            for first in range(0, len(missing), batch_size):
+                if (error := await self._embed(call, payer, missing[first : first + batch_size])) is not None:
                     return error
+            await asyncio.to_thread(self.labels.fit, [self._vectors[text] for text in self.labels.texts])
+            self._is_fitted = True
+            self._vectors.clear()
         return None
 
+    async def _embed(self, call: Call, payer: ModelInput, texts: Sequence[str]) -> Exception | None:
+        inputs = [replace(_for_vector(payer), messages=[{"role": "user", "content": text}]) for text in texts]
+        error = None
+        for text, answer in zip(texts, await call(inputs), strict=True):
+            if isinstance(answer, Exception):
+                error = answer
+            else:
+                self._vectors[text] = array("d", answer.value)
+        return error
+
     def labelled(self, answer: Answer) -> Answer:
-        """Return an answer with the nearest label in place of its vector."""
+        """Return an answer with its label in place of its vector."""
         if isinstance(answer, Exception):
             return answer
-        vectors = [self._vectors[text] for text in self._texts]
         try:
-            return replace(answer, value=nearest_label(answer.value, self._labels, vectors))
+            (choice,) = self.labels.choose([answer.value])
         except (TypeError, ValueError) as error:
             return UnusableAnswer(f"the row's vector cannot be compared with those of the labels: {error}")
+        return replace(answer, value=choice.label, margin=self.labels.margin(choice))
 
 
 class EmbeddedLabels:
-    """Keeps the vectors of a model's labels, so that they are embedded once for all its calls."""
+    """Keeps what a model has learned of labels and examples, so that they are embedded once for all its calls."""
 
     def __init__(self) -> None:
-        self._label_set = lru_cache(KEPT_LABEL_SETS)(_LabelSet)
+        self._served_labels = lru_cache(KEPT_LABEL_SETS)(_ServedLabels)
 
     async def answer(self, call: Call, inputs: Sequence[ModelInput]) -> list[Answer]:
-        """Return the nearest label for each input that has labels, and the vector of any other."""
-        groups = defaultdict[_LabelSet, list[int]](list)
+        """Return the label for each input that has labels, and the vector of any other."""
+        groups = defaultdict[_ServedLabels, list[int]](list)
+        answers: dict[int, Answer] = {}
         for at, given in enumerate(inputs):
             if given.schema is not None:
-                groups[self._label_set(msgspec.json.encode([given.schema, given.params]))].append(at)
-        answers: dict[int, Answer] = {}
+                served = self._served_labels(msgspec.json.encode([given.schema, given.params]), given.examples)
+                if (known := served.labels.known(given.text)) is not None:
+                    answers[at] = known
+                else:
+                    groups[served].append(at)
         # The labels come first, so that no row is paid for in vain. A server may take no more texts than a call has.
-        for label_set, rows in groups.items():
-            if (error := await label_set.embed(call, inputs[rows[0]], len(inputs))) is not None:
+        for served, rows in groups.items():
+            if (error := await served.fit(call, inputs[rows[0]], len(inputs))) is not None:
                 answers |= dict.fromkeys(rows, error)
         if asked := [at for at in range(len(inputs)) if at not in answers]:
-            answers |= zip(asked, await call([replace(inputs[at], schema=None) for at in asked]), strict=True)
-        for label_set, rows in groups.items():
+            answers |= zip(asked, await call([_for_vector(inputs[at]) for at in asked]), strict=True)
+        for served, rows in groups.items():
             for at in rows:
-                answers[at] = label_set.labelled(answers[at])
+                answers[at] = served.labelled(answers[at])
                 await asyncio.sleep(0)  # thousands of labels take milliseconds for each row
         return [answers[at] for at in range(len(inputs))]
+
+
+def _for_vector(given: ModelInput) -> ModelInput:
+    return replace(given, schema=None, examples="")

@@ -63,7 +63,8 @@ def layers_of(
         layers.append(partial(_confine_to_tenant, stored, backend))
     layers.append(partial(_set_caller, backend))
     takes_formats = backend.remote and backend.api != "completions" and not backend.max_labels
-    layers.append(partial(_follow_schemas, config.schema_retries, ResponseFormats() if takes_formats else None))
+    if not backend.chooses_labels:
+        layers.append(partial(_follow_schemas, config.schema_retries, ResponseFormats() if takes_formats else None))
     if not backend.remote:
         layers.append(partial(_split_requests, name, backend))
     return layers
@@ -90,7 +91,9 @@ def _read_vectors(backend: Backend, labels: EmbeddedLabels, below: Step, call: H
     async def rounded(texts: Inputs) -> Sequence[Answer]:
         return list(map(with_float32_vector, texts, await below(call, texts)))
 
-    return labels.answer(rounded, inputs) if _has_schemas(inputs) else rounded(inputs)
+    if backend.chooses_labels or not _has_schemas(inputs):
+        return rounded(inputs)
+    return labels.answer(rounded, inputs)
 
 
 def _confine_to_tenant(

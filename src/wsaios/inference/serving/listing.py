@@ -11,7 +11,7 @@ from wsaios.inference.models import downloaded
 from wsaios.inference.openai.api_key import public_url
 from wsaios.inference.openai.server import endpoints_of
 from wsaios.inference.serving.pricing import own_price, provider_price
-from wsaios.inference.weights import MINILM
+from wsaios.inference.weights import BUILT_IN, pull_command
 from wsaios.kernel.prices import PriceList, format_price
 from wsaios.kernel.task import MODEL
 
@@ -31,11 +31,12 @@ class ListedModel(msgspec.Struct, frozen=True):
 
 
 def list_models(config: Config) -> list[ListedModel]:
-    """Return the models of a configuration, followed by the built-in one."""
+    """Return the models of a configuration, followed by the built-in ones."""
     listed = [_listed(name, model, config) for name, model in config.models.items()]
-    if MINILM not in config.models:
-        place = "this machine" if downloaded() else f"this machine, after `wsaios model pull {MINILM}`"
-        listed.append(ListedModel(MINILM, "built in", place))
+    for name in BUILT_IN:
+        if name not in config.models:
+            place = "this machine" if name in downloaded() else f"this machine, after `{pull_command(name)}`"
+            listed.append(ListedModel(name, "built in", place))
     return listed
 
 

@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.usage import Metered
+from wsaios.engines.invoke.usage import Metered, label_notes
 from wsaios.inference.formats.endings import may_be_incomplete
 from wsaios.inference.openai.errors import ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import on_unanswered
@@ -79,6 +79,8 @@ class Meter:
         prompt_cut = False
         origin = None
         if isinstance(output, ModelOutput):
+            if (notes := label_notes(output)) is not None:
+                return Metered(result, replace(notes, cut_prompts=int(output.prompt_cut)), output.origin)
             prompt_cut = output.prompt_cut
             origin = output.origin
             if output.finish_reason is not None:

@@ -37,6 +37,7 @@ from wsaios.inference.conversation_memory import ConversationMemory
 from wsaios.inference.custom_backend import CustomBackend
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.memory_budget import MemoryBudget
+from wsaios.inference.minilm_model import BuiltInBackend, MiniLmModel
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.pool import Pool
@@ -47,7 +48,7 @@ from wsaios.inference.serving.identity import cache_scopes
 from wsaios.inference.serving.pricing import own_price, provider_price, why_unpriced
 from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.system_one.model import SystemOneModel
-from wsaios.inference.weights import MINILM
+from wsaios.inference.weights import BUILT_IN
 from wsaios.kernel.errors import InvalidInput, UnknownModel
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.prices import PriceList, format_price
@@ -72,8 +73,8 @@ def is_served(name: str, declared: Collection[str]) -> bool:
     """
     if name in declared or is_short_form(name):
         return True
-    if name != MINILM:
-        known = [*{*declared, MINILM}, *(f"{form}NAME" for form in _SHORT_FORMS)]
+    if name not in BUILT_IN:
+        known = [*{*declared, *BUILT_IN}, *(f"{form}NAME" for form in _SHORT_FORMS)]
         advice = "for a model on a server, put openai: before its name, and set OPENAI_BASE_URL unless it is OpenAI's"
         raise UnknownModel(name, known, advice)
     return False
@@ -274,7 +275,7 @@ class Models:
             config = ModelConfig(backend=TRANSFORMERS, model=_local_name(name))
         elif config is None:
             server = base_url or os.environ.get(PROVIDERS[OPENAI].url_variable)
-            bare = server and name not in {"", MINILM, *_SHORT_FORMS}
+            bare = server and name not in {"", *BUILT_IN, *_SHORT_FORMS}
             if not (bare or is_served(name, self.config.models)):
                 return None
             config = ModelConfig(backend=backend_in(name) or OPENAI, base_url=base_url)
@@ -325,6 +326,8 @@ class Models:
             return backend
         if config.backend == TRANSFORMERS:
             return TransformersBackend(name, config, self.config.folder)
+        if source is MiniLmModel:
+            return BuiltInBackend(name, config, self.config.folder, source)
         return CustomBackend(name, config, self.config.folder, source)
 
     def _own_prices(self) -> list[Price | None]:

@@ -74,7 +74,7 @@ def _problem(answer: ModelOutput, ending: Ending, *, needs_text: bool) -> str | 
 
 def with_float32_vector(given: ModelInput, answer: Answer) -> Answer:
     """Return an embedding model's answer with the numbers that the ledger can pack. A whole request's stay exact."""
-    if given.request is not None or not isinstance(answer, ModelOutput):
+    if given.request is not None or given.schema is not None or not isinstance(answer, ModelOutput):
         return answer
     return replace(answer, value=as_float32(answer.value))
 

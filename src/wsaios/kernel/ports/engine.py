@@ -64,6 +64,7 @@ class Work(msgspec.Struct, gc=False):
         resources: What the call holds.
         key: Its concurrency key. This is filled in only for remote lanes.
         worker_deaths: The highest `Body.worker_deaths` of its tasks. Such a call gets fewer neighbours on its worker.
+        examples: The examples from which an embedding model learns, by the digest that the attempts' payloads have.
     """
 
     handler: str
@@ -77,6 +78,7 @@ class Work(msgspec.Struct, gc=False):
     resources: Amounts = ()
     key: str = ""
     worker_deaths: int = 0
+    examples: dict[str, str] | None = None
 
 
 class Resumed(NamedTuple):

@@ -35,6 +35,7 @@ class ModelInput(msgspec.Struct, frozen=True):
             scheduler validates it, so a model need not use this field.
         request: The whole request, if the task gave one. Only the openai backend receives such inputs.
         constrain_after: That of the `ModelOutput` which did not fit, if decoding must now keep to `schema`.
+        examples: For an embedding model, the `BatchDefinition.examples` from which the label is learned.
     """
 
     messages: list[dict[str, Any]]
@@ -44,6 +45,7 @@ class ModelInput(msgspec.Struct, frozen=True):
     schema: dict[str, Any] | None = None
     request: ApiRequest | None = None
     constrain_after: str | None = None
+    examples: str = ""
 
     @property
     def text(self) -> str:
@@ -79,6 +81,8 @@ class ModelOutput(msgspec.Struct, frozen=True):
         stated_cost_usd: What the server says that the request costs, in US dollars; None if it does not say.
         constrain_after: Set if the model can answer again with decoding constrained to the input's schema. It is the
             reasoning that such an answer continues, or an empty text.
+        margin: For a label that was learned from examples, its probability minus that of the next likeliest.
+        label_warning: ``cut`` or ``unreadable`` if a built-in model has labelled a text without reading all of it.
     """
 
     value: Any
@@ -99,6 +103,8 @@ class ModelOutput(msgspec.Struct, frozen=True):
     origin: Origin | None = None
     stated_cost_usd: float | None = None
     constrain_after: str | None = None
+    margin: float | None = None
+    label_warning: str = ""
 
 
 class UnusableAnswer(Exception):

@@ -3,8 +3,12 @@
 from collections.abc import Mapping
 from typing import Final
 
+import msgspec
+
+from wsaios.definitions.cascade_options import embeds
+from wsaios.definitions.examples import with_examples
 from wsaios.definitions.rendering import UNREADABLE, render_payload
-from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
+from wsaios.kernel.batch_definition import EXAMPLES, RESULT_SEPARATOR, BatchDefinition, examples_digest
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Report, Verdict, Work
 from wsaios.kernel.task import Codec, Failure, HandlerSpec
@@ -23,6 +27,8 @@ def render_calls(
             try:
                 if (definition := definitions.get(attempt.batch)) is not None:
                     _render(attempt, definition, work.handler, specs)
+                    if definition.examples is not None:
+                        _add_examples(work, attempt, definition.examples, specs.get(work.handler))
                 complete.append(attempt)
             except InvalidInput as error:
                 if error.code == UNREADABLE:
@@ -36,6 +42,17 @@ def render_calls(
                 failed.append(Ended(attempt.task, attempt.fence, Verdict.GIVEN_UP, failure=failure, cause=cause))
         work.attempts = complete
     return [work for work in works if work.attempts], failed
+
+
+def _add_examples(work: Work, attempt: Attempt, examples: str, spec: HandlerSpec | None) -> None:
+    """Give a call the examples that a row refers to. An embedding model may have thousands, and gets one copy."""
+    arguments = msgspec.json.decode(attempt.payload)
+    if not isinstance(arguments, dict) or EXAMPLES not in arguments:  # a later stage, or a cheap model's vector
+        return
+    if embeds(spec):
+        work.examples = (work.examples or {}) | {examples_digest(examples): examples}
+    else:
+        attempt.payload = msgspec.json.encode(with_examples(arguments, examples))
 
 
 def _render(attempt: Attempt, definition: BatchDefinition, handler: str, specs: Mapping[str, HandlerSpec]) -> None:

@@ -80,7 +80,7 @@ def _row_result(
     if cheap_model is not None:
         model = cheap_model if is_kept(body.cascade) else stages[0].removeprefix(MODEL)
     is_cut = spend.cut_prompts or (spend.longest_prompts and _has_cut_prompt(batch, body))
-    warning = CUT_PROMPT if is_cut else ""
+    warning = CUT_PROMPT if is_cut else spend.label_warning
     return RowResult(
         row,
         name,
@@ -92,6 +92,7 @@ def _row_result(
         model=model,
         prompt_warning=warning,
         omitted_fields=bool(body.flags & Flag.OMITTED_FIELDS),
+        margin=spend.margin,
     )
 
 

@@ -286,6 +286,8 @@ class SubmitService:
         kept = with_definition(move_callback_to_batch(template, kept), own, template, self._spec)
         for name in cheap_handlers(own):
             require_classifier(self._spec(name))
+        if "examples" in own:
+            require_classifier(spec)
         params = own.get("params")
         if params and self._check_params is not None:
             self._check_params(template.handler, params)

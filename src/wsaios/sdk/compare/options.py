@@ -1,7 +1,7 @@
 """The options of a comparison, and the batch request of each of its candidates."""
 
 import os
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterator, Mapping
 from itertools import product
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -12,7 +12,7 @@ from wsaios.batches.map.options import MapCall, parse
 from wsaios.batches.plan.text_forms import parse_price
 from wsaios.config.file import read_config
 from wsaios.definitions.batch_options import Rule, check_options, number, text
-from wsaios.inference.weights import MINILM
+from wsaios.inference.weights import BUILT_IN
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.tables.files.opening import Named, names_of
@@ -21,6 +21,7 @@ from wsaios.tables.options import TableOptions
 
 FOR_FULL_RUN: Final = (
     *("system", "labels", "labels_file", "multi_label", "fields", "schema", "validate", "verbatim"),
+    *("examples", "examples_column"),
     *("params", "attach", "attach_scans", "id_column", "limit"),
     *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s"),
@@ -98,7 +99,7 @@ def _without(options: Mapping[str, Any], names: Container[str]) -> dict[str, Any
 
 
 def _is_built_in(model: str, given: Mapping[str, Any]) -> bool:
-    return model == MINILM and model not in read_config(given.get("config"), Path.cwd()).models
+    return model in BUILT_IN and model not in read_config(given.get("config"), Path.cwd()).models
 
 
 def _models(given: Mapping[str, Any]) -> list[dict[str, Any]]:
@@ -137,4 +138,6 @@ def _each(given: Mapping[str, Any], name: str) -> list[Any]:
 
 
 def _plain(value: Any) -> Any:
+    if isinstance(value, Iterator):  # every candidate reads it
+        return list(value)
     return os.fspath(value) if isinstance(value, os.PathLike) else value

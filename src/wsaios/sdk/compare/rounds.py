@@ -23,6 +23,7 @@ from wsaios.batches.plan.supplied import InputRows
 from wsaios.batches.progress.displays import SilentProgress
 from wsaios.batches.trial.method import Method, method_of, with_batch
 from wsaios.batches.trial.order import random_order
+from wsaios.batches.trial.report import example_lines
 from wsaios.definitions.credentials import without_credentials
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import BatchStopped, InvalidInput
@@ -97,6 +98,10 @@ class Rounds:
             if plan.intake.prompts is None or plan.intake.prompts.gives_vectors:
                 reason = f"{candidate.name} is an embedding model, and gives no answers without "
                 raise InvalidInput(option("model"), reason + option("labels"))
+            if trial.example_rows and not trial.graded_rows:
+                reason = "every row with a right answer is among them, so none can be graded; keep some rows apart"
+                raise InvalidInput(option("examples"), reason)
+            notes += example_lines(len(trial.example_rows))
             self._keep_inputs(plan)
             self.answers.append(Answers(trial.graders, _method_of(plan), is_free=candidate.is_built_in))
             self.input_rows = trial.rows
@@ -254,7 +259,9 @@ async def _keep_projection_and_method(answers: Answers, plan: BatchPlan, host: C
 
 def _method_of(plan: BatchPlan) -> Method:
     """Return what a plan asks, including the settings of its model as far as they are known."""
-    method = method_of(BatchDefinition(**plan.request.given(("multi_label", *PROMPT_OPTIONS))), plan.meta())
+    request = plan.request
+    asked = BatchDefinition(examples=request.encoded_examples, **request.given(("multi_label", *PROMPT_OPTIONS)))
+    method = method_of(asked, plan.meta())
     return replace(method, params=without_credentials(method.params))
 
 

@@ -27,7 +27,7 @@ _MAX_UNFINISHED: Final = 1000
 _MAX_REUSED: Final = 100
 _MAX_PAGE: Final = 32
 _MAX_COMPARED: Final = 15
-_QUESTION_OPTIONS: Final = ("prompt", "system", "labels", "multi_label", "fields", "schema")
+_QUESTION_OPTIONS: Final = ("prompt", "system", "labels", "multi_label", "examples", "fields", "schema")
 _FAILED: Final = frozenset({"failed", "lost", "expired"})
 
 

@@ -44,6 +44,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         explode: The list in the results whose items get a row each, or None for one row for each result.
         fields_only: Whether the file leaves out ``result``.
         fits_columns: Whether a workbook's columns are as wide as their values, which they were not up to release 0.7.0.
+        margin: The column that says how sure a learned label is. It exists only if a row has one.
     """
 
     own: tuple[str, ...]
@@ -62,6 +63,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
     explode: FieldPath | None = None
     fields_only: bool = False
     fits_columns: bool = True
+    margin: str = "margin"
 
     @classmethod
     def of(
@@ -105,6 +107,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
             flags={name: free_name(name, inputs, _RESULT_PREFIX) for name in flags},
             explode=explode,
             fields_only=fields_only,
+            margin=free_name("margin", inputs, _RESULT_PREFIX),
         )
 
     def check_field_columns(self, path: Path) -> None:
@@ -130,6 +133,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         any_truncated: bool,
         any_thinking: bool = False,
         any_warning: bool = False,
+        any_margin: bool = False,
         skip: str | None = None,
     ) -> Table:
         """Return the table of these JSON lines, which have the marker only where it is true and lack the fields.
@@ -142,7 +146,8 @@ class ResultLayout(msgspec.Struct, frozen=True):
         thinking = (self.thinking,) if any_thinking else ()
         beside = (name for name in (self.correct, *self.flags.values(), self.model) if name is not None)
         warning = (self.prompt_warning,) if any_warning else ()
-        first = (*self.own, *beside, *marker, *warning, *thinking, *self.inputs)
+        margin = (self.margin,) if any_margin else ()
+        first = (*self.own, *margin, *beside, *marker, *warning, *thinking, *self.inputs)
         first = tuple(dict.fromkeys((*self.leading, *first)))
         last = () if self.error is None else (self.error,)
         field_columns = free_names(() if is_lines else self.fields, (*first, *last), _RESULT_PREFIX)

@@ -107,11 +107,10 @@ async def test_columns_are_not_kept_from_an_input_that_has_changed(bench):
     assert (bench.out.exists(), hidden_files(bench)) == (False, [])
 
 
-def test_a_kept_column_named_result_is_refused_by_the_plan(bench):
+def test_a_kept_column_named_result_gets_a_prefix(bench):
     bench.source.write_text("name,text,result\nn,a,old\n")
     assert bench.plan().kept is None
-    with pytest.raises(InputError, match="cannot keep the column 'result'"):
-        bench.plan(keep_columns=True)
+    assert bench.plan(keep_columns=True).kept.names == ("name", "text", "input_result")
 
 
 def test_more_rows_than_a_sheet_holds_are_refused_by_the_plan(bench, monkeypatch):

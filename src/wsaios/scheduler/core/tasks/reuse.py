@@ -275,7 +275,11 @@ class Reuse:
         table.move(task, State.RUNNING, reason, fence=True)
         body.thinking = row.thinking or body.thinking
         body.spend = (body.spend or NOTHING) + Spend(
-            truncated=int(ended.truncated), finish_reason=ended.finish_reason, cut_prompts=int(ended.cut_prompt)
+            truncated=int(ended.truncated),
+            finish_reason=ended.finish_reason,
+            cut_prompts=int(ended.cut_prompt),
+            margin=ended.margin,
+            label_warning=ended.label_warning,
         )
         body.flags |= Flag.STARTED
         table.stage_counts.add_incoming(shard, 1)
@@ -307,6 +311,8 @@ def answered_entry(batch: int, handler: str, report: Ended, *, is_result: bool) 
         thinking,
         cut_prompt=spend.cut_prompts > 0,
         origin=report.origin,
+        margin=spend.margin,
+        label_warning=spend.label_warning,
     )
     return IndexEntry(batch, report.task, handler, completion=ended, data=b"" if is_result else report.result)
 

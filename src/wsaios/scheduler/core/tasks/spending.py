@@ -69,6 +69,11 @@ class Spending:
             lineage = table.lineages.outliving.get((report.task, report.fence), NO_LINEAGE)
         else:
             return
+        if spend.margin is not None or spend.label_warning:
+            # These describe one answer, and belong in no total. A built-in model reports nothing else.
+            spend = msgspec.structs.replace(spend, margin=None, label_warning="")
+            if spend == NOTHING:
+                return
         self._book(shard, lineage, reservation, report, spend)
 
     def record_obsolete(self, shard: Shard, lineage: Lineage, report: Ended, spend: Spend) -> Spend:

@@ -25,9 +25,9 @@ _RETRY_S: Final = 0.5
 _decode_vector: Final = msgspec.json.Decoder(list[float]).decode
 
 
-def require_classifier(cheap: HandlerSpec | None) -> None:
-    """Raise `MissingExtra` if this cheap model needs a classifier, and its library is not installed."""
-    if embeds(cheap) and find_spec("sklearn") is None:
+def require_classifier(model: HandlerSpec | None) -> None:
+    """Raise `MissingExtra` if this model needs a classifier to learn labels, and its library is not installed."""
+    if embeds(model) and find_spec("sklearn") is None:
         raise MissingExtra("scikit-learn, which learns the labels from an embedding model,", "classifier")
 
 

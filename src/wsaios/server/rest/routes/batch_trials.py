@@ -7,6 +7,7 @@ import msgspec
 
 from wsaios.definitions.batch_options import CHANGEABLE
 from wsaios.definitions.credentials import has_hidden
+from wsaios.definitions.examples import decode_examples
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.ids import decode
 from wsaios.kernel.task import MODEL
@@ -120,6 +121,8 @@ def _full_run(batch: BatchView, asked: BatchDefinition, meta: _UploadMeta) -> di
     options: dict[str, Any] = {
         name: value for name in _REPEATED if (value := getattr(asked, name)) != getattr(_DEFAULT, name)
     }
+    if asked.examples is not None:
+        options["examples"] = decode_examples(asked.examples)
     if asked.fields is not None:
         del options["schema"]
     options["tenant"] = batch.tenant

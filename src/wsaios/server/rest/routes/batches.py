@@ -68,7 +68,8 @@ class Row(msgspec.Struct):
     `thinking` are as for a task, and are present only where they apply. In a batch with a cheap model, `model` says
     which of the two answered. `input` has its columns or else its arguments, if they were asked for.
     `prompt_warning` is ``blank`` if the row had no text for the template, ``incomplete`` if a placeholder was null,
-    ``partial`` if its text lacks a part of its document, or ``cut`` if the server read only a part.
+    ``partial`` if its text lacks a part of its document, ``cut`` if the model read only a part, or ``unreadable`` if a
+    built-in model does not know its characters. `margin` says how sure a label is that was learned from examples.
     """
 
     row: int
@@ -82,6 +83,7 @@ class Row(msgspec.Struct):
     model: str | msgspec.UnsetType = msgspec.UNSET
     input: msgspec.Raw | msgspec.UnsetType = msgspec.UNSET
     prompt_warning: str | msgspec.UnsetType = msgspec.UNSET
+    margin: float | msgspec.UnsetType = msgspec.UNSET
 
 
 class Hold(msgspec.Struct):
@@ -271,6 +273,18 @@ def _row(stored: RowResult, *, has_ids: bool) -> Row:
     model = stored.model or msgspec.UNSET
     given = msgspec.Raw(stored.arguments) if stored.arguments else msgspec.UNSET
     warning = stored.prompt_warning or msgspec.UNSET
+    margin = msgspec.UNSET if stored.margin is None else stored.margin
     return Row(
-        stored.row, stored.id, stored.state, result, failure, input_id, truncated, thinking, model, given, warning
+        stored.row,
+        stored.id,
+        stored.state,
+        result,
+        failure,
+        input_id,
+        truncated,
+        thinking,
+        model,
+        given,
+        warning,
+        margin,
     )

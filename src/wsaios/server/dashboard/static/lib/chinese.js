@@ -468,6 +468,7 @@ export const CHINESE = {
   "partly read": "仅读取了部分内容",
   "plus the answers": "另加回答的费用",
   "prompt cut": "提示词被截断",
+  "prompt unreadable": "模型无法识别提示词",
   "rejected": "已拒绝",
   "requests": "次请求",
   "revoked": "已吊销",

@@ -124,7 +124,7 @@ const noChatModel = () =>
 export async function uploadPage({ root, query, signal }) {
   const models = await items("/models");
   // The first model is preselected, and an embedding model would answer a prompt with numbers.
-  const embeds = (model) => model.embeds || model.name === "all-MiniLM-L6-v2";
+  const embeds = (model) => model.embeds || ["all-MiniLM-L6-v2", "multilingual-MiniLM"].includes(model.name);
   models.sort((a, b) => embeds(a) - embeds(b));
   root.append(heading(t("New batch")));
   if (!models.length) return root.append(card(null, noModels(), modelExample()));

@@ -58,9 +58,13 @@ const marks = (row) => [
     h(
       "span",
       { class: "badge", "data-state": "waiting" },
-      { blank: t("blank prompt"), incomplete: t("incomplete prompt"), partial: t("partly read"), cut: t("prompt cut") }[
-        row.prompt_warning
-      ],
+      {
+        blank: t("blank prompt"),
+        incomplete: t("incomplete prompt"),
+        partial: t("partly read"),
+        cut: t("prompt cut"),
+        unreadable: t("prompt unreadable"),
+      }[row.prompt_warning],
     ),
 ];
 

@@ -1,0 +1,51 @@
+"""Warn of a prompt or of labels with which a built-in model would label badly."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.rows.prompts import Prompts
+from wsaios.engines.invoke.handlers import Handler
+from wsaios.inference.models import BuiltInHandler, open_model
+from wsaios.inference.weights import BUILT_IN, other_model_hint
+from wsaios.kernel.codec.text import listed
+from wsaios.kernel.errors import MissingExtra, ModelUnavailable
+from wsaios.kernel.message import option
+
+_WORD: Final = re.compile(r"[\u3040-\u9fff]{1,2}|[^\W\d\u3040-\u9fff]+")
+"""A word. Chinese and Japanese have no spaces, so two of their characters count as one."""
+_MAX_HEADING_WORDS: Final = 3
+_REQUEST: Final = re.compile(
+    r"\b(classify|categori[sz]e|choose|which|what|label th\w+)\b|请(?!求)|判断|哪", re.IGNORECASE
+)
+
+
+def built_in_warnings(request: BatchRequest, handler: Handler, prompts: Prompts | None) -> Iterator[str]:
+    """Yield the warnings for a batch whose first `handler` is a built-in model that chooses labels."""
+    name = request.model or ""
+    if name not in BUILT_IN or prompts is None or prompts.labels is None:
+        return
+    template = prompts.template
+    if template is not None and any(map(_is_instruction, template.literals)):
+        columns = " ".join(f"{{{column}}}" for column in dict.fromkeys(template.columns))
+        problem = f"{name} follows no instruction, and one in the prompt makes its labels less accurate"
+        yield f"warning: {problem}; give it only the text, with " + option("prompt", columns)
+    # Examples tell labels apart, whatever their names are.
+    if request.examples is None and (alike := _alike_labels(name, handler, prompts.labels)):
+        hint = "" if all(map(str.isascii, alike)) else other_model_hint(name)
+        remedy = "describe them in " + option("labels_file") + hint
+        yield f"warning: {name} cannot tell the labels {listed(alike)} apart; " + remedy
+
+
+def _is_instruction(text: str) -> bool:
+    """Return whether the text between two placeholders is more than a heading such as ``Ticket:``."""
+    return len(_WORD.findall(text)) > _MAX_HEADING_WORDS or _REQUEST.search(text) is not None
+
+
+def _alike_labels(name: str, handler: Handler, labels: Mapping[str, str]) -> list[str]:
+    try:
+        model = handler.function.model if isinstance(handler.function, BuiltInHandler) else open_model(name)
+        return model.alike_labels(labels)
+    except (MissingExtra, ModelUnavailable):  # only the machine of a running scheduler has the model
+        return []
