@@ -7,6 +7,7 @@ import msgspec
 
 from wsaios.kernel.batch_definition import OPENAI_JOB, Stop, definition_of
 from wsaios.kernel.cascade import cascade_of
+from wsaios.kernel.limit import MANY
 from wsaios.kernel.online_failures import response_in
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.retry import wait_us
@@ -204,10 +205,7 @@ class Breakers:
         shard = self._table.shards[task.shard]
         blamed = self._blamed.get(shard.batch, {})
         if (task.shard, task.id) in blamed and not fault.certain:
-            # Its earlier failures count too.
-            options = self._table.executor.options(task, shard.handler)
-            task.body.attempts = min(options.max_attempts, task.body.attempts + blamed[task.shard, task.id])
-            blamed[task.shard, task.id] = 0
+            self._count_earlier_failures(task)
             return False
         now_us = self._table.now_us
         breaker = self.active.setdefault(task.shard, _Breaker(shard, fault))
@@ -233,6 +231,14 @@ class Breakers:
             self._table.effects.recalls = True
         return True
 
+    def _count_earlier_failures(self, task: Task) -> None:
+        """Let the failures for which a row was blamed use up its attempts."""
+        shard = self._table.shards[task.shard]
+        blamed = self._blamed[shard.batch]
+        options = self._table.executor.options(task, shard.handler)
+        task.body.attempts = min(options.max_attempts, task.body.attempts + blamed[task.shard, task.id])
+        blamed[task.shard, task.id] = 0
+
     def _waits_for_route(self, breaker: _Breaker) -> bool:
         """Return whether a proxy's status 404 counts as an outage. A job's answered row shows that its URL is right."""
         batch = self._table.batches[breaker.shard.batch]
@@ -242,7 +248,9 @@ class Breakers:
 
     def answered(self, task: Task, *, succeeded: bool, overload: Failure | None = None) -> None:
         """Record that a running task's call ended with neither an outage nor an account error."""
-        if overload is not None and self.watches(task) and not self.is_bad_line(task):
+        if overload is not None and self.is_bad_line(task):
+            self._count_earlier_failures(task)
+        elif overload is not None and self.watches(task):
             self._overloaded(task, ProviderFault(Cause.OVERLOAD, overload))
         breaker = self.active.get(task.shard)
         if breaker is None:
@@ -344,10 +352,7 @@ class Breakers:
         if works is None:
             return False
         if works:
-            for task_id in breaker.overloaded_rows:
-                breaker.rows.setdefault(task_id, _FailedRow(Cause.OVERLOAD, breaker.overloaded_us))
-            breaker.end_overload()
-            self._blame(breaker)
+            self._blame_lines(breaker)
         elif self._outage_has_lasted(breaker, timeout_us) and self._answers_others(breaker):
             return True
         else:
@@ -356,6 +361,17 @@ class Breakers:
             breaker.since_us = breaker.overloaded_us = self._table.now_us
         breaker.model_works = works
         return False
+
+    def _blame_lines(self, breaker: _Breaker) -> None:
+        """Blame the rows of a job that have failed or met an overload, now that its model has passed a check."""
+        for task_id in breaker.overloaded_rows:
+            breaker.rows.setdefault(task_id, _FailedRow(Cause.OVERLOAD, breaker.overloaded_us))
+        breaker.end_overload()
+        if breaker.model_works:
+            # They have failed between two checks that passed, so their next failure is final.
+            for row in breaker.rows.values():
+                row.failures = MANY
+        self._blame(breaker)
 
     def _is_job_check_due(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
         if breaker.fault.cause == Cause.ACCOUNT:

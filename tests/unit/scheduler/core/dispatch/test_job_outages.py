@@ -66,6 +66,7 @@ def test_a_large_job_of_bad_lines_waits_only_once():
     job.run(lambda line: 200 if line == SMALL else 500)
     assert job.ended == {"failed": 400}
     assert job.last_call_s < 700
+    assert job.calls[300] == 2
 
 
 def test_good_lines_behind_many_bad_ones_are_answered():
