@@ -290,6 +290,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         durable: Set for a durable function and for its children.
         worker_deaths: The workers of remote lanes that died while running it, alone or not, since an attempt ended.
         lineage: The work that started it. None if there is none, or if that follows from its batch or its `step`.
+        hints: The classes and unset fields of the models in its arguments; see `wsaios.kernel.codec.hints`.
     """
 
     accepted_us: int
@@ -320,6 +321,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
     cascade: CascadeRow | None = None
     durable: Durable | None = None
     lineage: Lineage | None = None
+    hints: bytes = b""
 
 
 class Task(msgspec.Struct, array_like=True, gc=False):
@@ -408,6 +410,7 @@ class NewTask(msgspec.Struct, array_like=True):
     transient: bool = False
     max_cost: float | None = None
     lineage: Lineage | None = None
+    hints: bytes = b""
 
 
 class Shard(msgspec.Struct, frozen=True, array_like=True):

@@ -2,12 +2,12 @@
 
 import inspect
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from contextlib import suppress
-from typing import Any, Concatenate, Final, Generic, NamedTuple, ParamSpec, TypeVar, overload
-from weakref import WeakKeyDictionary
+from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar, overload
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.registered import Registered, add_registration, handler_of, name_of, registrations_of
+from wsaios.engines.invoke.sent_arguments import warn_of_changes
 from wsaios.engines.invoke.unawaited import watch
 from wsaios.kernel.errors import InvalidInput
 
@@ -18,32 +18,15 @@ HANDLER_DEFAULTS: Final = "_handler_defaults"
 _LOST_WITHOUT_SCHEDULER: Final = {"priority": int, "delay_s": float}
 
 
-class Registered(NamedTuple):
-    """What a submission must know about a handler. It does not keep the function alive.
-
-    `defaults` are the handler's options that a client must supply if no scheduler knows the handler.
-    """
-
-    name: str
-    context: str | None
-    batched: bool
-    defaults: Mapping[str, Any] | None = None
-
-    @classmethod
-    def of(cls, handler: Handler) -> "Registered":
-        """Describe a handler."""
-        return cls(handler.name, handler.context, handler.batched)
-
-
-_REGISTERED: Final[WeakKeyDictionary[Callable[..., Any], dict[str, Registered]]] = WeakKeyDictionary()
-"""The names that this process has registered each function under. A client has no registry to look them up in."""
+def registered_as(handler: Handler) -> Registered:
+    """Describe a handler for those who submit its tasks."""
+    return Registered(handler.name, handler.context, handler.batched, handler.convert)
 
 
 def remember(handler: Handler, options: Mapping[str, Any]) -> None:
     """Let clients find this handler by its function. `options` are those of its registration."""
     defaults = {name: kind(options[name]) for name, kind in _LOST_WITHOUT_SCHEDULER.items() if options.get(name)}
-    with suppress(TypeError):  # not every callable can be hashed and weakly referenced
-        _REGISTERED.setdefault(handler.function, {})[handler.name] = Registered.of(handler)._replace(defaults=defaults)
+    add_registration(handler.function, registered_as(handler)._replace(defaults=defaults))
 
 
 class FunctionCalls(Generic[R]):
@@ -63,13 +46,17 @@ class FunctionCalls(Generic[R]):
         A type checker checks the arguments against the function's signature. Leave out the `Context`; a type checker
         accepts that only if it is the first parameter. For options, use `with_options`.
 
+        A field that would not arrive as it was sent, such as a secret, is logged once.
+
         Raises:
             InvalidInput: the function is not a handler, has several names or is batched, or the arguments do not fit
                 it. The errors of `submit` apply too.
         """
         handler = self._handler_of(function)
         options = {HANDLER_DEFAULTS: handler.defaults} if handler.defaults else {}
-        submitted = self._submit_call(handler.name, _by_name(function, handler, args, kwargs), options)
+        arguments = _by_name(function, handler, args, kwargs)
+        warn_of_changes(handler.name, handler.convert, arguments)
+        submitted = self._submit_call(handler.name, arguments, options)
         if isinstance(submitted, Coroutine):
             watch(submitted, self._watched_as, "enqueue")
         return submitted
@@ -85,28 +72,17 @@ class FunctionCalls(Generic[R]):
         raise NotImplementedError
 
     def _registrations_of(self, function: Callable[..., Any]) -> Iterable[Registered]:
-        try:
-            return _REGISTERED.get(function, {}).values()
-        except TypeError:  # as in `remember`
-            return ()
+        return registrations_of(function)
 
     def _handler_of(self, function: object) -> Registered:
         if not callable(function):
             reason = f"must be a handler's function, not {function!r:.80}; to give its name, use submit"
             raise InvalidInput("function", reason)
-        # A decorator above `Scheduler.handler` hides the function that was registered.
-        registered = inspect.unwrap(function, stop=lambda wrapper: bool(self._registrations_of(wrapper)))
-        handlers = list(self._registrations_of(registered))
-        shown = getattr(function, "__qualname__", type(function).__name__)
-        if not handlers:
-            reason = f"{shown} is not registered as a handler; decorate it with @scheduler.handler(), or use submit"
+        handler = handler_of(function, self._registrations_of, "submit")
+        if handler.batched:
+            reason = f"{name_of(function)} is batched, so it takes a list of rows; give one row to submit"
             raise InvalidInput("function", reason)
-        if len(handlers) > 1:
-            names = ", ".join(sorted(handler.name for handler in handlers))
-            raise InvalidInput("function", f"{shown} is registered under several names ({names}); give one to submit")
-        if handlers[0].batched:
-            raise InvalidInput("function", f"{shown} is batched, so it takes a list of rows; give one row to submit")
-        return handlers[0]
+        return handler
 
 
 class _WithOptions(FunctionCalls[R]):

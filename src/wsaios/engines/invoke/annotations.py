@@ -4,16 +4,20 @@ import dataclasses
 import functools
 import inspect
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from types import SimpleNamespace
-from typing import Any, get_args, get_origin, get_type_hints, is_typeddict
+from typing import Any, Final, get_args, get_origin, get_type_hints, is_typeddict
 
 import msgspec
 
+from wsaios.kernel.codec.hints import NO_HINT, Hint, decode_hints
 from wsaios.kernel.codec.library_values import is_pydantic_model
+from wsaios.kernel.codec.restoring import restored
 from wsaios.kernel.codec.typed import Convert, converter_of, is_json_type, members
 from wsaios.kernel.signature import Argument
+
+_ROW: Final = "row"
 
 
 def parameters_of(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:
@@ -45,23 +49,44 @@ def arguments_taken(function: Callable[..., Any], context: str | None, *, batche
     ]
 
 
-def conversion_of(function: Callable[..., Any], context: str | None, *, batched: bool) -> Convert | None:
-    """Return the conversion of one task's decoded arguments, or None if JSON already has the annotated types.
+class Conversion:
+    """Converts one task's decoded arguments. A value that does not fit its annotation is passed on unchanged."""
 
-    A value that does not fit its annotation is passed on unchanged.
-    """
-    if batched:
-        return lenient_converter(row_type(function))
-    taken = arguments_taken(function, context, batched=False)
-    converters = [(argument.name, convert) for argument in taken if (convert := lenient_converter(argument.annotation))]
+    def __init__(self, annotations: Mapping[str, Any], *, batched: bool) -> None:
+        """Take the annotations by parameter. A `batched` handler has only that of `_ROW`."""
+        self._batched = batched
+        self._parameters = [
+            (name, members(annotation), lenient_converter(annotation)) for name, annotation in annotations.items()
+        ]
 
-    def convert_all(given: dict[str, Any]) -> dict[str, Any]:
-        for name, convert in converters:
+    def __call__(self, given: Any, hints: bytes = b"") -> Any:
+        """Convert the arguments in place, with the `hints` that were sent beside them, and return them."""
+        hint = decode_hints(hints) if hints else NO_HINT
+        if self._batched:
+            return self._converted({_ROW: given}, {_ROW: hint})[_ROW]
+        return self._converted(given, hint.fields)
+
+    def converts(self, parameter: str) -> bool:
+        """Return whether a parameter's annotation asks for more than the JSON form."""
+        return any(name == parameter for name, _, _ in self._parameters)
+
+    def _converted(self, given: dict[str, Any], hints: Mapping[str, Hint]) -> dict[str, Any]:
+        for name, options, convert in self._parameters:
             if name in given:
-                given[name] = convert(given[name])
+                plain = given[name]
+                value = plain if convert is None else convert(plain)
+                given[name] = restored(value, plain, options, hints.get(name, NO_HINT))
         return given
 
-    return convert_all if converters else None
+
+def conversion_of(function: Callable[..., Any], context: str | None, *, batched: bool) -> Conversion | None:
+    """Return the conversion of one task's decoded arguments, or None if JSON already has the annotated types."""
+    if batched:
+        annotations = {_ROW: row_type(function)}
+    else:
+        annotations = {taken.name: taken.annotation for taken in arguments_taken(function, context, batched=False)}
+    converted = {name: annotation for name, annotation in annotations.items() if not is_json_type(annotation)}
+    return Conversion(converted, batched=batched) if converted else None
 
 
 def return_type(function: Callable[..., Any]) -> Any:

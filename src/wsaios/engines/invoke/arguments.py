@@ -45,7 +45,7 @@ def arguments_of(attempt: Attempt, handler: Handler) -> dict[str, Any]:
         if attempt.codec == _JSON:
             if attempt.payload[:1] == b"[":
                 return _converted(_from_previous_result(_from_result(attempt.payload)[0], handler), handler)
-            return _checked(_from_json(attempt.payload), handler)
+            return _checked(_from_json(attempt.payload), handler, attempt.hints)
         if attempt.codec == Codec.MSGPACK:
             return _checked(_from_msgpack(attempt.payload), handler)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -62,14 +62,14 @@ def row_of(attempt: Attempt, run: Execution) -> dict[str, Any]:
     return row
 
 
-def _checked(given: dict[str, Any], handler: Handler) -> dict[str, Any]:
+def _checked(given: dict[str, Any], handler: Handler, hints: bytes = b"") -> dict[str, Any]:
     """Check the argument names and convert the values; the handler may have been unknown at submission."""
     if not handler.batched:
         try:
             check_names(given, handler)
         except InvalidInput as error:
             raise Unfit(str(error)) from None
-    return given if handler.convert is None else _converted(given, handler)
+    return given if handler.convert is None else handler.convert(given, hints)
 
 
 def _converted(given: dict[str, Any], handler: Handler) -> dict[str, Any]:

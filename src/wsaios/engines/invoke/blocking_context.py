@@ -31,7 +31,7 @@ class BlockingContext:
     def call(
         self,
         name: str,
-        handler: str,
+        handler: str | Callable[..., Any],
         arguments: Mapping[str, object] | None = None,
         /,
         *,
@@ -44,7 +44,7 @@ class BlockingContext:
     def call_many(
         self,
         name: str,
-        handler: str,
+        handler: str | Callable[..., Any],
         rows: Iterable[Mapping[str, object]],
         /,
         *,

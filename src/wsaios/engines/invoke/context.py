@@ -208,7 +208,7 @@ class Context:
     async def call(
         self,
         name: str,
-        handler: str,
+        handler: str | Callable[..., Any],
         arguments: Mapping[str, object] | None = None,
         /,
         *,
@@ -216,6 +216,8 @@ class Context:
         **options: Any,
     ) -> Any:
         """Run a child task as the step `name`, and return its result, converted to `result_type`.
+
+        `handler` is a registered function, or the name of a handler.
 
         `options` are those of `Scheduler.submit`, without `idempotency_key`, `depends_on` and `tenant`. The child has
         this task's tenant and, by default, its priority. Its usage is added to this task's, and it is cancelled if this
@@ -232,7 +234,7 @@ class Context:
     async def call_many(
         self,
         name: str,
-        handler: str,
+        handler: str | Callable[..., Any],
         rows: Iterable[Mapping[str, object]],
         /,
         *,

@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.engines.invoke.annotations import conversion_of, parameters_of
+from wsaios.engines.invoke.annotations import Conversion, conversion_of, parameters_of
 from wsaios.engines.invoke.context import Context
-from wsaios.kernel.codec.typed import Convert, members
+from wsaios.kernel.codec.typed import members
 from wsaios.kernel.errors import InvalidInput
 
 COROUTINE_LANE: Final = "default"
@@ -40,7 +40,7 @@ class Handler(msgspec.Struct, frozen=True):
     context: str | None = None
     required: tuple[str, ...] = ()
     accepts: frozenset[str] | None = None
-    convert: Convert | None = None
+    convert: Conversion | None = None
 
 
 class Handlers:

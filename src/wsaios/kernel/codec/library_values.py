@@ -58,8 +58,7 @@ def from_builtin(annotation: Any, value: Any) -> Any:
 def can_build(annotation: Any) -> bool:
     """Return whether `from_builtin` supports the annotation."""
     kind = get_origin(annotation) or annotation
-    is_array = _is_from(kind, "numpy", "ndarray") or _is_from(kind, "pandas", "DataFrame", "Series")
-    return is_array or is_pydantic_model(kind) or scalar_type(kind) is not None
+    return is_array_or_table(kind) or is_pydantic_model(kind) or scalar_type(kind) is not None
 
 
 def scalar_type(kind: Any) -> type | None:
@@ -75,6 +74,16 @@ def scalar_type(kind: Any) -> type | None:
 def is_pydantic_model(kind: Any) -> bool:
     """Return whether `kind` is a model class of pydantic 1 or 2."""
     return _is_from(kind, "pydantic.main", "BaseModel") or _is_from(kind, "pydantic.v1.main", "BaseModel")
+
+
+def is_secret(value: object) -> bool:
+    """Return whether this is one of pydantic's secrets, which are written to JSON as asterisks."""
+    return hasattr(type(value), "get_secret_value")
+
+
+def is_array_or_table(kind: Any) -> bool:
+    """Return whether `kind` is NumPy's array, or a data frame or series of pandas."""
+    return _is_from(kind, "numpy", "ndarray") or _is_from(kind, "pandas", "DataFrame", "Series")
 
 
 def _is_path_or_url(kind: Any) -> bool:

@@ -30,6 +30,7 @@ class Attempt(msgspec.Struct, gc=False):
     `last` says that the task has no attempt after this one. It is not set for the rows of a batch.
     `has_fields` says that its batch's schema was made from `fields`, which the payload does not show.
     `is_step` says that it belongs to a workflow's step and calls no model, so that it may return a larger result.
+    `hints` are those of `Body`.
     """
 
     task: int
@@ -48,6 +49,7 @@ class Attempt(msgspec.Struct, gc=False):
     last: bool = False
     has_fields: bool = False
     is_step: bool = False
+    hints: bytes = b""
 
 
 class Work(msgspec.Struct, gc=False):

@@ -197,7 +197,12 @@ class Dispatcher:
                 request.task, request.fence, request.step, request.ran_us, cancelled=request.cancelled
             ),
             AwaitStep: lambda request: durable.watch(
-                request.task, request.fence, request.wait, [arguments_of(row) for row in request.rows], request.options
+                request.task,
+                request.fence,
+                request.wait,
+                [arguments_of(row) for row in request.rows],
+                request.options,
+                hints=request.hints,
             ),
             StopAwaiting: lambda request: durable.unwatch(request.task, request.fence, request.name),
             SuspendCall: lambda request: durable.suspend(request.task, request.fence, request.names),
@@ -364,7 +369,12 @@ class Dispatcher:
     def _start_submit(self, request: SubmitOne) -> "asyncio.Future[list[int]]":
         sent = ClientToken(request.token, request.again)
         return self._service.submissions.submitted(
-            request.handler, arguments_of(request.arguments), request.options, sent, request.defaults
+            request.handler,
+            arguments_of(request.arguments),
+            request.options,
+            sent,
+            request.defaults,
+            hints=request.hints,
         )
 
     async def _batch_open(self, request: BatchOpen) -> int:

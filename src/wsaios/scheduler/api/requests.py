@@ -125,7 +125,7 @@ class Write(Request[A], frozen=True):
 
 
 class SubmitOne(Write[int], frozen=True, tag="submit"):
-    """Submit a task and return its id. `arguments` is a JSON object.
+    """Submit a task and return its id. `arguments` is a JSON object, and `hints` are as in `Body`.
 
     With `again`, a token that was already accepted returns the id of the original task. `defaults` are the handler's
     default options as the client knows them. They apply only if the ledger's owner does not know the handler.
@@ -141,6 +141,7 @@ class SubmitOne(Write[int], frozen=True, tag="submit"):
     token: Token
     again: bool = False
     defaults: dict[str, Any] | None = None
+    hints: bytes = b""
 
 
 class BatchOpen(Write[int], frozen=True, tag="batch_open"):
@@ -964,7 +965,7 @@ class SaveStep(Write[bool | None], frozen=True, tag="step_save"):
 class AwaitStep(Write[StepRecord | None], frozen=True, tag="step_await"):
     """Start a step that waits, unless it has started before, and return it when it has ended.
 
-    `rows` are the arguments of its children, each a JSON object.
+    `rows` are the arguments of its children, each a JSON object. `hints` are those of a single child; see `Body`.
     """
 
     waits: ClassVar[bool] = True
@@ -973,6 +974,7 @@ class AwaitStep(Write[StepRecord | None], frozen=True, tag="step_await"):
     wait: StepWait
     rows: list[bytes]
     options: dict[str, Any]
+    hints: bytes = b""
 
 
 class StopAwaiting(Write[bool], frozen=True, tag="step_unawait"):

@@ -77,11 +77,18 @@ class DurableService:
         return done
 
     async def watch(
-        self, task: int, fence: int, wait: StepWait, rows: Sequence[Mapping[str, object]], options: Mapping[str, Any]
+        self,
+        task: int,
+        fence: int,
+        wait: StepWait,
+        rows: Sequence[Mapping[str, object]],
+        options: Mapping[str, Any],
+        *,
+        hints: bytes,
     ) -> StepRecord | None:
         """Start a step unless it has started before, and return it when it has ended.
 
-        `rows` are the arguments of its children.
+        `rows` are the arguments of its children, and `hints` those of a single one.
 
         Raises:
             InvalidInput, UnknownLane: the step has not started.
@@ -96,6 +103,7 @@ class DurableService:
             options = inherited
         if wait.kind == "call":
             child = await self._submissions.prepare(wait.subject, rows[0], options)
+            child.hints = hints
         step = await self._post(lambda token: ev.WatchStep(token, task, fence, wait, child))
         if step is False:
             of_model = wait.subject.startswith(MODEL)

@@ -27,6 +27,7 @@ from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.batch_definition import DIGEST, definition_of, operator_caps, pauses, stop_of
 from wsaios.kernel.blobs import MODEL_BYTES, Blob
 from wsaios.kernel.clock import Clock
+from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.errors import (
     IdempotencyConflict,
     Interrupted,
@@ -155,14 +156,19 @@ class SubmitService:
         options: Mapping[str, Any],
         sent: ClientToken = FROM_HERE,
         defaults: Mapping[str, Any] | None = None,
+        *,
+        hints: bytes | None = None,
     ) -> "asyncio.Future[list[int]]":
         """Accept one task without a coroutine. Validation errors are raised here, later ones by the future.
 
-        `defaults` take the place of the handler's own if it is not registered.
+        `defaults` take the place of the handler's own if it is not registered. `hints` come with arguments that another
+        process has encoded.
         """
         if defaults and self._spec(handler) is None:
             options = over_defaults(options, defaults)
         new = self._built(handler, arguments, options)
+        if not handler.startswith(MODEL):
+            new.hints = encode_hints(arguments) if hints is None else hints
         # The arguments of an online call are erased when it ends, so they must not be left behind in a blob.
         if len(new.payload) > self._limits.payload_bytes and not new.transient:
             return asyncio.ensure_future(self._accept_large(new, sent))

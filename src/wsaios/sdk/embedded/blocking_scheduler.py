@@ -4,8 +4,9 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from typing import Any, TypeVar
 
 from wsaios.engines.invoke.blocking import iterate_blocking, run_blocking
+from wsaios.engines.invoke.registered import Registered
 from wsaios.engines.local.slot_release import CALL
-from wsaios.sdk.function_calls import FunctionCalls, Registered
+from wsaios.sdk.function_calls import FunctionCalls
 from wsaios.sdk.identifiers import Handle
 from wsaios.sdk.remote.blocking import BlockingBatch, BlockingRun, BlockingTask, BlockingTriggers
 from wsaios.sdk.remote.blocking_operations import BlockingOperations

@@ -6,12 +6,13 @@ from typing import Any, TypeVar
 from wsaios.definitions.calls import (
     check_name,
 )
+from wsaios.engines.invoke.registered import Registered
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.inference.serving.registry import declaration
 from wsaios.kernel.errors import InvalidInput
 from wsaios.registry.registry import Registrations, Registry
 from wsaios.sdk.embedded.interactive import is_interactive
-from wsaios.sdk.function_calls import Registered, remember
+from wsaios.sdk.function_calls import registered_as, remember
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -121,4 +122,4 @@ class Registration:
         self._added.sources[name] = source
 
     def _registrations_of(self, function: Callable[..., Any]) -> Iterable[Registered]:
-        return [Registered.of(handler) for handler in self._registry.handlers if handler.function == function]
+        return [registered_as(handler) for handler in self._registry.handlers if handler.function == function]

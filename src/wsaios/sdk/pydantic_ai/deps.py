@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 from uuid import UUID
 
-from wsaios.engines.invoke.durable.values import fields_of
+from wsaios.kernel.codec.records import fields_of
 
 _PLAIN: Final = (str, bytes, bytearray, int, float, type(None), Decimal, date, time, timedelta, UUID, PurePath, Enum)
 

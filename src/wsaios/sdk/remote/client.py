@@ -28,6 +28,7 @@ from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.bootstrap.ledgers import ledger_url, live_owner
 from wsaios.definitions.calls import TaskBuilder, check_name
 from wsaios.engines.invoke.unawaited import watched
+from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.component_calls import StateAccess
@@ -195,7 +196,8 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
         defaults = options.pop(HANDLER_DEFAULTS, None)
         name = check_name("handler", handler)
-        request = requests.SubmitOne(name, data, plain(options), self._token(), defaults=defaults)
+        hints = encode_hints(arguments)
+        request = requests.SubmitOne(name, data, plain(options), self._token(), defaults=defaults, hints=hints)
         task = Task(self, await self._transport.ask(request))
         await self._warn_if_unowned()
         return task

@@ -1,7 +1,7 @@
 """Submit a task inside the caller's own PostgreSQL transaction, so that it exists only if that commits."""
 
 import sys
-from collections.abc import Coroutine, Generator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import cache
 from typing import Any, Final, Protocol, overload
@@ -10,6 +10,8 @@ import msgspec
 
 from wsaios.definitions.calls import TaskBuilder, check_name
 from wsaios.definitions.intake import intake_task
+from wsaios.engines.invoke.registered import resolve_handler
+from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew, LedgerUnavailable, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.task import NewTask
@@ -56,7 +58,7 @@ class Submitted(str):
 @overload
 def submit_in(
     connection: AbstractContextManager[Any] | DjangoConnection,  # only blocking connections match this
-    handler: str,
+    handler: str | Callable[..., Any],
     arguments: Mapping[str, object] | None = None,
     /,
     *,
@@ -68,7 +70,7 @@ def submit_in(
 @overload
 def submit_in(
     connection: Any,
-    handler: str,
+    handler: str | Callable[..., Any],
     arguments: Mapping[str, object] | None = None,
     /,
     *,
@@ -79,7 +81,7 @@ def submit_in(
 
 def submit_in(
     connection: Any,
-    handler: str,
+    handler: str | Callable[..., Any],
     arguments: Mapping[str, object] | None = None,
     /,
     *,
@@ -95,7 +97,7 @@ def submit_in(
         connection: an asyncpg or psycopg (blocking or async) connection with any row factory. It may come from a pool,
             but cannot be the pool itself. Django's `connection`, and SQLAlchemy's sessions and connections (blocking or
             async), are accepted too if they use one of these drivers.
-        handler: the name of the handler to call.
+        handler: the handler to call, as its function or its name.
         arguments: its keyword arguments.
         schema: the schema of the ledger, which must be in the same database.
         **options: those of `Scheduler.submit`; the handler's defaults apply to the others.
@@ -119,13 +121,18 @@ def submit_in(
 
 
 async def _submit(
-    connection: Any, handler: str, arguments: Mapping[str, object] | None, schema: str, options: dict[str, Any]
+    connection: Any,
+    handler: str | Callable[..., Any],
+    arguments: Mapping[str, object] | None,
+    schema: str,
+    options: dict[str, Any],
 ) -> str:
     calls = TaskBuilder(Limits().payload_bytes)
-    left = intake_task(
-        calls, handler, calls.encode(arguments, None, keyed="idempotency_key" in options), plain(options)
-    )
+    called = resolve_handler(handler, "submit_in", arguments)
+    data = calls.encode(arguments, None, keyed="idempotency_key" in options)
+    left = intake_task(calls, called.name, data, plain(options), called.defaults or None)
     task = left.task
+    task.hints = encode_hints(arguments)
     given = [
         channel_of(checked_schema(check_name("schema", schema)), "in"),
         msgspec.msgpack.encode([left]),

@@ -15,7 +15,7 @@ from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.stage import THEN
 from wsaios.kernel.states import State
 from wsaios.kernel.stored_text import StoredText
-from wsaios.kernel.task import Batch, NewTask
+from wsaios.kernel.task import MAX_PAYLOAD_BYTES, Batch, NewTask
 from wsaios.kernel.views import Why
 from wsaios.scheduler.api import requests
 from wsaios.server.access.caller import Caller
@@ -47,8 +47,10 @@ async def submit(caller: Caller, request: requests.SubmitOne) -> int:
     options = call_options(caller, request.handler, continued(request.options))
     if options.get("depends_on") is not None:
         await _check_dependencies(caller, options["depends_on"])
+    if len(request.hints) > MAX_PAYLOAD_BYTES + len(request.arguments):
+        raise InvalidInput("hints", "they are much larger than the arguments that they describe")
     checked = requests.SubmitOne(
-        request.handler, request.arguments, options, caller.token(request.token), request.again
+        request.handler, request.arguments, options, caller.token(request.token), request.again, hints=request.hints
     )
     task_id = await caller.quotas.charge(options["tenant"], 1, len(request.arguments), caller.forward, checked)
     caller.remember("task", task_id)

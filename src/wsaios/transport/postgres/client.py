@@ -290,6 +290,7 @@ class PostgresClient:
 
     async def _submit(self, request: SubmitOne) -> int:
         task = intake_task(self._calls, request.handler, request.arguments, request.options, request.defaults)
+        task.task.hints = request.hints
         return await self._with_ledger(lambda: self._writer.submit(task))
 
     async def _send_to_owner(self, request: Request[A]) -> A:

@@ -27,7 +27,9 @@ from wsaios.engines.invoke.durable.running import Outcome, RunningSteps
 from wsaios.engines.invoke.durable.step_functions import StepCall
 from wsaios.engines.invoke.durable.timers import until_no_timer
 from wsaios.engines.invoke.owner import Owner
+from wsaios.engines.invoke.registered import Function, resolve_handler
 from wsaios.kernel.blobs import RAISE_LIMIT
+from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.durable import DISCARD, MAX_COST_REACHED, StepError, StepKind, StepPage, StepRecord, StepWait
 from wsaios.kernel.errors import InvalidInput, TaskFailed, UnknownLane
@@ -114,14 +116,23 @@ class Journal:
         raise self._final(InvalidInput(f"step {name!r}", step.error.message), name)
 
     async def call(
-        self, given: str, handler: str, arguments: Mapping[str, object] | None, kind: Any, options: dict[str, Any]
+        self,
+        given: str,
+        callee: str | Function,
+        arguments: Mapping[str, object] | None,
+        kind: Any,
+        options: dict[str, Any],
     ) -> Any:
         """Return the result of a child task, as the type `kind`."""
         with self._named(given, "call") as name:
+            handler = resolve_handler(callee, "context.call", arguments).name
             data = _arguments(arguments)
             digest = digest_of((handler, *(arguments or {}).values()), self._task_id)
             step = await self._stored(name, "call", digest) or await self._await(
-                StepWait(name, "call", check_name("handler", handler), arguments=digest), [data], options
+                StepWait(name, "call", check_name("handler", handler), arguments=digest),
+                [data],
+                options,
+                encode_hints(arguments),
             )
         self._compare_arguments(given, step, digest)
         if step.error is not None:
@@ -129,10 +140,16 @@ class Journal:
         return self._as_type(name, msgspec.json.decode(step.result), kind)
 
     async def call_many(
-        self, given: str, handler: str, rows: Iterable[Mapping[str, object]], kind: Any, options: dict[str, Any]
+        self,
+        given: str,
+        callee: str | Function,
+        rows: Iterable[Mapping[str, object]],
+        kind: Any,
+        options: dict[str, Any],
     ) -> list[Any]:
         """Return the results of a child batch, each as the type `kind`."""
         with self._named(given, "call_many") as name:
+            handler = resolve_handler(callee, "context.call_many").name
             # An iterator is not read again after a restart, because its source may be gone.
             digest = digest_of((handler, rows), self._task_id) if isinstance(rows, list | tuple) else ""
             step = await self._stored(name, "call_many", digest)
@@ -399,9 +416,9 @@ class Journal:
         await self._connection.ask(SaveStep(*self._ref, step, int(ran_s * 1e6), self.cleaning_up))
 
     async def _await(
-        self, wait: StepWait, rows: list[bytes] | None = None, options: dict[str, Any] | None = None
+        self, wait: StepWait, rows: list[bytes] | None = None, options: dict[str, Any] | None = None, hints: bytes = b""
     ) -> StepRecord:
-        request = AwaitStep(*self._ref, wait, rows or [], options or {})
+        request = AwaitStep(*self._ref, wait, rows or [], options or {}, hints)
         try:
             # The step is cancelled if the task had ended before it was replayed. It then starts again.
             while (step := await self._connection.wait(request)).state == "cancelled":

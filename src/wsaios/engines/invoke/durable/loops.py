@@ -14,8 +14,8 @@ from uuid import UUID
 
 import msgspec
 
-from wsaios.engines.invoke.durable.values import fields_of
 from wsaios.kernel.codec.library_values import to_builtin
+from wsaios.kernel.codec.records import fields_of
 from wsaios.kernel.durable import StepRecord
 
 _MAX_FIELDS: Final = 50

@@ -3,7 +3,6 @@
 A JSON scalar stands for itself. Any other value is a list of the module and name of its class, and its content.
 """
 
-import dataclasses
 import importlib
 import math
 import sys
@@ -18,7 +17,8 @@ from uuid import UUID
 
 import msgspec
 
-from wsaios.kernel.codec.library_values import is_pydantic_model, scalar_type
+from wsaios.kernel.codec.library_values import is_pydantic_model, is_secret, scalar_type
+from wsaios.kernel.codec.records import fields_of
 
 _MAIN: Final = frozenset({"__main__", "__mp_main__"})
 _COLLECTIONS: Final = (list, tuple, set, frozenset)
@@ -69,22 +69,6 @@ def unpacked(data: Any) -> Any:
     if issubclass(kind, float | Enum) or scalar_type(kind) is str:
         return kind(unpacked(content))
     return _built(kind, unpacked(content))
-
-
-def fields_of(value: Any) -> dict[str, Any] | None:
-    """Return the fields of a dataclass, a Struct or a model of pydantic, or None for any other value."""
-    if is_pydantic_model(type(value)):
-        return dict(iter(value))
-    if isinstance(value, msgspec.Struct):
-        return msgspec.structs.asdict(value)
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    return None
-
-
-def is_secret(value: object) -> bool:
-    """Return whether this is one of pydantic's secrets, which are written to JSON as asterisks."""
-    return hasattr(type(value), "get_secret_value")
 
 
 def names_credential(name: object) -> bool:

@@ -206,6 +206,7 @@ class Worker:
                 attempt.gpus,
                 attempt.cleans,
                 is_step=attempt.is_step,
+                hints=attempt.hints,
             )
             for attempt in run.attempts
         ]

@@ -37,6 +37,7 @@ class CleanUps:
         new.concurrency_key = shard.concurrency_key
         new.priority = body.priority
         new.options = body.options
+        new.hints = body.hints
         new.traceparent = body.traceparent
         lineage = lineage_of(body, shard.batch, batch.batches[0].meta if batch.batches else {})
         new.lineage = lineage.marked("") if lineage.above else None

@@ -166,6 +166,7 @@ class TaskTable(WorkingSet):
         else:
             for task, attempt in zip(tasks, attempts, strict=True):
                 attempt.last = exhausted(self.executor.options(task, shard.handler), attempt.number)
+                attempt.hints = task.body.hints
         return attempts
 
     def _clean_up_attempt(self, task: Task, cleans: CleanUp, tenant: str) -> Attempt:
@@ -188,6 +189,7 @@ class TaskTable(WorkingSet):
         body.attempts = body.losses = body.deaths = body.worker_deaths = body.cap = 0
         body.flags &= ~Flag.ONCE
         body.then = body.then[1:]
+        body.hints = b""
         # Use a new record, so that a stale entry in the old shard's window cannot look ready again.
         task.state = State.SUCCEEDED
         key = self.executor.place(shard, body, self.now_us)

@@ -284,6 +284,7 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
     body = Body(arrived_us, priority, 0, 0, 0, 0, 0, 0, 0, new.deadline_us, options, new.traceparent, reason, 0, [])
     body.depth = depth or new.depth
     body.callback = new.callback
+    body.hints = new.hints
     if new.transient and not batch:
         body.flags = Flag.TRANSIENT
         table.listener.online_call_made(new)

@@ -1,0 +1,75 @@
+"""Warn the sender of a task about arguments that its function would not get as they are."""
+
+import logging
+from collections.abc import Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.engines.invoke.annotations import Conversion
+from wsaios.kernel.codec.changes import Change, changes_in
+from wsaios.kernel.codec.hints import encode_hints
+from wsaios.kernel.codec.library_values import from_builtin, is_pydantic_model, is_secret, to_builtin
+from wsaios.kernel.codec.records import field_names
+
+_MAX_WARNINGS: Final = 1000
+_warned: Final[set[tuple[str, str]]] = set()
+_encode: Final = msgspec.json.Encoder(enc_hook=to_builtin).encode
+
+
+def warn_of_changes(handler: str, convert: Conversion | None, arguments: Mapping[str, object]) -> None:
+    """Log each field that would arrive changed, once in this process and without its value. This never raises."""
+    for name, value in arguments.items():
+        try:
+            hints = encode_hints({name: value})
+            if hints or isinstance(value, bytes | set | frozenset):
+                for change in _changes(name, value, convert, hints):
+                    _warn(handler, name, change)
+        except Exception:  # noqa: BLE001, S112  # this runs the user's code; the submission reports what is invalid
+            continue
+
+
+def _changes(name: str, value: object, convert: Conversion | None, hints: bytes) -> list[Change]:
+    plain = msgspec.json.decode(_encode(value))
+    if convert is None or not convert.converts(name):
+        # The function has asked for the JSON form.
+        return changes_in(value, plain)
+    back = convert({name: plain}, hints)[name]
+    # The annotation may ask for another container, as `Sequence` does for a tuple.
+    if isinstance(value, list | tuple) and isinstance(back, list | tuple):
+        return changes_in(list(value), list(back), exact=True)
+    return changes_in(value, back, exact=bool(hints) or type(back) is type(value))
+
+
+def _warn(handler: str, argument: str, change: Change) -> None:
+    # The keys of a dict are values too.
+    place = argument + "".join(f".{key}" if is_field else "[...]" for key, is_field in change.path)
+    for field in [f"{place}.{name}" for name in _rejected_fields(change.value)] or [place]:
+        if (handler, field) not in _warned and len(_warned) < _MAX_WARNINGS:
+            _warned.add((handler, field))
+            logging.getLogger("wsaios").warning(
+                "%s will not get %s as it was sent: %s", handler, field, _reason(change)
+            )
+
+
+def _rejected_fields(value: Any) -> list[str]:
+    """Return the fields for which a model of pydantic rejects its own JSON form."""
+    kind: Any = type(value)
+    if not is_pydantic_model(kind):
+        return []
+    try:
+        from_builtin(kind, to_builtin(value))
+    except ValueError as error:
+        keys = {key for detail in getattr(error, "errors", list)() for key in detail["loc"][:1]}
+        aliases = {name: str(field.validation_alias) for name, field in getattr(kind, "model_fields", {}).items()}
+        return [name for key, name in (field_names(kind) or {}).items() if keys & {key, name, aliases.get(name)}]
+    return []
+
+
+def _reason(change: Change) -> str:
+    if is_secret(change.value):
+        return "a secret is stored as asterisks; read it inside the function"
+    remedy = "check its annotation, aliases, serializers and validators"
+    if change.back is ... or type(change.value) is type(change.back):
+        return f"it changes on its way through JSON; {remedy}"
+    return f"{type(change.value).__name__} becomes {type(change.back).__name__} on its way through JSON; {remedy}"

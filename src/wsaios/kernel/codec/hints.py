@@ -1,0 +1,106 @@
+"""Describe what the JSON form of a task's arguments lacks: the class of each record, and its unset fields.
+
+Hints are stored and sent beside the arguments. They hold no values, and are no part of any digest.
+"""
+
+import marshal
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from wsaios.kernel.codec.records import field_names, field_value, fields_set
+
+_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+
+
+class Hint(NamedTuple):
+    """What is known about one value. Fields are named by their keys in JSON.
+
+    Attributes:
+        module, name: The class of a record; empty for any other value.
+        fields: The hints for a record's fields, or for the arguments of a task.
+        items: The hints for the items of a list, a tuple or a dict, in order.
+    """
+
+    module: str
+    name: str
+    unset: tuple[str, ...]
+    fields: "dict[str, Hint]"
+    items: "list[Hint]"
+
+
+NO_HINT: Final = Hint("", "", (), {}, [])
+
+
+class _Entry(msgspec.Struct, frozen=True, array_like=True):
+    """A `Hint` in a table. It refers to earlier entries by number, so that equal hints are stored once.
+
+    The entries count from 1, and 0 stands for `NO_HINT`. The last entry is that of the arguments.
+    """
+
+    module: str = ""
+    name: str = ""
+    unset: tuple[str, ...] = ()
+    fields: tuple[tuple[str, int], ...] = ()
+    items: tuple[int, ...] = ()
+
+
+_decode_table: Final = msgspec.msgpack.Decoder(list[_Entry]).decode
+
+
+def encode_hints(arguments: Mapping[str, object] | None) -> bytes:
+    """Return the hints for arguments that can be written as JSON. They are empty if no argument holds a record."""
+    if not arguments or _is_built_in(arguments):
+        return b""
+    table: dict[_Entry, int] = {}
+    try:
+        fields = _add_fields(arguments, table)
+    except RecursionError:  # a field that is excluded from JSON may refer back to its model
+        return b""
+    return msgspec.msgpack.encode([*table, _Entry(fields=fields)]) if fields else b""
+
+
+def decode_hints(data: bytes) -> Hint:
+    """Return the hint for a task's arguments. Hints that are malformed count as none."""
+    hints = [NO_HINT]
+    try:
+        for entry in _decode_table(data):
+            fields = {key: hints[number] for key, number in entry.fields}
+            items = [hints[number] for number in entry.items]
+            hints.append(Hint(entry.module, entry.name, entry.unset, fields, items))
+    except (ValueError, IndexError):
+        return NO_HINT
+    return hints[-1]
+
+
+def _is_built_in(value: Any) -> bool:
+    # Every submission passes here. `marshal` refuses instances of classes, and is much faster than a search in Python.
+    try:
+        marshal.dumps(value)
+    except ValueError:
+        return False
+    return True
+
+
+def _add_fields(values: Mapping[str, object], table: dict[_Entry, int]) -> tuple[tuple[str, int], ...]:
+    return tuple((str.__str__(key), number) for key, value in values.items() if (number := _add(value, table)))
+
+
+def _add(value: Any, table: dict[_Entry, int]) -> int:
+    """Add the entries for a value to the table, and return the number of its own."""
+    kind: Any = type(value)
+    if kind in _SCALARS:
+        return 0
+    if isinstance(value, dict | list | tuple):
+        if _is_built_in(value):
+            return 0
+        items = tuple(_add(item, table) for item in (value.values() if isinstance(value, dict) else value))
+        return table.setdefault(_Entry(items=items), len(table) + 1) if any(items) else 0
+    names = field_names(kind)
+    if names is None:
+        return 0
+    given = fields_set(value)
+    unset = () if given is None else tuple(key for key, name in names.items() if name not in given)
+    fields = _add_fields({key: field_value(value, name) for key, name in names.items()}, table)
+    return table.setdefault(_Entry(kind.__module__, kind.__qualname__, unset, fields), len(table) + 1)

@@ -1,0 +1,111 @@
+"""Give converted arguments the classes and the unset fields that their hints name.
+
+A class is taken only from the handler's annotations, so a hint cannot make a worker import anything.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any, get_args, get_origin
+
+import msgspec
+from msgspec.structs import force_setattr
+
+from wsaios.kernel.codec.hints import NO_HINT, Hint
+from wsaios.kernel.codec.records import ROOT, field_names, field_types, field_value, fields_set
+from wsaios.kernel.codec.typed import converter_of, members
+
+
+def restored(value: Any, plain: Any, options: Sequence[Any], hint: Hint) -> Any:
+    """Return `value`, which was converted from the JSON value `plain` to one of the types `options`, as it was sent."""
+    if hint is NO_HINT:
+        return value
+    if hint.items:
+        return _with_items(value, plain, options, hint.items)
+    own = _own_class(options, hint)
+    if own is not None and type(value) is not (get_origin(own) or own):
+        value = _rebuilt(value, plain, own, hint)
+    kind: Any = type(value)
+    if (names := field_names(kind)) is not None:
+        _restore_fields(value, {ROOT: plain} if ROOT in names else plain, names, hint)
+    elif not hint.name and isinstance(value, dict):
+        # This is the row of a batched handler, which may be a TypedDict.
+        items = [hint.fields.get(key, NO_HINT) for key in value]
+        return _with_items(value, plain, options, items)
+    return value
+
+
+def _own_class(options: Sequence[Any], hint: Hint) -> Any:
+    """Return the option that is the sender's class, or None. A script's module has another name on its workers."""
+    named = [option for option in options if getattr(option, "__qualname__", None) == hint.name]
+    if len(named) > 1:
+        named = [option for option in named if option.__module__ == hint.module]
+    return named[0] if len(named) == 1 else None
+
+
+def _rebuilt(value: Any, plain: Any, own: Any, hint: Hint) -> Any:
+    """Convert `plain` to the class `own`. Return `value` if it does not fit."""
+    convert = converter_of(own)
+    if convert is None:
+        return value
+    with suppress(Exception):  # a user's validator may raise anything
+        return convert(plain)
+    with suppress(Exception):
+        # A model does not validate its defaults, as in ``count: int = None``, and may forbid a newer version's fields.
+        known = field_names(own) or {}
+        left_out = {key for key in hint.unset if plain.get(key) is None or key not in known}
+        if left_out:
+            return convert({key: item for key, item in plain.items() if key not in left_out})
+    return value
+
+
+def _restore_fields(record: Any, plain: Any, names: dict[str, str], hint: Hint) -> None:
+    if (given := fields_set(record)) is not None:
+        given.difference_update(names.get(key, key) for key in hint.unset)
+    if not isinstance(plain, dict):
+        return
+    kind: Any = type(record)
+    assign = force_setattr if isinstance(record, msgspec.Struct) else object.__setattr__
+    for key in hint.fields.keys() & names.keys() & plain.keys():
+        name = names[key]
+        before = field_value(record, name)
+        after = restored(before, plain[key], members(field_types(kind).get(name, Any)), hint.fields[key])
+        if after is not before:
+            assign(record, name, after)
+
+
+def _with_items(value: Any, plain: Any, options: Sequence[Any], hints: list[Hint]) -> Any:
+    """Return a container with its items restored. One that a validator or a serializer has resized stays as it is."""
+    items = _items(value)
+    plain_items = _items(plain)
+    if not len(items) == len(plain_items) == len(hints):
+        return value
+    types = _item_types(options)
+    new_items = [
+        restored(item, plain_item, types, hint)
+        for item, plain_item, hint in zip(items, plain_items, hints, strict=True)
+    ]
+    if all(new is old for new, old in zip(new_items, items, strict=True)):
+        return value
+    if isinstance(value, dict):
+        updated = value.copy()
+        updated.update(zip(value, new_items, strict=True))
+        return updated
+    if isinstance(value, tuple) or all(get_origin(option) is tuple for option in options):
+        return getattr(value, "_make", tuple)(new_items)
+    return new_items
+
+
+def _items(container: Any) -> Sequence[Any]:
+    if isinstance(container, dict):
+        return list(container.values())
+    return container if isinstance(container, list | tuple) else ()
+
+
+def _item_types(options: Sequence[Any]) -> list[Any]:
+    """Return the types that the items of these containers may have. A TypedDict or a NamedTuple has them as fields."""
+    types: list[Any] = []
+    for option in options:
+        has_fields = isinstance(option, type) and issubclass(option, dict | tuple)
+        for annotation in field_types(option).values() if has_fields else get_args(option):
+            types += [member for member in members(annotation) if member not in types]
+    return types
