@@ -57,3 +57,7 @@ SkipOption = Annotated[
 SheetOption = Annotated[
     str | None, typer.Option("--sheet", metavar="NAME", help="Sheet of an .xlsx file.", rich_help_panel=_PANEL)
 ]
+RereadOption = Annotated[
+    bool,
+    typer.Option("--reread", help="Ask again about the files that keep an earlier text, and pay only for those."),
+]

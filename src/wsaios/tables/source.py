@@ -1,7 +1,8 @@
 """What a batch reads its rows from: a name, a digest, and a table whose rows can be read again."""
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from copy import copy
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -15,6 +16,9 @@ from wsaios.tables.formats.extra_rows import ROW_COLUMN
 from wsaios.tables.formats.rows import Row
 from wsaios.tables.options import TableOptions
 from wsaios.tables.table import Table
+
+Cells = Mapping[str, Any]
+"""Some of a row's values, by column."""
 
 
 class Source:
@@ -82,6 +86,7 @@ class InputTable(Table):
     def __init__(self, source: Source, options: TableOptions, wanted: Sequence[str], text_column: str) -> None:
         self.digest = source.digest()
         self._source = source
+        self._earlier_cells: Mapping[int, Cells] = {}
         super().__init__(
             source.content,
             source.name,
@@ -92,6 +97,35 @@ class InputTable(Table):
             sheets=source.sheets,
             is_legacy=source.is_legacy,
         )
+
+    @property
+    def earlier_count(self) -> int:
+        """How many rows have been given earlier values."""
+        return len(self._earlier_cells)
+
+    def rows(self) -> Iterator[Row]:
+        """Yield the data rows in order, with the values that `use_cells` has given them."""
+        rows = super().rows()
+        return map(self._with_earlier_cells, rows) if self._earlier_cells else rows
+
+    def use_cells(self, earlier: Mapping[int, Cells]) -> None:
+        """Give the rows with these numbers earlier values in some columns, and all others their own."""
+        self._earlier_cells = earlier
+
+    def serial_dates(self) -> dict[int, Cells]:
+        """Return, by row, the numbers that release 0.6.0 read in place of dates. This parses the workbook again."""
+        source = copy(self._source)
+        source.is_legacy = True
+        legacy = source.table(self.options, self.wanted, self._text_column)
+        legacy.only = self.only
+        dates: dict[int, Cells] = {}
+        for row, earlier in zip(super().rows(), legacy.rows(), strict=False):
+            if cells := {name: cell for name, cell in earlier.values.items() if cell != row.values.get(name)}:
+                dates[row.number] = cells
+        return dates
+
+    def _with_earlier_cells(self, row: Row) -> Row:
+        return msgspec.structs.replace(row, values={**row.values, **self._earlier_cells.get(row.number, {})})
 
     def verified_rows(self, count: int) -> Iterator[Row]:
         """Yield the first `count` rows.

@@ -314,7 +314,7 @@ class Table:
 
         if self._sheet is not None:
             return self._sheet
-        key = (self._content.digest(), self.options, tuple(self.wanted))
+        key = (self._content.digest(), self.options, tuple(self.wanted), self._is_legacy)
         if key in self._sheets:
             self.findings.include(self._sheets[key].findings)
         else:

@@ -143,7 +143,7 @@ def test_only_a_document_whose_text_has_changed_is_asked_again(earlier_reader, p
     wsaios.map("in", model="chat", prompt="{text}", quiet=True)
     earlier_reader.undo()
     for _ in range(2):
-        rows = wsaios.map("in", model="chat", prompt="{text}", quiet=True)
+        rows = wsaios.map("in", model="chat", prompt="{text}", quiet=True, reread=True)
         assert [(row["text"], row["result"]) for row in rows] == [("one", "ONE"), ("two", "TWO")]
     assert sorted(provider.prompts) == ["one", "too", "two"]
     assert capfd.readouterr().err.count("asking again for 1 document whose text differs") == 1
@@ -185,7 +185,7 @@ def test_a_long_text_that_has_changed_is_counted_among_those_asked_again(earlier
     write({"in/changed.txt": LONG_TEXT + "two"})
     wsaios.map("in", model="chat", prompt="Read {text}", quiet=True)
     earlier_reader.undo()
-    wsaios.map("in", model="chat", prompt="Read {text}", quiet=True)
+    wsaios.map("in", model="chat", prompt="Read {text}", quiet=True, reread=True)
     assert len(provider.requests) == 5
     assert "asking again for 2 documents" in capfd.readouterr().err
 

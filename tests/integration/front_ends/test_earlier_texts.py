@@ -32,7 +32,7 @@ def test_a_batch_at_its_cap_does_not_spend_it_again(provider, capfd, cap):
     with pytest.raises(wsaios.BatchStopped):
         ask(**cap)
     assert provider.prompts == []
-    assert "40 WATTS" in ask(max_cost=1)[2]["result"]
+    assert "40 WATTS" in ask(max_cost=1, reread=True)[2]["result"]
     assert "does not count against" in capfd.readouterr().err
 
 
@@ -64,14 +64,12 @@ async def test_a_batch_that_a_scheduler_is_running_gets_no_second_one(provider):
 @pytest.mark.parametrize(
     "stages", [{"handler": trim, "then": ["model/chat"]}, {"model": "chat", "prompt": "{text}", "then": [trim]}]
 )
-def test_a_pipeline_on_a_changed_folder_counts_changed_texts_and_does_not_pay_for_headers(provider, capfd, stages):
+def test_a_pipeline_on_a_changed_folder_pays_only_for_new_files(provider, capfd, stages):
     with as_release("0.6.0"):
         wsaios.map("in", quiet=True, **stages)
     provider.reset()
     for name in ("d", "e"):
         write({f"in/{name}.docx": letter(name)})
         assert wsaios.map("in", quiet=True, **stages)[0]["text"] == "old"
-    assert sorted(provider.prompts) == ["Lamp\n\n40 watts", "Mill\n\nd", "Mill\n\ne"]
-    notes = capfd.readouterr().err
-    assert "asking again for 1 document" in notes
-    assert "without headers and footers: 'a.docx'" in notes
+    assert sorted(provider.prompts) == ["Mill\n\nd", "Mill\n\ne"]
+    assert "today's reader: 'a.docx', 'c.html'" in capfd.readouterr().err

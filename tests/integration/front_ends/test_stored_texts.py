@@ -34,10 +34,11 @@ def parsed(provider, tmp_path, monkeypatch):
     return names
 
 
-def stored():
+def stored(*, of_work=False):
+    """Return the records that save parsing, or those that say which text a batch or run was given."""
     with closing(sqlite3.connect("wsaios.db")) as database:
-        query = "SELECT value FROM record WHERE collection = ?"
-        return [value for (value,) in database.execute(query, [STORED_TEXTS])]
+        query = "SELECT value FROM record WHERE collection = ? AND (key LIKE '%/%') = ?"
+        return [value for (value,) in database.execute(query, [STORED_TEXTS, of_work])]
 
 
 def ask(**options):
@@ -68,7 +69,9 @@ def test_a_sample_the_full_run_and_a_repeat_parse_each_file_once(command, parsed
     assert [row["text"] for row in ask()] == ["apricot", "bilberry", "cherry"]
     assert parsed == ["a.html", "b.html", "c.html"]
     assert len(stored()) == 3
-    assert not any(word in value for value in stored() for word in (b"apricot", b"bilberry", b"cherry"))
+    assert not any(
+        word in value for value in stored() + stored(of_work=True) for word in (b"apricot", b"bilberry", b"cherry")
+    )
 
 
 def test_edited_files_failures_and_other_options_are_parsed_again(parsed):
@@ -88,7 +91,7 @@ def test_a_dry_run_stores_nothing_and_deleting_a_batch_deletes_its_texts(command
     assert len(stored()) == 3
     with wsaios.Client() as client:
         client.delete_batch(batch)
-    assert stored() == []
+    assert stored() == stored(of_work=True) == []
 
 
 @pytest.mark.slow
@@ -144,14 +147,14 @@ def test_a_word_file_is_not_asked_again_only_for_its_headers(provider, capfd):
     assert ask(dry_run=True).reused == 4
     for _ in range(2):
         assert [(row["text"], row["result"]) for row in ask()[3:]] == [("old", "OLD"), ("Mill\n\nnew", "MILL\n\nNEW")]
-        assert "without headers and footers: 'd.docx'; to ask again" in capfd.readouterr().err
+        assert "today's reader: 'd.docx'; reread=True asks again" in capfd.readouterr().err
     assert len(provider.requests) == 5
     wsaios.map("in/d.docx", model="chat", prompt="{text}", quiet=True, fresh=True)
     assert ask()[3]["result"] == "MILL\n\nOLD"
     assert len(provider.requests) == 6
 
 
-def test_a_restored_page_takes_its_first_answer_or_is_counted_also_in_a_changed_folder(provider, capfd):
+def test_a_restored_page_takes_its_newest_answer_also_in_a_changed_folder(provider, capfd):
     write({"in/d.html": TAB, "in/e.html": f"Red {TAB}<p hidden>x"})
     with as_release("0.5.0"):
         ask()
@@ -161,8 +164,7 @@ def test_a_restored_page_takes_its_first_answer_or_is_counted_also_in_a_changed_
     write({"in/g.html": "grape"})
     provider.reset()
     capfd.readouterr()
-    ask(dry_run=True)
-    assert "asking again for 1 document whose text differs" in capfd.readouterr().err
-    assert all("40 WATTS" in row["result"] for row in ask()[3:6])
-    assert sorted(provider.prompts) == ["Blue Lamp\n\n40 watts", "grape"]
-    assert "asking again for 1 document whose text differs" in capfd.readouterr().err
+    assert ask(dry_run=True).reused == 6
+    assert "keeps its earlier text for 3 documents" in capfd.readouterr().err
+    assert [row["result"] for row in ask()[3:6]] == ["LAMP\n\n40 WATTS", "RED LAMP\n\n40 WATTS\n\nX", "BLUE LAMP"]
+    assert provider.prompts == ["grape"]

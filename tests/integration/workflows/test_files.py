@@ -260,12 +260,13 @@ def letters(service, monkeypatch):
 
 def test_a_new_run_does_not_ask_again_only_for_headers(service, letters):
     Path("in/c.docx").write_bytes(letter("new"))
-    assert "asking again for 1 document whose text has changed: 'b.html'" in run(*letters, "--detach")
+    assert "keeps its earlier texts for 2 documents" in run(*letters, "--detach")
     assert "resuming unfinished" in run(*letters)
-    assert "without headers and footers: 'a.docx'; to ask again, run those files with --fresh" in run(*letters)
-    assert sorted(service.prompts) == ["on Lamp\n\n40 watts", "on Mill\n\nnew"]
+    assert "'a.docx', 'b.html'; --reread" in run(*letters)
+    assert sorted(service.prompts) == ["on Mill\n\nnew"]
     run("flow.json", "--input-file", "tickets=in/a.docx", "--fresh")
     assert r"ON MILL\n\nOLD" in run(*letters)
+    assert "40 WATTS" in run(*letters, "--reread")
     assert len(service.prompts) == 3
 
 

@@ -7,9 +7,8 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from wsaios.batches.costs.abbreviation import abbreviated, count_attachments
-from wsaios.batches.costs.changes_in_dry_run import note_changed_texts, note_changed_texts_alone
-from wsaios.batches.costs.fallback_texts import keep_answered_texts
 from wsaios.batches.costs.reusable_rows import answered_rows, answered_rows_on
+from wsaios.batches.earlier_texts.dry_run import choose_texts, choose_texts_alone
 from wsaios.batches.plan.own_loop import on_own_loop
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.reader import Ask
@@ -116,8 +115,7 @@ async def estimate_plan(
             models.append(own)
         else:
             models.append(DescribedModel.of(name, await ask(HandlerOf(name))))
-    await keep_answered_texts(plan, partial(answered_rows_on, plan, ask))
-    await note_changed_texts(plan, ask, partial(answered_rows_on, plan, ask))
+    await choose_texts(plan, ask, partial(answered_rows_on, plan, ask))
     reused = await answered_rows_on(plan, ask)
     return await asyncio.to_thread(estimate, _calls(plan, progress), models[0], reused, *models[1:])
 
@@ -125,8 +123,7 @@ async def estimate_plan(
 def estimate_alone(plan: BatchPlan, ledger: str | None, progress: ReadingProgress) -> Preview:
     """Return the estimate for a plan that has its own models. It starts no scheduler, and only reads the ledger."""
     model, *cheap = (_planned_model(plan, name) for name in _model_handlers(plan))
-    on_own_loop(keep_answered_texts(plan, partial(asyncio.to_thread, answered_rows, plan, ledger)))
-    on_own_loop(note_changed_texts_alone(plan, ledger))
+    on_own_loop(choose_texts_alone(plan, ledger))
     return estimate(_calls(plan, progress), model, answered_rows(plan, ledger), *cheap)
 
 

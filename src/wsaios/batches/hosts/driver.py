@@ -10,15 +10,14 @@ from typing import Any, Final, Literal, Protocol
 
 from msgspec.structs import replace
 
-from wsaios.batches.costs.changed_texts import ChangedTexts
-from wsaios.batches.costs.changes import describe_change, describe_cost, is_moved, is_same_request, may_continue
-from wsaios.batches.costs.fallback_texts import answered_numbers, keep_answered_texts, keep_texts_of_function
+from wsaios.batches.costs.changes import describe_change, describe_cost, is_moved, may_continue
 from wsaios.batches.costs.repricing import describe_repricing
 from wsaios.batches.costs.reusable_rows import answered_rows_on
+from wsaios.batches.earlier_texts.rule import EarlierTexts, is_same_command
 from wsaios.batches.hosts.cascade_progress import CascadeProgress
 from wsaios.batches.hosts.provider_progress import ProviderProgress
 from wsaios.batches.hosts.rate_limit_warning import RateLimitWarning
-from wsaios.batches.plan.planner import READERS, BatchPlan
+from wsaios.batches.plan.planner import EARLIER_TEXTS, BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.stored_texts import store_texts
 from wsaios.batches.plan.supplied import Supplied
@@ -26,14 +25,14 @@ from wsaios.batches.results.error_counts import one_line
 from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of, operator_caps, pauses
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler, WrongVersion
-from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.reuse import ANSWERED_BY, FRESH, PAYS_AGAIN, REUSED, pays_again_note
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch
-from wsaios.kernel.usage import BILLION, NOTHING, Usage, format_cost
+from wsaios.kernel.usage import NOTHING, Usage, format_cost
 from wsaios.kernel.views import BatchView, amount
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.scheduler.api.blob_upload import upload_blob
@@ -195,13 +194,12 @@ class BatchDriver:
         self.before = 0
         self.spent = NOTHING
         self.stopped: Stop | None = None
-        self._changed_texts: ChangedTexts | None = None
+        self._texts = EarlierTexts(plan, host.ask, self._answered) if plan.may_have_earlier_texts else None
         self._kept_caps: dict[str, Any] = {}
 
     async def find(self, is_own_file: Callable[[Batch], bool] = lambda _: False) -> FoundBatch | None:
         """Return the earlier batch of the same plan, unless there is none or its results must not be used."""
         plan = self._plan
-        await keep_answered_texts(plan, self._answered)
         # The plan's own key comes last, because a host submits under the key that it was last asked for.
         for key in dict.fromkeys((await self._newest_key(), plan.key)):
             stored = await self._host.ask(BatchLookUp(key))
@@ -212,43 +210,35 @@ class BatchDriver:
                 self._listener.note(note)
             if not continues:
                 continue
-            self._changed_texts = await ChangedTexts.since(plan, self._host.ask, stored.batch.id, stored.batch.meta)
-            if self._changed_texts is None or not self._changed_texts.can_ask_again or await self._must_keep(stored):
+            if self._texts is None or await self._texts.continues(await self._host.ask(BatchStatusOf(stored.batch.id))):
                 self._key = key
                 return stored
-            if stored.has_work and (plan.request.max_cost is not None or plan.request.token_budget is not None):
-                name = encode(stored.batch.id, "batch")
-                plan.warn(f"changed texts start a new batch; what {name} has used does not count against its cap")
+        await self._prepare_new_batch()
         return None
 
-    async def _must_keep(self, stored: FoundBatch) -> bool:
-        """Return whether a new batch would spend this one's cap again, or send the rows that it is sending."""
-        if is_finished(stored.batch):
-            return False
-        request = self._plan.request
-        progress = await self._host.ask(BatchProgressOf(stored.batch.id))
-        if request.max_cost is not None and progress.spent.nanocost / BILLION >= request.max_cost:
-            return True
-        if request.token_budget is not None and progress.spent.tokens >= request.token_budget:
-            return True
-        return self._host.runs_all_batches and not progress.view.paused and progress.view.stopped is None
+    async def _prepare_new_batch(self) -> None:
+        """Choose the key and the texts. The caller may also have rejected a batch that `find` returned."""
+        if self._key != self._plan.key:
+            self._key = self._plan.key
+            await self._host.ask(BatchLookUp(self._key))
+        if self._texts is not None:
+            await self._texts.choose()
 
     async def _newest_key(self) -> str:
-        """Return the key of the plan's newest batch, which differs if only one of the two is a running scheduler's."""
+        """Return the key of the plan's newest batch, which may have had another host or another reader."""
         plan = self._plan
-        if plan.shared_key is None or plan.request.fresh:
+        if (plan.shared_key is None and self._texts is None) or plan.request.fresh:
             return plan.key
         recent = await self._host.ask(ListBatches(_RECENT_BATCHES, handler=plan.request.callee, states=["sealed"]))
-        alike = (view.meta for view in recent if view.meta.get("key") == plan.key or is_same_request(plan, view.meta))
+        alike = (view.meta for view in recent if is_same_command(plan, view.meta))
         return str(next(alike, {}).get("key", plan.key))
 
     async def announce(self, stored: FoundBatch | None, earlier: BatchView | None) -> None:
         """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for."""
         plan = self._plan
         ended = {} if stored is None else stored.batch.ended
-        if stored is None and not plan.request.fresh:
-            await keep_texts_of_function(plan, self._host.ask, earlier)
-            await self._announce_changed_texts(earlier)
+        if stored is None:
+            await self._prepare_new_batch()
         if earlier is None or (stored is not None and encode(stored.batch.id, "batch") == earlier.id):
             return
         if (change := describe_change(plan, earlier)) is not None:
@@ -263,21 +253,12 @@ class BatchDriver:
                 return
         self._listener.note(describe_cost(plan, reused, max(0, plan.checked.rows - reused - failed)))
 
-    async def _announce_changed_texts(self, earlier: BatchView | None) -> None:
-        """Name the documents that are asked again because they are read differently, also if the folder has changed."""
-        changes = self._changed_texts
-        if changes is None and earlier is not None and earlier.meta.get(READERS) != self._plan.meta().get(READERS):
-            batch = decode(earlier.id, "batch")
-            changes = await ChangedTexts.since(self._plan, self._host.ask, batch, earlier.meta, is_same_request=False)
-        if changes is not None and (self._plan.reuses or self._plan.reuses_after_function):
-            changes.note_asking_again(await answered_numbers(self._plan, self._answered))
-
     async def start(self, stored: FoundBatch | None) -> Batch:
         """Resume the batch that `find` returned, or submit a new one, and return it."""
         plan = self._plan
         accepted = None
-        if stored is not None and self._changed_texts is not None:
-            self._changed_texts.keep_earlier()
+        if self._texts is not None:
+            self._texts.tell()
         if stored is None:
             if plan.request.resume:
                 self._listener.note("there is nothing to resume; starting the batch")
@@ -294,8 +275,14 @@ class BatchDriver:
             await self._end_pause(self.batch)
         self._keep_operator_caps(self.batch)
         if isinstance(plan.table, DocumentTable):
-            with_unsent = not self._host.may_be_service
-            await store_texts(plan.table, plan.numbers, self.batch.id, self._host.ask, with_unsent=with_unsent)
+            await store_texts(
+                plan.table,
+                plan.numbers,
+                self.batch.id,
+                self._host.ask,
+                with_unsent=not self._host.may_be_service,
+                with_digests=stored is None or stored.has_work or EARLIER_TEXTS not in self.batch.meta,
+            )
         self.before = 0 if accepted else sum(self.batch.ended.values())
         return self.batch
 

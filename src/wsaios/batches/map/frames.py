@@ -23,9 +23,11 @@ class Frame(ABC):
     Attributes:
         label: Their name in messages.
         names: The columns, as templates and arguments name them.
+        widens_integers: Whether one missing value turns a column's integers into floats.
     """
 
     label = "DataFrame"
+    widens_integers = False
     names: Sequence[str]
 
     @abstractmethod
@@ -106,6 +108,8 @@ class PandasFrame(ColumnFrame):
 
     It does not go through narwhals, which refuses repeated column names and has no place for Python objects.
     """
+
+    widens_integers = True
 
     def __init__(self, frame: Any) -> None:
         self._frame = frame.copy(deep=False)

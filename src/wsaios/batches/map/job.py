@@ -36,7 +36,6 @@ from wsaios.kernel.trial_views import Projection
 from wsaios.kernel.views import BatchView, amount
 from wsaios.ledger.location import STARTS_OVER
 from wsaios.scheduler.api.requests import ListBatches
-from wsaios.tables.files.documents import DocumentTable
 from wsaios.tables.files.opening import named_in
 from wsaios.tables.formats.header import folded
 from wsaios.tables.options import TableOptions
@@ -168,7 +167,7 @@ class MapJob:
             stored = await driver.find()
             await driver.announce(stored, await self._previous(host))
             batch = await driver.start(stored)
-        if isinstance(self.plan.table, DocumentTable) and self.plan.table.has_earlier_texts:
+        if self._is_path and self.plan.table.earlier_count:
             self._frame = DictRows(typed_rows(self.plan.table, self.plan.checked.rows))
         await driver.follow(batch)
         await self._results.read(self.plan, host.ask, batch.id, self.listener, self._frame)
@@ -177,7 +176,7 @@ class MapJob:
 
     async def _previous(self, host: Host) -> BatchView | None:
         """Return the newest batch of `map` on the same file, or a related one on data in memory."""
-        if self.call.run.quiet and self.plan.texts_digest is None:  # only changed texts are reported then
+        if self.call.run.quiet:
             return None
         name = self.plan.file.path.name
         recent = await host.ask(ListBatches(_RECENT_BATCHES, states=["sealed"]))

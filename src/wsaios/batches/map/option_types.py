@@ -43,6 +43,7 @@ class MapOptions(TypedDict, total=False):
     params: Mapping[str, Any] | Sequence[str] | None
     attach: Sequence[str] | None
     attach_scans: bool | None
+    reread: bool | None
     mapping: Mapping[str, str | int] | Sequence[str] | None
     id_column: str | int | None
     limit: int | None

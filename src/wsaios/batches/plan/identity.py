@@ -81,6 +81,20 @@ def model_fingerprints(selection: RowSelection, models: Models) -> dict[str, str
     return {name: fingerprint(value) for name, value in values.items()}
 
 
+def keys_of(
+    request: BatchRequest,
+    columns: ColumnMapping,
+    checked: CheckedInput,
+    fingerprints: Mapping[str, object],
+    described: Mapping[str, str] | None,
+    replaced: Mapping[str, object],
+) -> tuple[str, str | None]:
+    """Return a plan's key and shared key, with some `fingerprints` `replaced`. See `described_revisions`."""
+    own = {**fingerprints, **replaced}
+    shared_key = None if described is None else key_of(request, columns, checked, own | {"models": described})
+    return key_of(request, columns, checked, own), shared_key
+
+
 def key_of(
     request: BatchRequest, columns: ColumnMapping, checked: CheckedInput, fingerprints: Mapping[str, object]
 ) -> str:

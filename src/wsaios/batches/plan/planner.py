@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -24,7 +25,7 @@ from wsaios.batches.plan.handlers import (
 from wsaios.batches.plan.identity import (
     SHARED_KEY,
     described_revisions,
-    key_of,
+    keys_of,
     model_fingerprints,
     revisions_of,
     schema_order,
@@ -36,7 +37,7 @@ from wsaios.batches.plan.openai_file import refuse_options, refuse_other_output,
 from wsaios.batches.plan.prompts import prompts_of
 from wsaios.batches.plan.request import BatchRequest, check_combination
 from wsaios.batches.plan.results import note_fields, plan_layout
-from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.plan.supplied import InputRows, Supplied
 from wsaios.batches.plan.trial import plan_trial
 from wsaios.batches.plan.verbatim import plan_verbatim, source_texts
 from wsaios.batches.results.answer_class import AnswerClass
@@ -85,6 +86,10 @@ TEXTS: Final = "texts"
 """Where a batch's metadata has `BatchPlan.texts_digest`."""
 READERS: Final = "readers"
 """Where it has the version of the readers that gave those texts."""
+EARLIER_TEXTS: Final = "earlier_texts"
+"""Where it has the number of rows with an earlier text. Releases up to 0.7.0 did not record that."""
+LOCAL_DATES: Final = "local_dates"
+"""The topic under which a table's findings have its East Asian dates."""
 
 
 class BatchPlan(msgspec.Struct, frozen=True):
@@ -104,6 +109,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         shared_key: like `key`, but equal with and without a running scheduler, which does not tell a model's
             settings. None if the batch has no model.
         verbatim: the fields whose values must occur in the row's text.
+        keys_with: returns `key` and `shared_key` as they would be with some other fingerprints.
     """
 
     request: BatchRequest
@@ -123,6 +129,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     trial: Trial | None = None
     shared_key: str | None = None
     verbatim: tuple[Part, ...] = ()
+    keys_with: Callable[[Mapping[str, object]], tuple[str, str | None]] | None = None
 
     @property
     def numbers(self) -> Sequence[int]:
@@ -133,6 +140,14 @@ class BatchPlan(msgspec.Struct, frozen=True):
     def texts_digest(self) -> str | None:
         """Identifies the texts that were read from documents; None if the batch uses none."""
         return self.table.texts_digest(self.numbers) if isinstance(self.table, DocumentTable) else None
+
+    @property
+    def may_have_earlier_texts(self) -> bool:
+        """Whether an earlier batch may have sent other texts for the same input."""
+        table = self.table
+        if isinstance(table, DocumentTable):
+            return table.needs_text or table.attaches_files
+        return table.findings.local_dates or bool(table.findings.widened_columns and self.reuses)
 
     @property
     def paths(self) -> Paths:
@@ -247,6 +262,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             **({} if files is None else {"input": str(self.file.path), "out": str(files.results)}),
             "digest": self.checked.digest,
             **({} if self.texts_digest is None else {TEXTS: self.texts_digest, READERS: readers_version()}),
+            **({EARLIER_TEXTS: self.table.earlier_count} if self.may_have_earlier_texts else {}),
             "reading": self.table.reading(),
             "wanted": list(self.table.wanted),
             "map": dict(self.intake.mapping.pairs),
@@ -427,9 +443,9 @@ def prepare(
         paths.check_format(checked.rows, layout)
     of_rows = {"reading": table.reading(), "returned": paths is None or None, SAMPLE: table.only}
     fingerprints = {**of_rows, **model_fingerprints(intake, models)}
-    key = key_of(request, columns, checked, fingerprints)
     described = described_revisions(registry, given.revisions) if given.registry is None else None
-    shared_key = None if described is None else key_of(request, columns, checked, fingerprints | {"models": described})
+    keys_with = partial(keys_of, request, columns, checked, fingerprints, described)
+    key, shared_key = keys_with({})
     revisions = revisions_of(handlers) | schema_order(prompts, models) | dict(given.revisions)
     return BatchPlan(
         request,
@@ -449,22 +465,24 @@ def prepare(
         trial,
         shared_key,
         verbatim,
+        keys_with,
     )
 
 
 def _load(request: BatchRequest, table: InputTable, progress: ReadingProgress, given: Supplied) -> None:
-    """Parse the input's documents or workbooks."""
+    """Parse the input's documents or workbooks. Raises `InvalidInput` if `reread` cannot apply to the input."""
+    is_pandas = isinstance(given.rows, InputRows) and given.rows.widens_integers
+    if request.reread and not is_pandas and table.kinds.isdisjoint({"documents", "xlsx"}):
+        raise no_effect("reread", "applies only to documents, workbooks and pandas frames")
     if isinstance(table, DocumentTable):
         table.load(progress, request.limit, given.find_texts)
     else:
         table.load(progress)
     if table.findings.local_dates:
-        # Another key makes another batch, which must not run a function again or pay for unchanged rows.
-        is_new_batch = request.reuse is not False and all(stage.startswith(MODEL) for stage in request.stages)
+        # Release 0.7.0 gave only these batches another key, and keys stay.
+        is_in_key = request.reuse is not False and all(stage.startswith(MODEL) for stage in request.stages)
         note = "cells with East Asian formats are read as dates and times, where release 0.6.0 sent numbers"
-        if not is_new_batch:
-            note += "; a batch of that release keeps its results, unless you add " + option("fresh", value=True)
-        table.findings.add("local_dates", note, adjusts=is_new_batch)
+        table.findings.add(LOCAL_DATES, note, adjusts=is_in_key)
 
 
 class _Callee(NamedTuple):

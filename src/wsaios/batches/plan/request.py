@@ -132,6 +132,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     keep_going: bool = False
     resume: bool = False
     fresh: bool = False
+    reread: bool = False
     overwrite: bool = False
     retry_failed: bool = False
     keep_columns: bool = False
@@ -298,6 +299,9 @@ def check_combination(request: BatchRequest) -> None:
         if getattr(request, name) and getattr(request, opposite):
             reason = ("pays again, so it " if name == "fresh" else "") + "cannot be combined with "
             raise InvalidInput(option(name), reason + option(opposite, value=True), code="conflict")
+    if request.reread and request.reuse is False:
+        reason = "reuses the answers of the other rows, so it cannot be combined with " + option("reuse", value=False)
+        raise InvalidInput(option("reread"), reason, code="conflict")
     if request.no_wait and not request.provider_batch:
         reason = "applies only with " + option("provider_batch", value=True)
         raise InvalidInput(option("no_wait"), reason, code="no_effect")

@@ -1,13 +1,15 @@
 """Take the texts of documents from the ledger, and give it those that were parsed.
 
-A text that a row has is stored as a reference to that row. A fault here only costs the time of parsing a file again.
+A text that a row has is stored as a reference to that row. It has two keys. The one with the readers' version saves
+parsing the file again. The one with the id of its batch or run tells later readers which text that work was given.
 """
 
 import asyncio
 import zlib
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from itertools import chain
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -15,7 +17,8 @@ from msgspec.structs import replace
 from wsaios.batches.plan.own_loop import on_own_loop
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.errors import MissingExtra, WrongVersion, WsaiosError
+from wsaios.kernel.ids import encode
 from wsaios.kernel.stored_text import TEXT_BYTES_PER_REQUEST, TEXTS_PER_REQUEST, StoredText
 from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES
 from wsaios.ledger.location import locate
@@ -26,17 +29,18 @@ from wsaios.tables.documents.document import Document
 from wsaios.tables.files.documents import TEXT_COLUMN, DocumentTable
 from wsaios.tables.formats.header import folded
 
-AskForTexts = Callable[[StoredTextsOf], Coroutine[Any, Any, list[StoredText | None]]]
+AskForTexts = Callable[[StoredTextsOf], Awaitable[list[StoredText | None]]]
+UNKNOWN_TEXT: Final = Document()
+"""Stands for an earlier text that a batch has only inside a request."""
 _MAX_CELL_BYTES: Final = MAX_PAYLOAD_BYTES - (1 << 16)
 """A larger row is stored without its columns."""
 
 
 class _Details(msgspec.Struct, frozen=True, array_like=True):
-    """A document, without its text if a row has that. A fallback that is a part of the text is given by its bounds."""
+    """A document, without its text if a row has that."""
 
     document: Document
     checksum: int
-    fallback_bounds: tuple[int, int]
 
 
 class TextFinder:
@@ -66,17 +70,46 @@ class TextFinder:
     def __call__(self, keys: list[str]) -> Iterator[tuple[str, Document, bool]]:
         """Yield the documents as `FindTexts` says."""
         done = 0
-        with suppress(WsaiosError, msgspec.DecodeError):
-            while done < len(keys) and (page := self._page(keys[done : done + TEXTS_PER_REQUEST])):
-                done += len(page)
-                for stored in filter(None, page):
-                    if (document := _document_of(stored)) is not None:
-                        yield stored.key, document, bool(stored.row)
+        while done < len(keys):
+            asking = _page_of(self._ask, keys[done : done + TEXTS_PER_REQUEST])
+            if self._loop is None:
+                page = on_own_loop(asking)
+            else:
+                page = asyncio.run_coroutine_threadsafe(asking, self._loop).result()
+            if not page:
+                return
+            done += len(page)
+            for stored in filter(None, page):
+                if (document := _document_of(stored)) is not None:
+                    yield stored.key, document, bool(stored.row)
 
-    def _page(self, keys: list[str]) -> list[StoredText | None]:
-        if self._loop is not None:
-            return asyncio.run_coroutine_threadsafe(self._ask(StoredTextsOf(keys)), self._loop).result()
-        return on_own_loop(self._ask(StoredTextsOf(keys)))
+
+async def _page_of(ask: AskForTexts, keys: list[str]) -> list[StoredText | None]:
+    """Return no texts after a fault, which only costs the time of parsing the files again."""
+    with suppress(WsaiosError):
+        return await ask(StoredTextsOf(keys))
+    return []
+
+
+async def stored_documents(ask: AskForTexts, keys: list[str]) -> AsyncIterator[tuple[int, Document]]:
+    """Yield each stored document with the position of its key. Faults are raised, since a missed text costs money."""
+    done = 0
+    with suppress(WrongVersion):  # a scheduler before 0.7.0 stores no texts
+        while done < len(keys) and (page := await ask(StoredTextsOf(keys[done : done + TEXTS_PER_REQUEST]))):
+            for position, stored in enumerate(page, done):
+                if stored is not None and (document := _document_of(stored)) is not None:
+                    yield position, document
+            done += len(page)
+
+
+def key_in_work(work: str, table: DocumentTable, number: int) -> str:
+    """Return the key of the text that the batch or run with this id was given for a row's file."""
+    return f"{work}/{table.texts.key(number - 1)}"
+
+
+def key_of_input(run: str, input_name: str) -> str:
+    """Return the key of the empty text which shows that a run has stored the digests of all files of an input."""
+    return f"{run}/input/{input_name}"
 
 
 async def store_texts(
@@ -86,27 +119,28 @@ async def store_texts(
     ask: Callable[[StoreTexts], Awaitable[None]],
     *,
     with_unsent: bool,
+    with_digests: bool,
 ) -> None:
     """Store the parsed texts with a batch whose rows have these `numbers` in the table.
 
-    Without `with_unsent`, no text is passed on that the rows do not have.
+    Without `with_unsent`, no text is passed on that the rows do not have. Without `with_digests`, the batch has
+    recorded its files before.
     """
-    await _send(_to_store(table, numbers, with_unsent=with_unsent), lambda page: ask(StoreTexts(batch, page)))
+    texts = _to_store(table, numbers, with_unsent=with_unsent)
+    if with_digests:
+        texts = chain(_given_to_batch(table, numbers, encode(batch, "batch")), texts)
+    await _send(texts, lambda page: ask(StoreTexts(batch, page)))
 
 
 async def store_run_texts(
-    table: DocumentTable,
-    run: int,
-    input_name: str,
-    ask: Callable[[StoreRunTexts], Awaitable[None]],
-    *,
-    with_unsent: bool,
+    table: DocumentTable, run: int, input_name: str, ask: Callable[[StoreRunTexts], Awaitable[None]]
 ) -> None:
     """Do the same for a workflow run, whose input of this name has the table's readable rows.
 
     Texts that were found move to this run too, so that the next command reads one run's input and not those of many.
     """
-    await _send(_in_input(table, with_unsent=with_unsent), lambda page: ask(StoreRunTexts(run, input_name, page)))
+    texts = _in_input(table, encode(run, "run"), input_name)
+    await _send(texts, lambda page: ask(StoreRunTexts(run, input_name, page)))
 
 
 async def _send(texts: Iterator[StoredText], send_page: Callable[[list[StoredText]], Awaitable[None]]) -> None:
@@ -116,15 +150,39 @@ async def _send(texts: Iterator[StoredText], send_page: Callable[[list[StoredTex
             await send_page(page)
 
 
-def _in_input(table: DocumentTable, *, with_unsent: bool) -> Iterator[StoredText]:
+def _in_input(table: DocumentTable, run: str, input_name: str) -> Iterator[StoredText]:
     keys = table.texts.found | table.texts.unstored
     column = _text_column(table)
-    readable = (row.number for row in table.rows() if not row.failure)
-    for position, number in enumerate(readable, 1):
-        if (key := keys.get(number - 1)) is not None and table.has_own_text(number):
-            details = _details_of(table.texts.get(number - 1), is_in_row=True)
-            if with_unsent or not details.document.fallback:
-                yield StoredText(key, msgspec.msgpack.encode(details), position, column)
+    readable = 0
+    for number in range(1, len(table.texts.names) + 1):
+        document = table.reading_of(number)
+        row = 0
+        if not document.failure:
+            readable += 1
+            row = readable
+        if number - 1 in table.texts.digests:
+            yield _stored(key_in_work(run, table, number), document, row, column)
+        if number - 1 in keys and table.has_own_text(number):
+            yield _stored(keys[number - 1], document, row, column)
+    yield _stored(key_of_input(run, input_name), Document(), 0, "")
+
+
+def _given_to_batch(table: DocumentTable, numbers: Sequence[int], batch: str) -> Iterator[StoredText]:
+    column = _text_column(table)
+    for row, number in enumerate(numbers, 1):
+        if number - 1 not in table.texts.digests:
+            continue
+        with suppress(MissingExtra):  # the row has failed for that
+            document = replace(table.reading_of(number), text=table.document_of(number).text)
+            if document != UNKNOWN_TEXT:
+                is_in_row = table.needs_text and _fits_cell(table, document)
+                yield _stored(key_in_work(batch, table, number), document, row if is_in_row else 0, column)
+
+
+def _fits_cell(table: DocumentTable, document: Document) -> bool:
+    # Beside attachments, a row has its text both as a column and in its messages.
+    most_bytes = _MAX_CELL_BYTES // 2 if table.attaches_files else _MAX_CELL_BYTES
+    return len(msgspec.json.encode(document.text)) <= most_bytes
 
 
 def _text_column(table: DocumentTable) -> str:
@@ -135,17 +193,13 @@ def _to_store(table: DocumentTable, numbers: Sequence[int], *, with_unsent: bool
     texts = table.texts
     rows = {number - 1: row for row, number in enumerate(numbers, 1) if table.has_own_text(number)}
     column = _text_column(table)
-    # Beside attachments, a row has its text both as a column and in its messages.
-    most_bytes = _MAX_CELL_BYTES // 2 if table.attaches_files else _MAX_CELL_BYTES
     keys = texts.unstored | {index: key for index, key in texts.copied.items() if index in rows}
     for index, key in keys.items():
         document = texts.get(index)
-        row = rows.get(index, 0) if len(msgspec.json.encode(document.text)) <= most_bytes else 0
-        details = _details_of(document, is_in_row=bool(row))
-        has_unsent = bool(details.document.text or details.document.fallback)
-        if (row or index in texts.unstored) and (with_unsent or not has_unsent):
+        row = rows.get(index, 0) if _fits_cell(table, document) else 0
+        if row or (with_unsent and index in texts.unstored):
             texts.mark_stored(index, key, is_in_row=bool(row))
-            yield StoredText(key, msgspec.msgpack.encode(details), row, column)
+            yield _stored(key, document, row, column)
 
 
 def _pages(texts: Iterator[StoredText]) -> Iterator[list[StoredText]]:
@@ -162,21 +216,17 @@ def _pages(texts: Iterator[StoredText]) -> Iterator[list[StoredText]]:
     yield page
 
 
-def _details_of(document: Document, *, is_in_row: bool) -> _Details:
+def _stored(key: str, document: Document, row: int, column: str) -> StoredText:
     checksum = zlib.crc32(document.text.encode())
-    bounds = (0, 0)
-    if (start := document.text.find(document.fallback)) >= 0:
-        bounds = (start, start + len(document.fallback))
-        document = replace(document, fallback="")
-    return _Details(replace(document, text="") if is_in_row else document, checksum, bounds)
+    details = _Details(replace(document, text="") if row else document, checksum)
+    return StoredText(key, msgspec.msgpack.encode(details), row, column)
 
 
 def _document_of(stored: StoredText) -> Document | None:
-    """Return a stored document, or None if its row has another text."""
-    details = msgspec.msgpack.decode(stored.details, type=_Details)
-    text = stored.text or details.document.text
-    if zlib.crc32(text.encode()) != details.checksum:
+    """Return a stored document, or None if it is damaged or its row has another text."""
+    try:
+        details = msgspec.msgpack.decode(stored.details, type=_Details)
+    except msgspec.DecodeError:
         return None
-    return replace(
-        details.document, text=text, fallback=details.document.fallback or text[slice(*details.fallback_bounds)]
-    )
+    text = stored.text or details.document.text
+    return replace(details.document, text=text) if zlib.crc32(text.encode()) == details.checksum else None

@@ -1,7 +1,7 @@
 """What a Python program gives to a batch in place of files and importable names."""
 
 import io
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -21,13 +21,16 @@ from wsaios.tables.options import TableOptions
 from wsaios.tables.source import InputTable, Source
 
 _UNENCODABLE: Final = (TypeError, ValueError, OverflowError, RecursionError)
+_MAX_EXACT: Final = 2**53
+"""From here on, one float stands for several integers."""
 
 
 class Records(Protocol):
-    """Rows in memory. `label` is their name in messages, and `names` are the columns."""
+    """Rows in memory. The attributes are those of `Frame`."""
 
     label: str
     names: Sequence[str]
+    widens_integers: bool
 
     def records(self, names: Collection[str]) -> list[dict[str, Any]]:
         """Return a new dict for each row, with its values in these columns."""
@@ -38,6 +41,7 @@ class InputRows(Source):
 
     def __init__(self, rows: Records, attach: Collection[str] = (), *, label: str = "") -> None:
         self._rows = rows
+        self.widens_integers = rows.widens_integers
         self._attach = set(map(folded, attach))
         name = label or rows.label
         super().__init__(name, Path(name), Content(io.BytesIO(), name))
@@ -74,6 +78,8 @@ class InputRows(Source):
         for name in needed:
             if empty := sum(record.get(name) is None for record in records):
                 table.findings.add(f"empty {name}", f"{name!r} has no value in {empty:,} of {len(records):,} rows")
+                if self.widens_integers and _are_whole_floats(record[name] for record in records):
+                    table.findings.widened_columns.append(name)
         return table
 
     def rows_with(self, column: str, table: InputTable) -> Iterator[Row]:  # noqa: ARG002  # it may lack the column
@@ -145,6 +151,11 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
     sample: list[int] | None = None
     find_texts: FindTexts | None = None
     quiet: bool = False
+
+
+def _are_whole_floats(cells: Iterable[object]) -> bool:
+    values = (cell for cell in cells if cell is not None)
+    return all(isinstance(value, float) and value.is_integer() and abs(value) < _MAX_EXACT for value in values)
 
 
 def _encodable(value: Any) -> Any:

@@ -14,6 +14,7 @@ from wsaios.cli.table_options import (
     FormatOption,
     HeaderLineOption,
     QuotingOption,
+    RereadOption,
     SheetOption,
     SkipOption,
 )
@@ -387,6 +388,7 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Start over: pay again for every row, and replace the --out file.")
     ] = False
+    reread: RereadOption = False
     overwrite: Annotated[
         bool,
         typer.Option(
@@ -433,7 +435,7 @@ class RunCommand(GroupedOptions):
         ),
         "Results": (
             *("--id", "--keep-columns", "--keep-failed", "--explode", "--fields-only"),
-            *("--overwrite", "--fresh", "--resume", "--quiet", "--json"),
+            *("--overwrite", "--fresh", "--reread", "--resume", "--quiet", "--json"),
         ),
         "Speed": ("--running", "--rate", "--rpm", "--tpm", "--learn", "--batch-size", "--lane"),
         "Failures": (

@@ -12,7 +12,7 @@ from wsaios.tables.options import TableOptions
 _SHARED: Final = (
     *("labels", "labels_file", "multi_label", "fields", "schema", "expect_file", "verbatim"),
     *("examples", "examples_column"),
-    *("system", "params", "attach", "attach_scans", "id_column", "limit"),
+    *("system", "params", "attach", "attach_scans", "reread", "id_column", "limit"),
     *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s", "retry_failed", "quiet", "as_json"),
 )

@@ -1,12 +1,13 @@
 """What ``workflow run`` does about earlier runs: it continues one, or starts a new one that reuses their answers."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from secrets import token_hex
 from typing import Any, NamedTuple
 
 import msgspec
 
+from wsaios.batches.earlier_texts.notes import kept_note
 from wsaios.cli.flags import flag_spelling
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.edited_steps import name_edited_steps
@@ -22,9 +23,7 @@ from wsaios.registry.working_dir import ledger_flag
 from wsaios.scheduler.api.requests import RunStart
 from wsaios.sdk.workflow_command.earlier_runs import EarlierRuns, Reusable
 from wsaios.sdk.workflow_command.host import WorkflowHost
-from wsaios.sdk.workflow_command.input_documents import InputDocument, read_as_fallback, with_fallbacks
-from wsaios.tables.file_notes import file_list
-from wsaios.tables.files.fallback_notes import fallback_notes
+from wsaios.sdk.workflow_command.input_documents import FileInput
 from wsaios.transport.encoding import plain
 
 
@@ -37,7 +36,7 @@ class RunRequest(NamedTuple):
         ledger: The ledger as the user has named it, for messages.
         out: The real path of the file for its output.
         sources: See `CommandOptions`.
-        legacy_inputs, documents: See `EarlierRuns`.
+        files, reread: See `EarlierRuns`.
     """
 
     of: WorkflowPlan | str
@@ -48,14 +47,14 @@ class RunRequest(NamedTuple):
     out: str | None
     sources: dict[str, dict[str, str]]
     detach: bool
-    legacy_inputs: Callable[[], Mapping[str, object]]
-    documents: Sequence[InputDocument]
+    files: Sequence[FileInput[Any]]
+    reread: bool
 
 
 async def continue_or_start(request: RunRequest, host: WorkflowHost) -> str:
     """Return the id of the run that the command follows."""
     earlier = EarlierRuns(
-        host, request.of, request.values, request.options["tenant"], request.legacy_inputs, request.documents
+        host, request.of, request.values, request.options["tenant"], request.files, reread=request.reread
     )
     killed = await KilledRuns.find(earlier, host, request.ledger, request.out, fresh=request.fresh)
     if request.fresh:
@@ -68,14 +67,14 @@ async def continue_or_start(request: RunRequest, host: WorkflowHost) -> str:
         if view.interrupted or view.stopped or await host.is_of_command():
             with suppress(Forbidden):  # a submitter may start a run, but not change one
                 if await _continue_unless_followed(view, request, host, killed):
-                    if await earlier.has_earlier_texts(view):
-                        print_stderr(f"{view.id} keeps its earlier texts, although some files are now read differently")
+                    await earlier.keep_texts_of(view)
+                    _announce_texts(request.files)
                     return view.id
     reusable = await earlier.reusable(host.sources, killed.goes_on)
     _announce(reusable, request.ledger)
-    texts = await earlier.answered_texts(reusable)
-    _announce_texts(texts)
-    values = with_fallbacks(request.values, read_as_fallback(texts))
+    await earlier.keep_answered_texts(reusable)
+    _announce_texts(request.files)
+    values = {**request.values, **{file.name: file.read_rows() for file in request.files if file.kept}}
     return await _start(request._replace(values=values), host, reusable, killed)
 
 
@@ -168,13 +167,11 @@ def _announce(reusable: Reusable, ledger: str | None) -> None:
         print_stderr(f"reusing the answers of {reusable.runs[0]}{others} for {requests}; --fresh pays again")
 
 
-def _announce_texts(texts: Mapping[InputDocument, str]) -> None:
-    """Name the documents that have an answer to another text, and say whether they keep it."""
-    for note in fallback_notes(sorted(document.path for document in read_as_fallback(texts))):
-        print_stderr(spell(note, flag_spelling))
-    paths = [repr(document.path) for document, text in texts.items() if text not in (document.text, document.fallback)]
-    if paths:
-        print_stderr(f"asking again for {amount(len(paths), 'document')} whose text has changed: {file_list(paths)}")
+def _announce_texts(files: Sequence[FileInput[Any]]) -> None:
+    for file in files:
+        if file.kept:
+            note = kept_note("the run keeps its earlier texts", file.table, file.kept, "starts one with today's texts")
+            print_stderr(spell(note, flag_spelling))
 
 
 async def _start(request: RunRequest, host: WorkflowHost, reusable: Reusable, killed: KilledRuns) -> str:

@@ -374,8 +374,8 @@ def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, 
         out,
         sources,
         request.detach,
-        files.legacy_rows,
-        files.documents,
+        files.file_inputs,
+        request.reread,
     )
     command = command._replace(has_callback=request.callback is not None, is_repeatable=not request.fresh)
 

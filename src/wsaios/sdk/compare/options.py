@@ -22,7 +22,7 @@ from wsaios.tables.options import TableOptions
 FOR_FULL_RUN: Final = (
     *("system", "labels", "labels_file", "multi_label", "fields", "schema", "validate", "verbatim"),
     *("examples", "examples_column"),
-    *("params", "attach", "attach_scans", "id_column", "limit"),
+    *("params", "attach", "attach_scans", "reread", "id_column", "limit"),
     *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s"),
 )

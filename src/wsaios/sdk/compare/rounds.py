@@ -195,6 +195,8 @@ class Rounds:
             await host.start(plan, _WHO, listener)
             driver = BatchDriver(plan, host, listener, handler_wait_s=HANDLER_WAIT_S)
             batch = await self._run_batch(driver, host, listener)
+            if plan.table.earlier_count:
+                self._keep_inputs(plan)
             stop = driver.stopped
             if stop is None:
                 await results.read(plan, host.ask, batch.id, listener, DictRows([]))

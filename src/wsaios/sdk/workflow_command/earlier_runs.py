@@ -1,10 +1,8 @@
 """Find the earlier runs of a ``workflow run`` command, and check that this process can continue a stored run."""
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from functools import cache
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -15,18 +13,22 @@ from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.registry import is_served
 from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable, UnknownRun, UnknownWorkflow
+from wsaios.kernel.ids import decode
+from wsaios.kernel.stored_text import StoredText
 from wsaios.kernel.task import DEFAULT_TENANT, MODEL
 from wsaios.kernel.views import RunView
+from wsaios.scheduler.api.requests import RunStepItems, StoredTextsOf
 from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
-from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import Client
-from wsaios.sdk.workflow_command.input_documents import InputDocument, read_as_fallback, texts_in, with_fallbacks
+from wsaios.sdk.workflow_command.host import WorkflowHost
+from wsaios.sdk.workflow_command.input_documents import FileInput, Rows
 from wsaios.sdk.workflow_command.step_sources import StepSources
 
 _MAX_UNFINISHED: Final = 1000
 _MAX_REUSED: Final = 100
 _MAX_PAGE: Final = 32
 _MAX_COMPARED: Final = 15
+_PAGE_ITEMS: Final = 1000
 _QUESTION_OPTIONS: Final = ("prompt", "system", "labels", "multi_label", "examples", "fields", "schema")
 _FAILED: Final = frozenset({"failed", "lost", "expired"})
 
@@ -50,22 +52,23 @@ class Reusable(NamedTuple):
 class EarlierRuns:
     """One tenant's runs of a workflow, compared with a command that names this plan or published name and input.
 
-    `legacy_inputs` returns the inputs that release 0.6.0 may have read differently from the same files. It blocks.
-    `documents` are the rows of the input that were read from documents.
+    `files` are the inputs that those runs may have read differently. With `reread`, a run that did has another input.
     """
 
     def __init__(
         self,
-        operations: Operations,
+        host: WorkflowHost,
         of: WorkflowPlan | str,
         given: Mapping[str, object],
         tenant: str | None,
-        legacy_inputs: Callable[[], Mapping[str, object]] = dict,
-        documents: Sequence[InputDocument] = (),
+        files: Sequence[FileInput[Any]] = (),
+        *,
+        reread: bool = False,
     ) -> None:
-        self._documents = documents
-        self._legacy_inputs = cache(legacy_inputs)
-        self._operations = operations
+        self._files = files
+        self._reread = reread
+        self._differences: dict[str, dict[FileInput[Any], Mapping[int, Any]]] = {}
+        self._host = host
         self._of = of
         self._given = given
         self._tenant = tenant
@@ -108,32 +111,77 @@ class EarlierRuns:
                 only_foreach.append(view.id)
         return Reusable(tuple(run_ids), tuple(only_foreach))
 
-    async def answered_texts(self, reusable: Reusable) -> dict[InputDocument, str]:
-        """Return the latest text of each document in the recent runs whose answers a new run would take."""
-        texts: dict[InputDocument, str] = {}
-        if not self._documents:
-            return texts
+    async def keep_texts_of(self, view: RunView) -> None:
+        """Give the files the texts of a run that the command continues."""
+        for file, texts in (await self._earlier_texts(view)).items():
+            file.use(texts)
+
+    async def keep_answered_texts(self, reusable: Reusable) -> None:
+        """Give each file the newest earlier text whose answer a new run would take, unless today's is newer."""
+        undecided = {file: set(file.numbers) for file in self._files}
+        if self._reread or not any(undecided.values()):
+            return
+        of_any_run, of_reused_runs = await self._questions()
+        if not of_any_run and not reusable.runs:
+            return
+        kept: dict[FileInput[Any], dict[int, Any]] = {file: {} for file in self._files}
+        async for view in self._newest((), _MAX_COMPARED):
+            questions = of_reused_runs if view.id in reusable.runs else of_any_run
+            for file, numbers in undecided.items():
+                if numbers and (rows := await self._answered_rows(view, file, questions)):
+                    texts = await file.texts_in(view, rows, numbers, self._ask_for_texts)
+                    numbers.difference_update(texts)
+                    kept[file] |= {number: text for number, text in texts.items() if text is not None}
+            if not any(undecided.values()):
+                break
+        for file, texts in kept.items():
+            file.use(texts)
+
+    async def _questions(self) -> tuple[list[object], list[object]]:
+        """Return the questions whose answers a new run takes from any run, and from those that it reuses.
+
+        A workflow without a model keeps the texts that its functions were given.
+        """
         definitions = [(await self._plan(version)).definition for version in await self._versions()]
         steps = [(definition, step) for definition in definitions for step in definition.steps if step.model]
+        if not steps:
+            calls = [_question(step) for definition in definitions for step in definition.steps if step.handler]
+            return calls, calls
         of_any_run = [_question(step) for definition, step in steps if asks_for_reuse(definition, step)]
-        of_reused_runs = [_question(step) for _, step in steps if step.reuse is not False]
-        if not of_any_run and not reusable.runs:
-            return texts
-        async for view in self._newest((), _MAX_COMPARED):
-            if await self._has_answered(view, of_reused_runs if view.id in reusable.runs else of_any_run):
-                texts = texts_in(view.input, self._documents) | texts
-                if all(document in texts for document in self._documents if document.fallback):
-                    break
-        return texts
+        return of_any_run, [_question(step) for _, step in steps if step.reuse is not False]
 
-    async def _has_answered(self, view: RunView, questions: list[object]) -> bool:
-        """Return whether a step of this run has asked one of these questions, and got any answer."""
+    async def _answered_rows(self, view: RunView, file: FileInput[Any], questions: list[object]) -> Rows:
+        """Return the rows of a run's input about which it may have an answer to one of these questions."""
         steps = (await self._plan(view.version)).definition.steps
-        asking = {step.id for step in steps if _question(step) in questions}
-        return bool(asking) and any(
-            step.id in asking and (step.state == "succeeded" or step.done > step.failed + step.cancelled)
-            for step in await self._operations.run_steps(view.id)
-        )
+        asking = {step.id: step for step in steps if _question(step) in questions}
+        over_rows = {step.id for step in steps if step.model and step.foreach == f"input.{file.name}"}
+        rows = file.rows_in(view)
+        # If each row is asked something new, an unchanged later step, such as a summary, has no answer either.
+        if not rows or not asking or (over_rows and over_rows.isdisjoint(asking)):
+            return []
+        indexes: set[int] = set()
+        for step in await self._host.run_steps(view.id):
+            if step.id not in asking or (over_rows and step.id not in over_rows):
+                continue
+            is_whole = step.state == "succeeded" and not step.failed
+            if step.id in over_rows and not is_whole:
+                indexes |= await self._answered_items(view, asking[step.id])
+            elif is_whole or step.done > step.failed + step.cancelled:
+                return rows
+        return [rows[index] for index in indexes]
+
+    async def _answered_items(self, view: RunView, step: Step) -> set[int]:
+        """Return the items of a step that have an answer, or that a provider's batch may still answer."""
+        at_provider = bool(step.batch_options.get("provider_batch"))
+        indexes: set[int] = set()
+        first = 0
+        while page := await self._host.ask(RunStepItems(decode(view.id, "run"), step.id, first, _PAGE_ITEMS)):
+            indexes.update(item.index for item in page if item.state == "succeeded" or (at_provider and not item.error))
+            first = page[-1].index + 1
+        return indexes
+
+    async def _ask_for_texts(self, request: StoredTextsOf) -> list[StoredText | None]:
+        return await self._host.ask(replace(request, tenant=self._tenant or ""))
 
     async def running_of_commands(self) -> list[RunView]:
         """Return the runs of commands that are not paused. Those that no command follows are left from a kill."""
@@ -147,6 +195,8 @@ class EarlierRuns:
         """
         if await self._has_input(view):
             return fresh or not await self._has_definition(view)
+        if self._reread and await self._earlier_texts(view):
+            return True
         # As in `unfinished`, a newly published version does not by itself replace a run that has crashed.
         if isinstance(self._of, WorkflowPlan) and not await self._has_definition(view):
             return True
@@ -162,7 +212,7 @@ class EarlierRuns:
         edited = {step.id for step in steps if step.on_failure != "continue" and sources.edited(view, step)}
         if not edited:
             return False
-        return any(step.id in edited and step.state in _FAILED for step in await self._operations.run_steps(view.id))
+        return any(step.id in edited and step.state in _FAILED for step in await self._host.run_steps(view.id))
 
     async def _asks_again(self, succeeded: RunView) -> bool:
         """Return whether this run had model steps, and the new one has some that leave reuse at its default."""
@@ -177,7 +227,7 @@ class EarlierRuns:
         async for view in self._newest((), _MAX_REUSED):
             if view.id == unfinished.id:
                 break
-            if view.ended and view.version == unfinished.version and view.input == unfinished.input:
+            if view.ended and view.version == unfinished.version and await self._has_input(view):
                 return True
         return False
 
@@ -197,7 +247,7 @@ class EarlierRuns:
         name = self._of.name if isinstance(self._of, WorkflowPlan) else self._of
         tenant = DEFAULT_TENANT if self._tenant is None else self._tenant
         try:
-            return await self._operations.runs(states, before=before, limit=size, tenant=tenant, workflow=name)
+            return await self._host.runs(states, before=before, limit=size, tenant=tenant, workflow=name)
         except Forbidden:
             if self._tenant is not None:
                 raise
@@ -217,20 +267,19 @@ class EarlierRuns:
         stored = (await self._plan(view.version)).definition
         return view.version == self._of.version or replace(stored, name=own.name, imports=own.imports) == own
 
-    async def has_earlier_texts(self, view: RunView) -> bool:
-        """Return whether a run has the command's files with fallbacks or, if unfinished, as 0.6.0 read them."""
-        if await self._has_values(view, self._given):
-            return False
-        kept = read_as_fallback(texts_in(view.input, self._documents))
-        if kept and await self._has_values(view, with_fallbacks(self._given, kept)):
-            return True
-        if view.ended:
-            return False
-        legacy = await asyncio.to_thread(self._legacy_inputs)
-        return bool(legacy) and await self._has_values(view, {**self._given, **legacy})
+    async def _earlier_texts(self, view: RunView) -> dict[FileInput[Any], Mapping[int, Any]]:
+        """Return a run's earlier texts, if its input differs from the command's in nothing else."""
+        if view.id not in self._differences:
+            texts = {file: await file.differences(view, self._ask_for_texts) for file in self._files}
+            rows = {file.name: file.rows_with(earlier) for file, earlier in texts.items() if earlier}
+            is_same = bool(rows) and await self._has_values(view, {**self._given, **rows})
+            self._differences[view.id] = texts if is_same else {}
+        return self._differences[view.id]
 
     async def _has_input(self, view: RunView) -> bool:
-        return await self._has_values(view, self._given) or await self.has_earlier_texts(view)
+        if await self._has_values(view, self._given):
+            return True
+        return not self._reread and bool(await self._earlier_texts(view))
 
     async def _has_values(self, view: RunView, given: Mapping[str, object]) -> bool:
         # Another version may declare different inputs.
@@ -242,18 +291,18 @@ class EarlierRuns:
         """Return the versions that a new run may get."""
         if isinstance(self._of, WorkflowPlan):
             return [self._of.version]
-        published = await self._operations.published(self._of)
+        published = await self._host.published(self._of)
         return [known.version for known in published.versions if known.number in published.route]
 
     async def _plan(self, version: str) -> WorkflowPlan:
         if version not in self._plans:
-            self._plans[version] = plan_of(await self._operations.run_definition(version))
+            self._plans[version] = plan_of(await self._host.run_definition(version))
         return self._plans[version]
 
 
 def _question(step: Step) -> object:
-    """Return what a model step asks, without the options that only say how it runs."""
-    return step.model, step.args, [step.batch_options.get(name) for name in _QUESTION_OPTIONS]
+    """Return what a step asks, without the options that only say how it runs."""
+    return step.model, step.handler, step.args, [step.batch_options.get(name) for name in _QUESTION_OPTIONS]
 
 
 def _rows_of(values: Mapping[str, object]) -> set[tuple[str, bytes]]:

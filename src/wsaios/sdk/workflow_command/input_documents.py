@@ -1,45 +1,168 @@
-"""The documents in a command's input, compared with the texts that earlier runs have for them."""
+"""The inputs of a command that an earlier run may have read differently from the same files."""
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Mapping
+from functools import cached_property
+from typing import Any, Generic
 
+from wsaios.batches.earlier_texts.files import OLD_READERS, FileTexts
+from wsaios.batches.earlier_texts.history import Text
+from wsaios.batches.plan.stored_texts import AskForTexts, key_of_input, stored_documents
+from wsaios.kernel.errors import InputError
+from wsaios.kernel.views import RunView
+from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable
+from wsaios.tables.files.spool import SpooledDocument
+from wsaios.tables.formats.header import folded
+from wsaios.tables.source import Cells, InputTable
 
-class InputDocument(NamedTuple):
-    """The row at `position` of an input. `fallback` is as in `Document`."""
-
-    input_name: str
-    position: int
-    path: str
-    text: str
-    fallback: str
-    path_column: str
-    text_column: str
-
-
-def texts_in(run_input: Mapping[str, Any], documents: Sequence[InputDocument]) -> dict[InputDocument, str]:
-    """Return the text that a run's input has under the path of each document, if it has one."""
-    by_path = {(document.input_name, document.path): document for document in documents}
-    columns = {document.input_name: (document.path_column, document.text_column) for document in documents}
-    texts = {}
-    for name, (path_column, text_column) in columns.items():
-        if not isinstance(rows := run_input.get(name), list):
-            continue
-        for row in rows:
-            has_text = isinstance(row, dict) and row.get(text_column)
-            if has_text and (document := by_path.get((name, str(row.get(path_column))))):
-                texts[document] = row[text_column]
-    return texts
+Rows = list[dict[str, Any]]
 
 
-def read_as_fallback(texts: Mapping[InputDocument, str]) -> list[InputDocument]:
-    """Return the documents whose earlier text is their fallback."""
-    return [document for document, text in texts.items() if text == document.fallback]
+class FileInput(ABC, Generic[Text]):
+    """One such input. `read_rows` returns its value from the table. Texts are given by the numbers of its rows.
+
+    Attributes:
+        numbers: The rows that may have had another text.
+        kept: The earlier texts that the table has now.
+    """
+
+    numbers: Collection[int]
+
+    def __init__(self, name: str, table: InputTable, read_rows: Callable[[], Rows]) -> None:
+        self.name = name
+        self.table = table
+        self.read_rows = read_rows
+        self.kept: Mapping[int, Text] = {}
+
+    @abstractmethod
+    def use(self, texts: Mapping[int, Text]) -> None:
+        """Give these rows an earlier text, and all others today's."""
+
+    @abstractmethod
+    async def differences(self, view: RunView, ask: AskForTexts) -> Mapping[int, Text]:
+        """Return the earlier texts with which the input equals that of a run, if there are any such."""
+
+    @abstractmethod
+    async def texts_in(
+        self, view: RunView, rows: Rows, numbers: Collection[int], ask: AskForTexts
+    ) -> Mapping[int, Text | None]:
+        """Return the texts that some `rows` of a run have for the same bytes, with None for today's."""
+
+    def rows_with(self, texts: Mapping[int, Text]) -> Rows | None:
+        """Return the input's value with these texts, or None if they do not fit its declaration."""
+        kept = self.kept
+        self.use(texts)
+        try:
+            return self.read_rows()
+        except InputError:
+            return None
+        finally:
+            self.use(kept)
+
+    def rows_in(self, view: RunView) -> Rows:
+        """Return the rows that a run has for this input."""
+        rows = view.input.get(self.name)
+        return rows if isinstance(rows, list) and all(isinstance(row, dict) for row in rows) else []
 
 
-def with_fallbacks(values: Mapping[str, Any], documents: Iterable[InputDocument]) -> dict[str, Any]:
-    """Return a copy of the input values, in which these documents have their fallback."""
-    copied = {name: list(value) if isinstance(value, list) else value for name, value in values.items()}
-    for document in documents:
-        rows = copied[document.input_name]
-        rows[document.position] = {**rows[document.position], document.text_column: document.fallback}
-    return copied
+class DocumentInput(FileInput[SpooledDocument]):
+    """A folder of documents."""
+
+    table: DocumentTable
+
+    def __init__(self, name: str, table: DocumentTable, read_rows: Callable[[], Rows]) -> None:
+        super().__init__(name, table, read_rows)
+        self.numbers = [index + 1 for index in table.texts.digests]
+
+    def use(self, texts: Mapping[int, SpooledDocument]) -> None:
+        """Give these rows an earlier text, and all others today's."""
+        self.kept = texts
+        self.table.use_documents(texts)
+
+    async def differences(self, view: RunView, ask: AskForTexts) -> dict[int, SpooledDocument]:
+        """Return the earlier texts with which the input equals that of a run, which lacks the files that failed."""
+        table = self.table
+        by_path = {_cell(row, PATH_COLUMN): _cell(row, TEXT_COLUMN) for row in self.rows_in(view)}
+        paths = {table.path(index + 1) for index in range(len(table.texts.names))}
+        if not by_path or not by_path.keys() <= paths:
+            return {}
+
+        def is_in_run(number: int, text: str) -> bool:
+            return text == by_path.get(table.path(number), "")
+
+        texts = await self._find(view, self.numbers, is_in_run, ask)
+        return {number: text for number, text in texts.items() if text is not None}
+
+    async def texts_in(
+        self, view: RunView, rows: Rows, numbers: Collection[int], ask: AskForTexts
+    ) -> dict[int, SpooledDocument | None]:
+        """Return the texts that some `rows` of a run have for the same bytes, under any name."""
+        given = {_cell(row, TEXT_COLUMN) for row in rows} - {""}
+        return await self._find(view, numbers, lambda _, text: text in given, ask) if given else {}
+
+    async def _find(
+        self, view: RunView, numbers: Collection[int], is_in_run: Callable[[int, str], bool], ask: AskForTexts
+    ) -> dict[int, SpooledDocument | None]:
+        today = self.table.texts
+        texts: dict[int, SpooledDocument | None] = {
+            number: None for number in numbers if is_in_run(number, today.get(number - 1).text)
+        }
+        undecided = set(numbers) - texts.keys()
+        if not undecided:
+            return texts
+        files = FileTexts(self.table, ask)
+        sources = [files.given_to(view.id, undecided)]
+        has_digests = [mark async for mark in stored_documents(ask, [key_of_input(view.id, self.name)])]
+        if not has_digests:  # such a run does not tell which release has started it
+            readers = (*OLD_READERS["0.7.0"], *OLD_READERS["0.6.0"])
+            sources += (files.parsed_by(reader, undecided) for reader in readers)
+        for source in sources:
+            async for number, document in source:
+                if is_in_run(number, document.text):
+                    texts[number] = files.unless_current(number, document)
+                    undecided.remove(number)
+        return texts
+
+
+class DateInput(FileInput[Cells]):
+    """A workbook whose dates release 0.6.0 read as numbers. It is unchanged if all its rows are."""
+
+    def __init__(self, name: str, table: InputTable, read_rows: Callable[[], Rows]) -> None:
+        super().__init__(name, table, read_rows)
+        self.numbers = [row.number for row in table.rows() if not row.failure]
+
+    def use(self, texts: Mapping[int, Cells]) -> None:
+        """Give these rows earlier values, and all others today's."""
+        self.kept = texts
+        self.table.use_cells(texts)
+
+    async def differences(self, view: RunView, ask: AskForTexts) -> dict[int, Cells]:  # noqa: ARG002
+        """Return the serial numbers that a run has, if its rows are otherwise the same."""
+        stored = self.rows_in(view)
+        if len(stored) != len(self.numbers) or stored == (today := self.read_rows()):
+            return {}
+        dates = await asyncio.to_thread(lambda: self._dates)
+        rows = zip(self.numbers, stored, today, strict=True)
+        differing = {number: dates.get(number, {}) for number, earlier, current in rows if earlier != current}
+        return differing if self.rows_with(differing) == stored else {}
+
+    async def texts_in(
+        self, view: RunView, rows: Rows, numbers: Collection[int], ask: AskForTexts
+    ) -> dict[int, Cells | None]:
+        """Return the serial numbers that some `rows` of a run have."""
+        stored = self.rows_in(view)
+        differing = await self.differences(view, ask)
+        if not differing and stored != self.read_rows():
+            return {}
+        chosen = set(map(id, rows))
+        numbered = zip(self.numbers, stored, strict=True)
+        return {number: differing.get(number) for number, row in numbered if id(row) in chosen and number in numbers}
+
+    @cached_property
+    def _dates(self) -> dict[int, Cells]:
+        return self.table.serial_dates()
+
+
+def _cell(row: Mapping[str, Any], column: str) -> str:
+    return next((str(value) for name, value in row.items() if folded(name) == column), "")

@@ -16,7 +16,7 @@ Release = Literal["0.5.0", "0.6.0", "0.7.0"]
 class Document(msgspec.Struct, frozen=True, array_like=True):
     """The text of one file.
 
-    An answer is paid for by its text, so a reader must not change the text of a document that it read correctly.
+    The ledger stores the fields by position. Release 0.7.0 stored one more, which is ignored.
 
     Attributes:
         text: What a reader of the document sees; empty if there is a `failure`.
@@ -26,8 +26,6 @@ class Document(msgspec.Struct, frozen=True, array_like=True):
         guessed_encoding: The file's encoding and a sample of its text, if the encoding was guessed.
         note: What the user should know about a text that may be complete, in words that fit several files.
         is_provisional: Whether a library has failed, so that another attempt may give a better text.
-        fallback: The text that an earlier release sent, if an answer to it is good enough not to ask again: a Word
-            document without its headers, or a page with tabs and all its other hidden text.
     """
 
     text: str = ""
@@ -37,7 +35,6 @@ class Document(msgspec.Struct, frozen=True, array_like=True):
     guessed_encoding: tuple[str, str] | None = None
     note: str = ""
     is_provisional: bool = False
-    fallback: str = ""
 
 
 class ReadingOptions(msgspec.Struct, frozen=True, kw_only=True):

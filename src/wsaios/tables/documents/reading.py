@@ -83,7 +83,7 @@ def read_document(content: Content, options: ReadingOptions) -> Document:
     elif suffix in HTML_SUFFIXES:
         markup = decoded(data, name, encoding or declared_encoding(data, charset_of(data)), findings)
         with _parsing(name, "HTML"):
-            document = _cleaned(read_html(markup, name, is_legacy=options.is_legacy))
+            document = _cleaned(read_html(markup, name, options))
     elif media_type(data) not in {None, PDF} and b"\0" in data:
         return _PHOTO
     else:
@@ -130,7 +130,7 @@ def _parsing(name: str, kind: str) -> Iterator[None]:
 
 
 def _cleaned(document: Document) -> Document:
-    return replace(document, text=_storable(document.text), fallback=_storable(document.fallback))
+    return replace(document, text=_storable(document.text))
 
 
 def _storable(text: str) -> str:

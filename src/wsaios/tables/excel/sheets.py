@@ -49,8 +49,8 @@ class Sheet(NamedTuple):
         return Row(number, kept.line, dict(zip(self.names, cells, strict=True)), kept.extra, kept.failure)
 
 
-ParsedSheets = dict[tuple[str, TableOptions, Sequence[str]], Sheet]
-"""Sheets by the digest of their workbook, the options and the wanted columns."""
+ParsedSheets = dict[tuple[str, TableOptions, Sequence[str], bool], Sheet]
+"""Sheets by the digest of their workbook, the options, the wanted columns, and whether dates stay numbers."""
 
 
 def json_value(cell: object) -> object:

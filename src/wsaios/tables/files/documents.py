@@ -1,7 +1,7 @@
 """Read documents as a table with one row for each file."""
 
 import hashlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import filterfalse
 from typing import Final, Literal
 
@@ -13,6 +13,7 @@ from wsaios.kernel.message import option, spell
 from wsaios.tables.documents.document import Document
 from wsaios.tables.documents.reading import both_spellings
 from wsaios.tables.files.document_notes import ATTACH_SCANS, DocumentNotes
+from wsaios.tables.files.spool import SpooledDocument
 from wsaios.tables.files.texts import FindTexts, Texts
 from wsaios.tables.formats.header import with_wanted_keys
 from wsaios.tables.formats.rows import Kind, Row
@@ -67,10 +68,9 @@ class DocumentTable(InputTable):
                 raise InvalidInput(option(name), f"applies only to tables, and {source.name} is read as documents")
         self.texts = texts
         self._use = use
-        self._kept_texts: dict[int, str] = {}
-        self._with_fallback: frozenset[int] = frozenset()
+        self._earlier: Mapping[int, SpooledDocument] = {}
         self._digests: dict[Sequence[int], str | None] = {}
-        self._needs_text = needs_text
+        self.needs_text = needs_text
         self._notes = DocumentNotes(texts.names)
         super().__init__(source, options, wanted, TEXT_COLUMN)
 
@@ -85,14 +85,14 @@ class DocumentTable(InputTable):
         return self._use.attaches != "none"
 
     @property
-    def has_earlier_texts(self) -> bool:
-        """Whether any row has been given the text of an earlier batch."""
-        return bool(self._kept_texts or self._with_fallback)
+    def earlier_count(self) -> int:
+        """How many rows have been given an earlier text."""
+        return len(self._earlier)
 
     def load(self, progress: ReadingProgress, limit: int | None = None, find: FindTexts | None = None) -> None:
         """Get the texts that the first `limit` rows need. `find` gives those that are stored."""
         indexes = range(len(self.texts.names))[:limit]
-        if self._needs_text or self._use.attaches == "scans":
+        if self.needs_text or self._use.attaches == "scans":
             self.texts.load(indexes, progress, find)
         elif self._use.attaches == "all":
             self.texts.load(filterfalse(self.texts.is_media, indexes), progress, find)
@@ -113,7 +113,7 @@ class DocumentTable(InputTable):
         """Return whether a row's file is sent itself."""
         index = number - 1
         if self._use.attaches == "scans":
-            return self._is_attachable_scan(index, self._get(index))
+            return self._is_attachable_scan(index, self.reading_of(number))
         return self._use.attaches == "all" and self.texts.is_media(index)
 
     def document_of(self, number: int) -> Document:
@@ -129,27 +129,37 @@ class DocumentTable(InputTable):
 
     def has_own_text(self, number: int) -> bool:
         """Return whether a row has its document's text as a column, and no earlier one."""
-        return self._needs_text and number not in self._kept_texts and number not in self._with_fallback
+        return self.needs_text and number not in self._earlier
 
-    def use_fallbacks(self, numbers: Iterable[int]) -> None:
-        """Give these rows, and no others, the `fallback` of their document."""
-        self._with_fallback = frozenset(numbers)
+    def reading_of(self, number: int) -> Document:
+        """Return what a reader gave for a row's file: the earlier document if the row has one, or else today's."""
+        earlier = self._earlier.get(number)
+        return self.texts.get(number - 1) if earlier is None else earlier.load()
+
+    def differs_from_today(self, number: int, earlier: Document) -> bool:
+        """Return whether a row would send something else with this document than with today's."""
+        today = self.texts.get(number - 1)
+        if self._use.attaches == "scans":
+            is_attached = self._is_attachable_scan(number - 1, today)
+            if is_attached != self._is_attachable_scan(number - 1, earlier):
+                return True
+            if is_attached and not self.needs_text:
+                return False
+        return earlier.text != today.text
+
+    def use_documents(self, earlier: Mapping[int, SpooledDocument]) -> None:
+        """Give the rows with these numbers an earlier document, and all others today's."""
+        self._earlier = earlier
         self._digests.clear()
 
     def _digest_of(self, numbers: Iterable[int]) -> str | None:
         digest = hashlib.sha256()
-        has_text = self._needs_text
+        has_text = self.needs_text
         for number in numbers:
             text = self.document_of(number).text
             digest.update(text.encode() + b"\0")
             has_text = has_text or bool(text)
         return digest.hexdigest() if has_text else None
-
-    def keep_text(self, number: int, text: str | None) -> None:
-        """Give a row the text that an earlier batch has: empty if the row has failed there, and None if unknown."""
-        self._kept_texts[number] = text or ""
-        if text == "":
-            self.findings.failed_rows.add(number)
 
     def _detect(self) -> Kind:
         return "documents"
@@ -166,26 +176,20 @@ class DocumentTable(InputTable):
             if failure and can_attach:
                 failure += spell("; to send the file itself, add " + ATTACH_SCANS, both_spellings)
             values = {PATH_COLUMN: self.path(number)}
-            if self._needs_text:
+            if self.needs_text:
                 values[TEXT_COLUMN] = document.text
             yield Row(number, 0, values, failure=failure, file=values[PATH_COLUMN], is_partial=bool(document.unread))
 
     def _document(self, index: int, *, is_attached: bool) -> Document:
-        if self._needs_text:
-            document = self._get(index)
+        if self.needs_text:
+            document = self.reading_of(index + 1)
             return replace(document, failure="", unread="") if is_attached else document
         if is_attached or self._use.attaches == "none":
             return Document()
         try:
-            return self._get(index)
+            return self.reading_of(index + 1)
         except MissingExtra as error:  # the attached files need no library, so only this row fails
             return Document(failure=str(error))
-
-    def _get(self, index: int) -> Document:
-        if (kept := self._kept_texts.get(index + 1)) is not None:
-            return Document(kept)
-        document = self.texts.get(index)
-        return replace(document, text=document.fallback) if index + 1 in self._with_fallback else document
 
     def _is_attachable_scan(self, index: int, document: Document) -> bool:
         """Return whether a file is a scan that can be attached. If it is too large, any text is sent instead."""

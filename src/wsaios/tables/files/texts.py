@@ -1,9 +1,7 @@
 """The texts of a folder's documents: taken from the ledger if it has them, and otherwise parsed once."""
 
 import hashlib
-import tempfile
 import threading
-import weakref
 from array import array
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -14,16 +12,17 @@ import msgspec
 
 from wsaios.kernel.errors import InputError, MissingExtra
 from wsaios.tables.content import Content
-from wsaios.tables.documents.document import MAX_DOCUMENT_BYTES, Document, ReadingOptions
+from wsaios.tables.documents.document import MAX_DOCUMENT_BYTES, Document, ReadingOptions, Release
 from wsaios.tables.documents.media import media_type
 from wsaios.tables.documents.reading import MAIL_SUFFIX, PARSED_SUFFIXES, read_file, suffix_of
 from wsaios.tables.documents.versions import readers_version
-from wsaios.tables.progress import ReadingPhase, ReadingProgress
+from wsaios.tables.files.spool import Spool
+from wsaios.tables.joined import digest_of
+from wsaios.tables.progress import UNREPORTED, ReadingPhase, ReadingProgress
 
 FindTexts = Callable[[list[str]], Iterable[tuple[str, Document, bool]]]
 """Yields the stored documents with these keys: each key, its document, and whether a row holds the text."""
 _SIGNATURE_BYTES: Final = 4096
-_decode: Final = msgspec.json.Decoder(Document).decode
 
 
 class Texts:
@@ -34,7 +33,8 @@ class Texts:
         unstored: By index, the keys of the documents that `load` has parsed and that are worth storing.
         copied: The same for those that the ledger has, but in no row of a batch.
         found: The same for all that were taken from the ledger.
-        with_fallback: The indexes of those that have a `fallback`.
+        digests: By index, the digests of the loaded files whose text depends on a parser or on a guessed encoding.
+        spool: Holds the documents, and their earlier texts.
     """
 
     def __init__(self, root: Path, names: Sequence[str], sizes: Sequence[int], options: ReadingOptions) -> None:
@@ -43,15 +43,15 @@ class Texts:
         self.unstored: dict[int, str] = {}
         self.copied: dict[int, str] = {}
         self.found: dict[int, str] = {}
-        self.with_fallback: set[int] = set()
+        self.digests: dict[int, str] = {}
+        self.spool = Spool()
         self._root = root
         self._options = options
         self._starts = array("q", [0]) * len(names)
         self._ends = array("q", [0]) * len(names)
         self._count = 0
         self._lock = threading.RLock()
-        self._file = tempfile.TemporaryFile()  # noqa: SIM115 - closed with this object
-        weakref.finalize(self, self._file.close)
+        self._by_release: dict[Release, Texts] = {}
 
     def load(self, indexes: Iterable[int], progress: ReadingProgress, find: FindTexts | None) -> None:
         """Get the documents with these indexes, apart from those whose library is missing."""
@@ -65,27 +65,53 @@ class Texts:
 
         progress.start(ReadingPhase("read_files", len(missing)))
         to_parse = [index for index in missing if suffix_of(self.names[index]) in PARSED_SUFFIXES]
+        for index in to_parse:
+            self._keep_digest(index)
+            report()
         keys = {} if find is None else self._take_stored(to_parse, find, report)
         names = {index: self.names[index] for index in to_parse if not self._ends[index]}
         ReaderPool(self._root, names, self.sizes, self._put, report).read(self._options)
         for index in missing:
             with suppress(MissingExtra):  # `get` raises it again if the text is needed
-                document = self.get(index)
-                is_sound = not (document.failure or document.is_provisional)
-                # The file may have been replaced since its key was taken.
-                if is_sound and index in keys and keys[index] == self._key(index):
-                    self.unstored[index] = keys[index]
+                self._after_reading(index, keys.get(index))
             report()
 
     def get(self, index: int) -> Document:
         """Return a document. Raises `MissingExtra` if the library for it is not installed."""
         with self._lock:
             if self._ends[index]:
-                self._file.seek(self._starts[index])
-                return _decode(self._file.read(self._ends[index] - self._starts[index]))
+                return self.spool.read(self._starts[index], self._ends[index])
             document = read_file(self._root / self.names[index], self._options)
             self._put(index, document)
             return document
+
+    def as_read_by(self, release: Release, indexes: Iterable[int]) -> "Texts":
+        """Return the texts that an earlier release gives, after loading those with these indexes."""
+        if release not in self._by_release:
+            options = msgspec.structs.replace(self._options, release=release)
+            self._by_release[release] = Texts(self._root, self.names, self.sizes, options)
+        self._by_release[release].load(indexes, UNREPORTED, None)
+        return self._by_release[release]
+
+    def key(self, index: int, readers: str = "") -> str:
+        """Identify the bytes of a file in `digests`, its reading options and, if given, a version of the readers."""
+        suffix = suffix_of(self.names[index])
+        parses_mail = self._options.parses_mail or suffix != MAIL_SUFFIX
+        # Ledgers have keys of exactly this form, so it must not follow changes to `ReadingOptions`.
+        options = {
+            "encoding": self._options.encoding,
+            "parses_mail": parses_mail,
+            "is_legacy": bool(readers) and self._options.is_legacy,
+            "avoids_pdfium": False,
+        }
+        return hashlib.sha256(msgspec.json.encode((self.digests[index], suffix, options, readers))).hexdigest()
+
+    def folder_digest(self, indexes: Iterable[int]) -> str:
+        """Return the digest that an input with only these files has."""
+        return digest_of(
+            (self.names[index], self.digests.get(index) or self._digest(index) or str(self.sizes[index]))
+            for index in indexes
+        )
 
     def mark_stored(self, index: int, key: str, *, is_in_row: bool) -> None:
         """Record that the ledger has a document, so that a later batch of the command does not store it again."""
@@ -107,9 +133,8 @@ class Texts:
         """Take the documents that are stored, and return the keys of the others."""
         by_key: dict[str, list[int]] = {}
         for index in indexes:
-            if (key := self._key(index)) is not None:
-                by_key.setdefault(key, []).append(index)
-            report()
+            if index in self.digests:
+                by_key.setdefault(self.key(index, readers_version()), []).append(index)
         for key, document, is_in_row in find(list(by_key)):
             for index in by_key.pop(key):
                 self._put(index, document)
@@ -119,23 +144,34 @@ class Texts:
             report()
         return {index: key for key, equal_files in by_key.items() for index in equal_files}
 
-    def _key(self, index: int) -> str | None:
-        """Return a digest of all that decides a file's text, or None if the file cannot be read."""
+    def _after_reading(self, index: int, key: str | None) -> None:
+        """Record what the ledger may keep of a document. `key` is given if the ledger lacks it."""
+        document = self.get(index)
+        if key is None:
+            if document.guessed_encoding is not None and index not in self.digests:
+                self._keep_digest(index)
+        elif self.digests[index] != self._digest(index):  # the file was replaced while it was read
+            del self.digests[index]
+        elif not (document.failure or document.is_provisional):
+            self.unstored[index] = key
+
+    def _keep_digest(self, index: int) -> None:
+        if (digest := self._digest(index)) is not None:
+            self.digests[index] = digest
+
+    def _digest(self, index: int) -> str | None:
+        """Return the digest of what a file holds now, or None if it cannot be read."""
         if self.sizes[index] > MAX_DOCUMENT_BYTES:
             return None
         name = self.names[index]
         try:
-            content = Content(self._root / name, name).digest()
+            return Content(self._root / name, name).digest()
         except InputError:
             return None
-        suffix = suffix_of(name)
-        options = self._options if suffix == MAIL_SUFFIX else msgspec.structs.replace(self._options, parses_mail=True)
-        return hashlib.sha256(msgspec.json.encode((content, suffix, options, readers_version()))).hexdigest()
 
     def _put(self, index: int, document: Document) -> None:
         with self._lock:
-            self._starts[index] = self._file.seek(0, 2)
-            self._ends[index] = self._starts[index] + self._file.write(msgspec.json.encode(document))
+            spooled = self.spool.add(document)
+            self._starts[index] = spooled.start
+            self._ends[index] = spooled.end
             self._count += 1
-            if document.fallback:
-                self.with_fallback.add(index)

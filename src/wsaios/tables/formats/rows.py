@@ -51,6 +51,7 @@ class Findings:
         guessed_encoding: the encoding and a sample of the text in it, if the encoding was guessed.
         failed_rows: the numbers of the rows that fail without being sent.
         local_dates: whether a wanted column has dates that release 0.6.0 read as numbers.
+        widened_columns: the wanted columns that pandas may have turned from integers into floats, for their gaps.
         sheet, sheets: the sheet of a workbook that was read, and the names of all.
     """
 
@@ -61,6 +62,7 @@ class Findings:
         self.guessed_encoding: tuple[str, str] | None = None
         self.failed_rows: set[int] = set()
         self.local_dates = False
+        self.widened_columns: list[str] = []
         self.sheet: str | None = None
         self.sheets: list[str] = []
 

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Collection, Mapping
-from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,11 +23,10 @@ from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option, spell
 from wsaios.kernel.views import amount
 from wsaios.scheduler.expressions.cel import Cel
-from wsaios.sdk.workflow_command.input_documents import InputDocument
-from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable, DocumentUse
+from wsaios.sdk.workflow_command.input_documents import DateInput, DocumentInput, FileInput
+from wsaios.tables.files.documents import TEXT_COLUMN, DocumentTable, DocumentUse
 from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.opening import open_source
-from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.rows import Row
 from wsaios.tables.options import TableOptions
 from wsaios.tables.source import InputTable, Source
@@ -42,20 +41,20 @@ class InputFiles:
     Attributes:
         names: The files of each input, as they were typed.
         first_path: Where the first input was read from; None until `read` has found any.
-        unreadable: How many documents `read` has left out.
-        documents: Those that it has returned.
+        file_inputs: The inputs that earlier runs may have read differently.
     """
 
     def __init__(self, options: FileOptions, outputs: Collection[Path], texts: RunTexts) -> None:
         """Raise `InvalidInput` if an option is malformed, or can have no effect."""
         self.names = _names_by_input(options.input_files or ())
         self.first_path: Path | None = None
-        self.unreadable = 0
-        self.documents: list[InputDocument] = []
+        self.file_inputs: list[FileInput[Any]] = []
+        self._unreadable: dict[str, int] = {}
         self._outputs = outputs
         self._texts = texts
         self._size_bytes = 0
-        self._may_differ: dict[str, ExpectedColumns] = {}
+        self._reread = options.reread
+        self._kinds: set[str] = set()
         reading = {
             name: value
             for name in TableOptions.__struct_fields__
@@ -63,10 +62,20 @@ class InputFiles:
         }
         if reading and not self.names:
             raise InvalidInput(option(next(iter(reading))), "applies only to " + option("input_file"))
+        if options.reread and not self.names:
+            raise InvalidInput(option("reread"), "applies only to " + option("input_file"))
         self._reading = TableOptions(**reading).checked()
         for path in (path for paths in self.names.values() for path in paths):
             if Path(os.path.realpath(path)) in outputs:
                 raise InvalidInput(option("out"), f"it would overwrite the input {path}; name another file")
+
+    @property
+    def unreadable(self) -> int:
+        """How many documents are left out of the input. With earlier texts, these may be others than today."""
+        earlier = {
+            file.name: sum(bool(row.failure) for row in file.table.rows()) for file in self.file_inputs if file.kept
+        }
+        return sum((self._unreadable | earlier).values())
 
     def read(self, definition: Definition, given: Mapping[str, Any], *, is_sent: bool) -> dict[str, Any]:
         """Return the `given` input values with the rows of the files, and print the readers' notes.
@@ -84,27 +93,14 @@ class InputFiles:
             example = "items: {properties: {price: {type: number}}}"
             raise InvalidInput(option("decimal"), f"applies only to columns that are declared as numbers: {example}")
         values = {**given, **{name: self._rows(name, columns, is_sent=is_sent) for name, columns in expected.items()}}
+        if self._reread and self._kinds.isdisjoint({"documents", "xlsx"}):
+            raise InvalidInput(option("reread"), "applies only to documents and workbooks")
         check_uses(definition, bind_input(definition, values), language)
         return values
 
-    def legacy_rows(self) -> dict[str, list[dict[str, Any]]]:
-        """Read those inputs again that release 0.6.0 may have read differently, and return its rows for them."""
-        rows = {}
-        for name, columns in self._may_differ.items():
-            with suppress(InputError, InvalidInput), closing(progress_for(quiet=False)) as display:
-                source = self._open(name)
-                source.is_legacy = True
-                table = self._table(source, columns)
-                table.load(reading_progress(display))
-                rows[name] = list(columns.values(table, [row for row in table.rows() if not row.failure]))
-        return rows
-
-    def _table(self, source: Source, columns: ExpectedColumns) -> InputTable:
-        return source.table(self._reading, columns.wanted, columns.wanted[0] if columns.wanted else TEXT_COLUMN)
-
     def _rows(self, name: str, columns: ExpectedColumns, *, is_sent: bool) -> list[dict[str, Any]]:
         source = self._open(name)
-        table = self._table(source, columns)
+        table = source.table(self._reading, columns.wanted, columns.wanted[0] if columns.wanted else TEXT_COLUMN)
         display = progress_for(quiet=False)
         progress = reading_progress(display)
         readable: list[Row] = []
@@ -121,11 +117,12 @@ class InputFiles:
         finally:
             display.close()
             _print_notes(table, unreadable)
-        if table.kind == "documents" or table.findings.local_dates:
-            self._may_differ[name] = columns
         if isinstance(table, DocumentTable):
-            self.documents += (_document(name, position, row, table) for position, row in enumerate(readable))
-        self.unreadable += len(unreadable)
+            self.file_inputs.append(DocumentInput(name, table, partial(_readable_rows, table, columns)))
+        elif table.findings.local_dates:
+            self.file_inputs.append(DateInput(name, table, partial(_readable_rows, table, columns)))
+        self._kinds |= table.kinds
+        self._unreadable[name] = len(unreadable)
         if not rows:
             raise InputError(source.name, "", "no document can be read" if unreadable else "the file has no data rows")
         return rows
@@ -138,12 +135,8 @@ class InputFiles:
         return source
 
 
-def _document(input_name: str, position: int, row: Row, table: DocumentTable) -> InputDocument:
-    columns = {folded(name): name for name in row.values}
-    path_column = columns[PATH_COLUMN]
-    text_column = columns[TEXT_COLUMN]
-    fallback = table.document_of(row.number).fallback
-    return InputDocument(input_name, position, row.file, row.values[text_column], fallback, path_column, text_column)
+def _readable_rows(table: InputTable, columns: ExpectedColumns) -> list[dict[str, Any]]:
+    return list(columns.values(table, [row for row in table.rows() if not row.failure]))
 
 
 def _names_by_input(texts: Collection[str]) -> dict[str, list[str]]:

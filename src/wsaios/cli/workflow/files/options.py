@@ -12,6 +12,7 @@ from wsaios.cli.table_options import (
     FormatOption,
     HeaderLineOption,
     QuotingOption,
+    RereadOption,
     SheetOption,
     SkipOption,
 )
@@ -45,6 +46,7 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
     ] = None
     out: OutOption = None
     overwrite: OverwriteOption = False
+    reread: RereadOption = False
     format: FormatOption = None
     encoding: EncodingOption = None
     delimiter: DelimiterOption = None

@@ -15,7 +15,7 @@ from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.registry.working_dir import ledger_from
-from wsaios.sdk.workflow_command.input_documents import InputDocument
+from wsaios.sdk.workflow_command.input_documents import FileInput
 from wsaios.sdk.workflow_loader import name_in
 
 
@@ -43,9 +43,9 @@ class RunFiles:
         return self._inputs.unreadable
 
     @property
-    def documents(self) -> list[InputDocument]:
-        """The documents that `for_new_run` has read."""
-        return self._inputs.documents
+    def file_inputs(self) -> list[FileInput[Any]]:
+        """The inputs that `for_new_run` has read, and that earlier runs may have read differently."""
+        return self._inputs.file_inputs
 
     def for_new_run(self, workflow: str, plan: WorkflowPlan | None, given: Mapping[str, Any]) -> dict[str, Any]:
         """Check the output file, and return the `given` input values with the rows of the input files.
@@ -65,10 +65,6 @@ class RunFiles:
             names = list(template) if isinstance(template, dict) else []
             asyncio.run(self.output.check(self._inputs.first_path or definition, names))
         return values
-
-    def legacy_rows(self) -> Mapping[str, object]:
-        """Return the inputs that release 0.6.0 may have read differently, as it read them. This parses their files."""
-        return self._inputs.legacy_rows()
 
     def for_earlier_run(self) -> None:
         """Check the output file of a run that is named by its id."""

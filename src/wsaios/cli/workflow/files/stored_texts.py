@@ -32,8 +32,7 @@ class RunTexts:
     async def store(self, host: WorkflowHost, run_id: str) -> None:
         """Store references to the texts in the input of a run."""
         for name, table in self._tables.items():
-            with_unsent = await host.is_of_command()
-            await store_run_texts(table, decode(run_id, "run"), name, host.ask, with_unsent=with_unsent)
+            await store_run_texts(table, decode(run_id, "run"), name, host.ask)
 
     async def _ask(self, request: StoredTextsOf) -> list[StoredText | None]:
         async with AsyncClient(self._ledger) as client:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from wsaios.tables.documents.html.controls import Controls
 
@@ -12,30 +12,23 @@ _STREAMED_PART: Final = re.compile(r"S:[0-9a-f]+")
 """The id of content that React sends hidden, and shows as soon as it has arrived."""
 
 
-class HiddenText(NamedTuple):
-    """Whether a page has text that a reader can open, whether other text was removed, and whether that was most."""
-
-    has_closed_parts: bool = False
-    is_removed: bool = False
-    is_most: bool = False
-
-
-def remove_hidden_elements(page: Any, *, keeps_closed: bool) -> HiddenText:
+def remove_hidden_elements(page: Any, *, keeps_closed: bool) -> bool:
     """Remove the elements that have `hidden` or ``display: none``, but with `keeps_closed` none that opens.
 
     A page that has no other text keeps them, since a script shows such a page when it has loaded.
+    Return whether the removed text is longer than the visible text.
     """
     body = page.body or page
     hidden = [element for element in page.find_all(_is_hidden) if _is_removable(element)]
     if not hidden or not (visible_chars := _chars_outside(body, hidden)):
-        return HiddenText()
+        return False
     all_chars = _count_chars(body.strings)
     controls = Controls(page, hidden)
     removed = [element for element in hidden if not (keeps_closed and controls.can_open(element))]
     for element in removed:
         element.extract()
     kept_chars = _count_chars(body.strings)
-    return HiddenText(kept_chars > visible_chars, bool(removed), all_chars - kept_chars > visible_chars)
+    return all_chars - kept_chars > visible_chars
 
 
 def _is_hidden(element: Any) -> bool:

@@ -4,7 +4,7 @@ import re
 from typing import Any, Final
 
 from wsaios.kernel.errors import InputError
-from wsaios.tables.documents.document import Document
+from wsaios.tables.documents.document import Document, ReadingOptions
 from wsaios.tables.documents.formatting import LOWERED, RAISED, with_formatting
 from wsaios.tables.documents.html.forms import write_form_values
 from wsaios.tables.documents.html.hidden_elements import remove_hidden_elements
@@ -14,7 +14,6 @@ from wsaios.tables.documents.html.nested_tables import lift_nested_tables
 MAX_TAGS: Final = 1_000_000
 """Counts both start and end tags. A limit on bytes would refuse pages with embedded pictures."""
 MAX_MEMORY_BYTES: Final = 1_500_000_000
-_MAX_FALLBACK_ELEMENTS: Final = 50_000
 _ELEMENT_BYTES: Final = 1200
 _ATTRIBUTE_BYTES: Final = 200
 _ATTRIBUTE: Final = re.compile(r"\s[\w:-]{1,40}=")
@@ -39,7 +38,7 @@ def charset_of(page: bytes) -> str | None:
     return None if match is None else match[1].decode()
 
 
-def read_html(markup: str, name: str, *, is_legacy: bool) -> Document:
+def read_html(markup: str, name: str, options: ReadingOptions) -> Document:
     """Read a page. Raises `InputError` if it has too many tags or attributes."""
     remedy = "split it, or save its table as CSV"
     if markup.count("<") > MAX_TAGS:
@@ -49,12 +48,10 @@ def read_html(markup: str, name: str, *, is_legacy: bool) -> Document:
     if markup.count("=") > most and sum(1 for _ in _ATTRIBUTE.finditer(markup)) > most:
         raise InputError(name, "", f"the page has too many tags and attributes to read; {remedy}")
     page = _parsed(markup)
-    hidden = remove_hidden_elements(page, keeps_closed=not is_legacy)
-    text = _markdown(page, lifts_tables=not is_legacy)
-    # Release 0.5.0 sent all hidden text. A second tree of a huge page would pass the limit on memory.
-    has_fallback = hidden.has_closed_parts and hidden.is_removed and elements <= _MAX_FALLBACK_ELEMENTS
-    fallback = _markdown(_parsed(markup), lifts_tables=True) if has_fallback else ""
-    return Document(text, note=_MOSTLY_HIDDEN if hidden.is_most else "", fallback=fallback)
+    note = ""
+    if options.release != "0.5.0" and remove_hidden_elements(page, keeps_closed=not options.is_legacy):
+        note = _MOSTLY_HIDDEN
+    return Document(_markdown(page, lifts_tables=not options.is_legacy), note=note)
 
 
 def _parsed(markup: str) -> Any:

@@ -53,7 +53,7 @@ def read_word(data: bytes, name: str, *, is_legacy: bool) -> Document:
             return Document(text, unread=unread, note="damaged headers or footers are left out")
     if not headers and not footers:
         return Document(text, unread=unread)
-    return Document("\n\n".join([*headers, text.strip(), *footers]), unread=unread, fallback=text)
+    return Document("\n\n".join([*headers, text.strip(), *footers]), unread=unread)
 
 
 class _Walker:

@@ -1,0 +1,1 @@
+"""Keep the texts that were paid for, when an unchanged input is now read differently."""

@@ -1,0 +1,194 @@
+"""The texts that earlier batches have for a plan's documents."""
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.batches.costs.changes import ROW_CONTENT, differences
+from wsaios.batches.earlier_texts.files import OLD_READERS, FileTexts, NumberedDocuments, OldReader
+from wsaios.batches.earlier_texts.history import Candidates, columns_in, rows_of
+from wsaios.batches.plan.planner import EARLIER_TEXTS, READERS, TEXTS, BatchPlan
+from wsaios.batches.plan.stored_texts import UNKNOWN_TEXT
+from wsaios.batches.results.reader import Ask
+from wsaios.batches.rows.reader import entries
+from wsaios.kernel.ids import decode
+from wsaios.kernel.views import PARTIAL_TEXT, BatchView, RowResult
+from wsaios.scheduler.api.requests import ArgumentsOf
+from wsaios.tables.documents.document import Document
+from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable
+from wsaios.tables.files.spool import SpooledDocument
+
+_BATCHES_PER_VERSION: Final = 10
+"""How many batches are searched for each version of the readers, beside the texts stored under that version."""
+_UNREADABLE: Final = Document(failure="the file could not be read when the batch started")
+
+
+class DocumentHistory:
+    """The `History` of a table of documents."""
+
+    def __init__(self, plan: BatchPlan, table: DocumentTable, ask: Ask) -> None:
+        self._plan = plan
+        self._table = table
+        self._ask = ask
+        self._files = FileTexts(table, ask)
+        self._meta = plan.meta()
+
+    def use(self, texts: Mapping[int, SpooledDocument]) -> None:
+        """Give these rows an earlier text, and all others today's."""
+        self._table.use_documents(texts)
+
+    async def differences(self, batch: BatchView) -> dict[int, SpooledDocument]:
+        """Return the texts that are not today's in a batch of the same command, whose key covers the files' bytes."""
+        is_alike = all(batch.meta.get(name) == self._meta.get(name) for name in (TEXTS, "attachments"))
+        if is_alike and not batch.meta.get(EARLIER_TEXTS):
+            return {}
+        numbers = self._plan.numbers
+        texts = await self._compared(self._files.given_to(batch.id, numbers))
+        without_column: dict[int, RowResult] = {}
+        async for row in rows_of(self._ask, batch):
+            number = numbers[row.row - 1]
+            if number in texts:
+                continue
+            if (document := await self._in_row(batch, row, number)) is None:
+                without_column[number] = row
+            else:
+                texts[number] = self._files.unless_current(number, document)
+        async for number, document in self._with_other_requests(without_column):
+            texts[number] = self._table.texts.spool.add(document)
+        return {number: text for number, text in texts.items() if text is not None}
+
+    async def candidates(
+        self, batches: Sequence[BatchView], undecided: set[int]
+    ) -> AsyncIterator[Candidates[SpooledDocument]]:
+        """Yield the texts that these batches may have, newest first."""
+        if not self._table.texts.digests:
+            return
+        for batch, is_newest in self._searched(batches):
+            is_certain = self._is_certain(batch)
+            yield Candidates(await self._compared(self._files.given_to(batch.id, undecided)), is_certain)
+            if is_certain and EARLIER_TEXTS not in batch.meta:
+                hashes = {hash(columns_in(row).get(TEXT_COLUMN)) async for row in rows_of(self._ask, batch)}
+                for source in (self._todays(undecided), *self._sources(batch, undecided)):
+                    given = ((number, document) async for number, document in source if hash(document.text) in hashes)
+                    yield Candidates(await self._compared(given), is_certain=True)
+            if is_newest and self._plan.reuses:
+                for source in self._sources(batch, undecided):
+                    yield Candidates(await self._compared(source))
+
+    def _searched(self, batches: Sequence[BatchView]) -> Iterator[tuple[BatchView, bool]]:
+        """Yield the batches to search, and whether each is the newest of its version of the readers."""
+        of_documents = [batch for batch in batches if TEXTS in batch.meta or batch.meta.get("id") == PATH_COLUMN]
+        has_older = not all(map(self._is_current, of_documents))
+        counts = Counter[object]()
+        for batch in of_documents:
+            version = (batch.meta.get(READERS), _old_readers(batch))
+            # The same readers give another text only after a library has failed, so one of their batches is enough.
+            if counts[version] and self._is_current(batch) and not (has_older and self._is_certain(batch)):
+                continue
+            counts[version] += 1
+            if counts[version] <= _BATCHES_PER_VERSION:
+                yield batch, counts[version] == 1
+
+    def _is_current(self, batch: BatchView) -> bool:
+        return batch.meta.get(EARLIER_TEXTS) == 0 and batch.meta.get(READERS) == self._meta.get(READERS)
+
+    def _is_certain(self, batch: BatchView) -> bool:
+        """Return whether a batch's texts count without an answer. A cheap model's answers cannot be looked up."""
+        if self._plan.request.cheap_model is not None:
+            return ROW_CONTENT.issuperset(differences(self._meta, batch.meta))
+        return self._plan.request.model is None
+
+    def _sources(self, batch: BatchView, numbers: set[int]) -> Iterator[NumberedDocuments]:
+        """Yield the sources of what a batch's readers gave, cheapest first. None reads `numbers` before it is used."""
+        if (readers := batch.meta.get(READERS)) and readers != self._meta.get(READERS):
+            yield self._files.stored_by(readers, numbers)
+        if EARLIER_TEXTS not in batch.meta:
+            yield self._in_unchanged_folder(batch, numbers)
+        for reader in _old_readers(batch):
+            yield self._files.parsed_by(reader, numbers)
+
+    async def _todays(self, numbers: set[int]) -> NumberedDocuments:
+        for number in sorted(numbers):
+            if number - 1 in self._table.texts.digests and self._table.needs_text:
+                yield number, self._table.texts.get(number - 1)
+
+    async def _in_unchanged_folder(self, batch: BatchView, numbers: set[int]) -> NumberedDocuments:
+        """Yield a batch's texts if its one digest shows that files have at most been added since."""
+        texts = self._table.texts
+        by_path: dict[object, int] = {self._table.path(index + 1): index for index in range(len(texts.names))}
+        paths = [row.input_id async for row in rows_of(self._ask, batch, with_columns=False)]
+        if batch.meta.get("reading") != self._meta["reading"] or not by_path.keys() >= set(paths):
+            return
+        indexes = [by_path[path] for path in paths]
+        if numbers.isdisjoint(index + 1 for index in indexes):
+            return
+        if batch.meta.get("digest") not in {
+            self._meta["digest"],
+            await asyncio.to_thread(texts.folder_digest, indexes),
+        }:
+            return
+        async for row in rows_of(self._ask, batch):
+            number = indexes[row.row - 1] + 1
+            if number in numbers and (document := await self._in_row(batch, row, number)) is not None:
+                yield number, document
+
+    async def _in_row(self, batch: BatchView, row: RowResult, number: int) -> Document | None:
+        """Return the document that a row has as a column, with as much of its marks as the row tells."""
+        attaches_scans = bool(batch.meta.get("attach_scans"))
+        # Release 0.5.0 failed each document that it could not attach.
+        attached_only = TEXTS not in batch.meta and batch.meta.get("attach") and not attaches_scans
+        if attached_only and not self._table.is_attached(number):
+            return _UNREADABLE
+        text = columns_in(row).get(TEXT_COLUMN)
+        if text is None:
+            return None
+        is_attached = attaches_scans and self._table.texts.is_media(number - 1) and await self._has_attachment(row)
+        if not text and not is_attached:
+            return _UNREADABLE
+        unread = "a part of the document" if row.prompt_warning == PARTIAL_TEXT else ""
+        return Document(text, unread=unread, is_scan=is_attached)
+
+    async def _has_attachment(self, row: RowResult) -> bool:
+        messages = (await self._arguments_of(row)).get("messages", ())
+        return any(isinstance(message["content"], list) for message in messages)
+
+    async def _arguments_of(self, row: RowResult) -> dict[str, Any]:
+        """Return what a row's first handler is sent: nothing if the row fails without a call."""
+        return msgspec.json.decode(await self._ask(ArgumentsOf(decode(row.id), first_stage=True))) or {}
+
+    async def _with_other_requests(self, rows: Mapping[int, RowResult]) -> NumberedDocuments:
+        """Yield stand-ins for those of these rows whose first handler is sent something else today."""
+        intake = self._plan.intake
+        shared = {} if intake.prompts is None else intake.prompts.shared
+        for entry in entries((row for row in self._table.rows() if row.number in rows), intake):
+            if self._table.is_attached(entry.number) and not self._table.needs_text:
+                if self._plan.request.attach_scans and not await self._has_attachment(rows[entry.number]):
+                    yield entry.number, UNKNOWN_TEXT
+                continue
+            stored = await self._arguments_of(rows[entry.number])
+            own_names = entry.arguments.keys() - shared.keys()
+            if not stored:
+                if not entry.failure:
+                    yield entry.number, _UNREADABLE
+            elif entry.failure or any(stored.get(name) != entry.arguments[name] for name in own_names):
+                yield entry.number, UNKNOWN_TEXT
+
+    async def _compared(self, documents: NumberedDocuments) -> dict[int, SpooledDocument | None]:
+        """Return the documents as `Candidates` has them, without those that could not be sent."""
+        return {
+            number: self._files.unless_current(number, document)
+            async for number, document in documents
+            if not document.failure or (document.is_scan and self._table.attaches_files)
+        }
+
+
+def _old_readers(batch: BatchView) -> tuple[OldReader, ...]:
+    """Return the readers of the release that submitted a batch, unless that release stores the digests of files."""
+    if EARLIER_TEXTS in batch.meta:
+        return ()
+    if READERS in batch.meta:
+        return OLD_READERS["0.7.0"]
+    return OLD_READERS["0.6.0" if TEXTS in batch.meta else "0.5.0"]

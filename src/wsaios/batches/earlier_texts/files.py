@@ -1,0 +1,72 @@
+"""Find the earlier texts of files by their bytes, for batches and workflow runs. A file's name is never used."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import Final, NamedTuple
+
+from wsaios.batches.plan.stored_texts import AskForTexts, key_in_work, stored_documents
+from wsaios.kernel.errors import MissingExtra
+from wsaios.tables.documents.document import Document, Release
+from wsaios.tables.documents.reading import HTML_SUFFIXES, PARSED_SUFFIXES, suffix_of
+from wsaios.tables.files.documents import DocumentTable
+from wsaios.tables.files.spool import SpooledDocument
+
+NumberedDocuments = AsyncIterator[tuple[int, Document]]
+"""Documents with the numbers of their rows."""
+
+
+class OldReader(NamedTuple):
+    """The reader of an earlier release, for the files with these extensions."""
+
+    release: Release
+    suffixes: Collection[str] = PARSED_SUFFIXES
+
+
+OLD_READERS: Final[dict[Release, tuple[OldReader, ...]]] = {
+    "0.7.0": (OldReader("0.7.0", (".pdf",)), OldReader("0.6.0", (".docx",)), OldReader("0.5.0", HTML_SUFFIXES)),
+    "0.6.0": (OldReader("0.6.0"),),
+    "0.5.0": (OldReader("0.5.0"),),
+}
+"""The readers, other than today's, whose texts each release sent. Release 0.7.0 kept some of its predecessors'."""
+
+
+class FileTexts:
+    """The sources of earlier texts for the files of one table."""
+
+    def __init__(self, table: DocumentTable, ask: AskForTexts) -> None:
+        self._table = table
+        self._ask = ask
+
+    def given_to(self, work: str, numbers: Iterable[int]) -> NumberedDocuments:
+        """Yield the texts that the batch or run with this id has stored with the digests of their files."""
+        return self._stored(numbers, partial(key_in_work, work, self._table))
+
+    def stored_by(self, readers: str, numbers: Iterable[int]) -> NumberedDocuments:
+        """Yield the texts that the ledger has from this version of the readers."""
+        return self._stored(numbers, lambda number: self._table.texts.key(number - 1, readers))
+
+    async def parsed_by(self, reader: OldReader, numbers: Iterable[int]) -> NumberedDocuments:
+        """Yield the texts that an earlier release reads from the files. Each is parsed at most once for that."""
+        names = self._table.texts.names
+        indexes = [number - 1 for number in self._tracked(numbers) if suffix_of(names[number - 1]) in reader.suffixes]
+        texts = await asyncio.to_thread(self._table.texts.as_read_by, reader.release, indexes)
+        for index in indexes:
+            with suppress(MissingExtra):
+                yield index + 1, texts.get(index)
+
+    def unless_current(self, number: int, document: Document) -> SpooledDocument | None:
+        """Return an earlier document in the form that the table takes, or None if today's sends the same."""
+        with suppress(MissingExtra):  # the file cannot be read today
+            if not self._table.differs_from_today(number, document):
+                return None
+        return self._table.texts.spool.add(document)
+
+    async def _stored(self, numbers: Iterable[int], key_of: Callable[[int], str]) -> NumberedDocuments:
+        tracked = self._tracked(numbers)
+        async for position, document in stored_documents(self._ask, list(map(key_of, tracked))):
+            yield tracked[position], document
+
+    def _tracked(self, numbers: Iterable[int]) -> list[int]:
+        return sorted(number for number in numbers if number - 1 in self._table.texts.digests)

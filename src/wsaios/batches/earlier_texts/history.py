@@ -1,0 +1,68 @@
+"""What the rule for earlier texts needs to know about one kind of input, and how earlier batches are read."""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+
+import msgspec
+
+from wsaios.batches.results.reader import Ask
+from wsaios.kernel.ids import decode
+from wsaios.kernel.views import BatchView, RowResult
+from wsaios.scheduler.api.requests import BatchRowsOf, ListBatches
+from wsaios.scheduler.service.batch_runs import MAX_BATCHES
+from wsaios.tables.formats.header import folded
+
+Text = TypeVar("Text")
+"""What a row was given: a document, or some cells."""
+_PAGE_ROWS: Final = 1000
+_PAGE_BATCHES: Final = 200
+
+
+class Candidates(NamedTuple, Generic[Text]):
+    """Earlier texts by row number, with None for one that equals today's.
+
+    `is_certain` says that the plan's handler has had these texts, so that no answer to them needs to be looked up.
+    """
+
+    texts: Mapping[int, Text | None]
+    is_certain: bool = False
+
+
+class History(Protocol[Text]):
+    """The earlier texts of a plan's rows."""
+
+    def use(self, texts: Mapping[int, Text]) -> None:
+        """Give these rows an earlier text, and all others today's."""
+
+    async def differences(self, batch: BatchView) -> Mapping[int, Text]:
+        """Return the texts that are not today's in a batch of the same command. The plan must have today's."""
+
+    def candidates(self, batches: Sequence[BatchView], undecided: set[int]) -> AsyncIterator[Candidates[Text]]:
+        """Yield the texts that these batches may have, newest first. The caller removes rows from `undecided`."""
+
+
+async def sealed_batches(ask: Ask, handler: str = "") -> AsyncIterator[BatchView]:
+    """Yield the accepted batches of one handler or of all, newest first."""
+    before = 0
+    for _ in range(MAX_BATCHES // _PAGE_BATCHES):
+        page = await ask(ListBatches(_PAGE_BATCHES, before, handler=handler, states=["sealed"]))
+        for batch in page:
+            yield batch
+        if len(page) < _PAGE_BATCHES:
+            return
+        before = decode(page[-1].id, "batch")
+
+
+async def rows_of(ask: Ask, batch: BatchView, *, with_columns: bool = True) -> AsyncIterator[RowResult]:
+    """Yield a batch's rows in order."""
+    after = 0
+    while page := await ask(BatchRowsOf(decode(batch.id, "batch"), after, _PAGE_ROWS, arguments=with_columns)):
+        for row in page:
+            yield row
+        after = page[-1].row
+
+
+def columns_in(row: RowResult) -> dict[str, Any]:
+    """Return a row's stored columns, or else its arguments, by their folded names."""
+    stored = msgspec.json.decode(row.arguments) if row.arguments else None
+    return {folded(name): value for name, value in (stored or {}).items()}

@@ -1,0 +1,210 @@
+"""Choose the text of each row, so that a better reader spends no money unasked.
+
+1. An unfinished batch continues with its own texts.
+2. A row whose text has no answer takes the newest earlier text that has one, or that its function was given.
+3. Every other row gets today's text. So do all rows with the options ``fresh`` and ``reread``.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from itertools import islice
+from typing import Any
+
+from wsaios.batches.earlier_texts.cells import DateHistory, FloatHistory
+from wsaios.batches.earlier_texts.documents import DocumentHistory
+from wsaios.batches.earlier_texts.history import History, rows_of, sealed_batches
+from wsaios.batches.earlier_texts.notes import kept_note, paths_of, reread_note
+from wsaios.batches.plan.identity import SHARED_KEY
+from wsaios.batches.plan.planner import LOCAL_DATES, BatchPlan
+from wsaios.batches.plan.stored_texts import UNKNOWN_TEXT
+from wsaios.batches.results.reader import SUCCEEDED, Ask
+from wsaios.batches.rows.reader import entries
+from wsaios.kernel.errors import InvalidInput, WrongVersion
+from wsaios.kernel.message import option
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.views import BatchView, amount
+from wsaios.tables.files.documents import DocumentTable
+
+Answered = Callable[[], Awaitable[set[int]]]
+"""Returns what `answered_rows` does, for the texts that the plan's rows have at that moment."""
+
+
+class EarlierTexts:
+    """Applies the rule to a plan that `may_have_earlier_texts`.
+
+    Call `continues` with the batch of the same command, if there is one. Call `choose` unless that batch is continued.
+    """
+
+    def __init__(self, plan: BatchPlan, ask: Ask, answered: Answered) -> None:
+        self._plan = plan
+        self._ask = ask
+        self._answered = answered
+        self._history = _history_of(plan, ask)
+        self._runs_function = not all(stage.startswith(MODEL) for stage in plan.request.stages)
+        self._kept: Mapping[int, Any] = {}
+        self._has_chosen = False
+        self._notes: list[str] = []
+
+    @property
+    def unknown(self) -> list[int]:
+        """The rows whose earlier text the continued batch has only inside their requests."""
+        table = self._plan.table
+        if not isinstance(table, DocumentTable):
+            return []
+        return [number for number in self._kept if table.reading_of(number) == UNKNOWN_TEXT]
+
+    async def continues(self, batch: BatchView) -> bool:
+        """Return whether this batch is continued. If so, the plan gets its texts.
+
+        Raises:
+            InvalidInput: the option ``reread`` would also pay for rows whose text is the same.
+        """
+        self._has_chosen = False
+        await self._use({})
+        differing = await self._history.differences(batch)
+        if not differing:
+            return True
+        if self._plan.request.reread:
+            await self._check_reread(batch, differing)
+            return False
+        if await self._is_outdated(batch, differing):
+            return False
+        self._has_chosen = False
+        await self._use(differing)
+        return True
+
+    async def choose(self) -> None:
+        """Give the rows the texts for a new batch."""
+        if not self._has_chosen:
+            await self._choose({})
+
+    def tell(self) -> None:
+        """Show the notes on the texts that the plan has now."""
+        plan = self._plan
+        table = plan.table
+        for note in self._notes:
+            plan.warn(note)
+        if self._kept:
+            effect = "asks again about only those"
+            if self._runs_function:
+                effect = "uses today's texts, and runs functions again for all rows"
+            plan.warn(kept_note("the batch keeps its earlier text", table, self._kept, effect))
+        if isinstance(table, DocumentTable) and table.needs_text and (unknown := self.unknown):
+            plan.warn(f"the earlier text cannot be shown, so the column text is empty for {paths_of(table, unknown)}")
+
+    async def _is_outdated(self, batch: BatchView, differing: Mapping[int, Any]) -> bool:
+        """Return whether a finished batch gives way to one with better texts, which repeats none of its work."""
+        is_stopped = batch.stopped is not None or batch.ended.get(State.CANCELLED.word)
+        if not batch.finished or is_stopped or self._runs_function or not self._plan.reuses:
+            return False
+        succeeded = await self._succeeded(batch)
+        if differing.keys() <= succeeded - await self._answered_numbers():
+            return False
+        await self._choose(differing)
+        return self._kept != differing and succeeded <= await self._answered_numbers()
+
+    async def _check_reread(self, batch: BatchView, differing: Mapping[int, Any]) -> None:
+        request = self._plan.request
+        if request.model is not None and request.cheap_model is None:
+            unchanged = await self._succeeded(batch) - differing.keys()
+            if lost := unchanged - await self._answered_numbers():
+                reason = f"it would also pay for {amount(len(lost), 'row')} whose answer in {batch.id} cannot be reused"
+                raise InvalidInput(
+                    option("reread"), f"{reason}; to ask all rows again, use " + option("fresh", value=True)
+                )
+        self._notes = [reread_note(self._plan.table, differing, batch.id)]
+        if not batch.finished and (request.max_cost is not None or request.token_budget is not None):
+            self._notes.append(f"this starts a new batch; what {batch.id} has used does not count against its cap")
+
+    async def _choose(self, newest: Mapping[int, Any]) -> None:
+        """Apply the second part of the rule. The texts in `newest` are tried before those of the history."""
+        plan = self._plan
+        self._has_chosen = True
+        await self._use({})
+        if plan.request.fresh or plan.request.reread or not (plan.reuses or plan.request.model is None):
+            return
+        if not (batches := await self._related_batches()):
+            return
+        undecided = set(plan.numbers) - await self._answered_numbers()
+        undecided -= await self._keep_answered({number: newest[number] for number in undecided & newest.keys()})
+        if not undecided:
+            return
+        async for candidates in self._history.candidates(batches, undecided):
+            earlier = {number: text for number, text in candidates.texts.items() if text is not None}
+            if candidates.is_certain:
+                await self._use({**self._kept, **earlier})
+                undecided.difference_update(candidates.texts)
+            else:
+                undecided -= await self._keep_answered(earlier)
+            if not undecided:
+                break
+
+    async def _keep_answered(self, texts: Mapping[int, Any]) -> set[int]:
+        """Give the rows those of these texts that have an answer, and return their numbers."""
+        if not texts:
+            return set()
+        kept = self._kept
+        await self._use({**kept, **texts})
+        numbers = texts.keys() & await self._answered_numbers()
+        await self._use({**kept, **{number: texts[number] for number in numbers}})
+        return numbers
+
+    async def _related_batches(self) -> list[BatchView]:
+        """Return the batches of the plan's function, or those with its prompt template, newest first."""
+        if self._plan.request.model is None:
+            return [batch async for batch in sealed_batches(self._ask, self._plan.request.callee)]
+        template = self._plan.meta().get("template")
+        return [batch async for batch in sealed_batches(self._ask) if batch.meta.get("template") == template]
+
+    async def _succeeded(self, batch: BatchView) -> set[int]:
+        rows = rows_of(self._ask, batch, with_columns=False)
+        return {self._plan.numbers[row.row - 1] async for row in rows if row.state == SUCCEEDED}
+
+    async def _answered_numbers(self) -> set[int]:
+        """Return the numbers, in the input, of the rows that have an answer."""
+        sent = [number for number in self._plan.numbers if number not in self._plan.table.findings.failed_rows]
+        try:
+            return {sent[position] for position in await self._answered()}
+        except WrongVersion:  # the scheduler is of an earlier release, and cannot tell
+            return set()
+
+    async def _use(self, texts: Mapping[int, Any]) -> None:
+        changed = {number for number in {*texts, *self._kept} if texts.get(number) != self._kept.get(number)}
+        if changed:
+            self._kept = texts
+            self._history.use(texts)
+            await asyncio.to_thread(self._check_again, changed)
+
+    def _check_again(self, numbers: set[int]) -> None:
+        """Bring the failures and the warnings of these rows in line with their texts."""
+        table = self._plan.table
+        table.findings.failed_rows -= numbers
+        for number in numbers:
+            table.findings.prompt_warnings.pop(number, None)
+        rows = (row for row in table.rows() if row.number in numbers)
+        deque(entries(islice(rows, len(numbers)), self._plan.intake, table.findings), maxlen=0)
+
+
+def is_same_command(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
+    """Return whether a batch has the plan's key or shared key, apart from what a reader has decided.
+
+    A key also covers which documents are attached as scans, and whether a workbook's East Asian dates were read.
+    """
+    keys = [(plan.key, plan.shared_key)]
+    if plan.keys_with is not None and meta.get("digest") == plan.checked.digest:
+        if plan.request.attach_scans:
+            keys.append(plan.keys_with({"attachments": meta.get("attachments")}))
+        if plan.table.findings.local_dates:
+            reading = dict(plan.table.reading() or {})
+            if adjusted := [topic for topic in reading.pop("adjusted", ()) if topic != LOCAL_DATES]:
+                reading["adjusted"] = adjusted
+            keys.append(plan.keys_with({"reading": reading or None}))
+    return any(key == meta.get("key") or (shared and shared == meta.get(SHARED_KEY)) for key, shared in keys)
+
+
+def _history_of(plan: BatchPlan, ask: Ask) -> History[Any]:
+    if isinstance(plan.table, DocumentTable):
+        return DocumentHistory(plan, plan.table, ask)
+    return DateHistory(plan, ask) if plan.table.findings.local_dates else FloatHistory(plan, ask)
