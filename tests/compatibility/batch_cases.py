@@ -234,6 +234,7 @@ CALLS = {
     "sample, expect": (MANY, SAY | {"sample": 4, "expect": "right"}),
     "several labels": (ROWS, SAY | {"labels": LABELS, "multi_label": True}),
     "fields": (ROWS, SAY | {"fields": FIELDS}),
+    "nearest labels": (ROWS, SAY | {"model": "vectors", "labels": LABELS}),
 }
 """The data and options of `wsaios.map`. `batch_keys.py` replaces the words for a frame, class or function."""
 
