@@ -14,6 +14,8 @@ READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
 PARALLEL := --numprocesses auto --dist loadfile --no-loadscope-reorder --durations 10
 PYTEST := $(PY) -m pytest tests $(PARALLEL)
+# Tests start many processes. If Python may not write bytecode, each would compile the package again.
+COMPILE := $(PY) -m compileall -q -j 0 src tests benchmarks
 OTHER_TYPES := $(PY) -m mypy --config-file tools/platform_types.ini
 BIOME := tools/biome.sh $(VENV)
 WINE := build/wine
@@ -29,7 +31,7 @@ UNIT_FOLDERS = $(filter-out __pycache__,$(notdir $(patsubst %/,%,$(wildcard test
 export PYTHON
 
 .PHONY: help quick setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-windows test-setup lint lint-js types arch pins reference generated proto check format
-.PHONY: test-slow-setup test-downloads test-slow-main test-rabbitmq test-openai-2 test-system-python
+.PHONY: test-integration test-slow-setup test-downloads test-slow-main test-rabbitmq test-openai-2 test-system-python
 .PHONY: coverage types-linux types-win32 types-darwin
 .PHONY: crash reruns chaos simulate bench soak growth docs site clean FORCE
 
@@ -95,15 +97,19 @@ demo-cluster: $(CLUSTER_READY) ## embed docstrings on a local cluster, killing a
 	@$(PULL)
 	@$(PY) -m demo.cluster $(addprefix --rows ,$(ROWS))
 
-test-setup: $(TEST_READY)
+test-setup: $(TEST_READY) ## install the servers of the integration tests; system packages need root
 	-@$(PULL)
 	@tools/apt_install.sh postgresql pgbouncer openssl curl redis-server etcd-server mosquitto
 	@tools/conda_install.sh $(VENV) grpcurl
-# Tests start many processes. If Python may not write bytecode, each would compile the package again.
-	@$(PY) -m compileall -q -j 0 src tests benchmarks
+	@$(COMPILE)
 
-test: test-setup ## run the tests of every subsystem, except the slow ones; needs neither PyTorch nor Ray
-	$(PYTEST) -m "not slow"
+test: $(QUICK_READY) ## run the unit tests and the README's jobs; installs nothing outside .venv but the built-in model
+	-@$(PULL)
+	@$(COMPILE)
+	$(PYTEST) -m "not slow" --suite basic
+
+test-integration: test-setup ## run the tests with real servers, except the slow ones; needs neither PyTorch nor Ray
+	$(PYTEST) -m "not slow" --suite integration
 
 test-slow-setup: $(READY)
 	@tools/apt_install.sh chromium prometheus iproute2 rabbitmq-server
@@ -135,7 +141,7 @@ test-system-python: test-setup
 	tools/on_system_python.sh $(VENV) -m pytest tests/integration/processes $(PARALLEL) -m "not slow"
 
 test-all: export WSAIOS_ALL_TESTS = 1
-test-all: test test-slow ## run both, with every case on the back ends where they run a sample
+test-all: test test-integration test-slow ## run all three, with every case on the back ends where they run a sample
 
 coverage: test-setup test-slow-setup ## measure the line coverage of the fast and the slow tests together; TESTS=tests/unit for less
 	tools/line_coverage.sh $(PY) $(or $(TESTS),tests) $(PARALLEL) -k "not rabbitmq"

@@ -68,6 +68,19 @@ def pytest_xdist_auto_num_workers():
     return selection.worker_count()
 
 
+def pytest_addoption(parser):
+    parser.addoption(
+        "--suite", choices=["basic", "integration"], help="run the tests of `make test`, or those that it leaves out"
+    )
+
+
+def pytest_ignore_collect(collection_path, config):
+    """The other files import libraries that `make test` does not install."""
+    if config.getoption("suite") == "basic" and not selection.may_have_basic_tests(collection_path):
+        return True
+    return None
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
     """Cache the rewritten test modules even if bytecode is off, and keep what was collected out of garbage collections.
@@ -88,6 +101,8 @@ def pytest_collection():
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
     left_out = set() if selection.runs_all() else set(selection.outside_sample(items))
+    if suite := config.getoption("suite"):
+        left_out.update(item for item in items if selection.suite_of(item) != suite)
     if left_out:
         config.hook.pytest_deselected(items=list(left_out))
     items[:] = [item for item in items if item not in left_out]
@@ -125,6 +140,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
 
 
 def _until_the_end(session: pytest.Session, *, durable: bool) -> PostgresServer:
+    assert session.config.getoption("suite") != "basic", "`make test` has no PostgreSQL; see `selection.suite_of`"
     return session.stash.setdefault(_SERVERS, ExitStack()).enter_context(served(durable=durable))
 
 

@@ -3,6 +3,8 @@
 import os
 import zlib
 from collections import Counter, defaultdict
+from functools import cache
+from pathlib import Path
 
 import pytest
 
@@ -10,6 +12,12 @@ RUN_ALL = "WSAIOS_ALL_TESTS"
 """Set this variable, as `make test-all` does, to run every case of a sampled test. Child processes inherit it."""
 _WORKERS_PER_CPU = 2
 _MAX_WORKERS = 12
+_BASIC_PATHS = [
+    Path(__file__).parent / name
+    for name in ("unit", "architecture", "simulation", "conformance", "acceptance/docs/test_documents.py")
+]
+"""The tests of `make test`, except those that need PostgreSQL. The last one runs the README's jobs."""
+_POSTGRES_NAMES = {"postgres", "durable_postgres"}
 
 
 def runs_all():
@@ -20,6 +28,22 @@ def worker_count():
     """Return how many processes run tests. Many tests wait for a server or a timeout, so it exceeds the processors."""
     cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     return min(_WORKERS_PER_CPU * cpus, _MAX_WORKERS)
+
+
+@cache
+def may_have_basic_tests(path):
+    """Return whether `make test` has to collect this file or folder."""
+    return any(path.is_relative_to(basic) or basic.is_relative_to(path) for basic in _BASIC_PATHS)
+
+
+def suite_of(item):
+    """Return "basic" for a test of `make test`, and "integration" for any other.
+
+    A test needs PostgreSQL if it has that fixture, or a parameter with the value "postgres".
+    """
+    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    names = {*item.fixturenames, *(value for value in parameters if isinstance(value, str))}
+    return "basic" if may_have_basic_tests(item.path) and not names & _POSTGRES_NAMES else "integration"
 
 
 def sampled(back_end, *marks):

@@ -57,7 +57,6 @@ def test_following_a_document_prints_what_it_says(
     assert followed
 
 
-@pytest.mark.slow
 def test_the_folder_example_of_the_readme_grades_each_field(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     files = [block for block in blocks(DOCS / "tutorials" / "extract-invoices.md") if block.file]
     (example,) = (block for block in blocks(ENGLISH) if "batch run invoices/" in block.text)
