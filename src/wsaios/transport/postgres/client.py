@@ -7,7 +7,7 @@ sent to it through a table.
 import asyncio
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, asynccontextmanager, suppress
 from functools import partial
 from secrets import token_hex
 from typing import Any, Final, TypeVar, cast
@@ -56,6 +56,7 @@ from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.submit import Limits
 from wsaios.scheduler.service.wait import result_of
+from wsaios.transport.completion_pages import PAGE_TASKS, completion_pages
 from wsaios.transport.offline import OfflineAccess
 from wsaios.transport.owner_upload import OwnerBatchUpload
 from wsaios.transport.postgres.batch_upload import PostgresBatchUpload
@@ -68,7 +69,6 @@ from wsaios.transport.postgres.results import Results
 from wsaios.transport.retry import ConnectionLost, RetryState, already_applied
 
 T = TypeVar("T")
-_PAGE: Final = 2000
 _SHORT_WAIT_S: Final = 0.05
 _POLL_S: Final = 1.0
 _FINAL_POLLS: Final = 3
@@ -208,15 +208,17 @@ class PostgresClient:
                 try:
                     while pending.left:
                         self._remote_loop.check()
-                        page = await self._while_owned(
-                            lambda: dispatcher.ask(FollowNext(handle, _PAGE)),
-                            lambda: f"{pending.left} of the tasks have not ended",
-                        )
+                        page = await self._while_owned(lambda: dispatcher.ask(FollowNext(handle, PAGE_TASKS)))
                         fresh = [outcome for outcome in page if pending.mark(outcome[0])]
                         if fresh:
                             yield fresh
                         if not page:
                             return
+                except NoOwner:
+                    # As in `_await`, only the ledger can tell whether tasks are unfinished.
+                    async with aclosing(self._finished_tasks(ranges, pending)) as pages:
+                        async for fresh in pages:
+                            yield fresh
                 finally:
                     await dispatcher.ask(FollowEnd(handle))
 
@@ -313,17 +315,27 @@ class PostgresClient:
         async with self._enter_with_retry(self._completions.listening):
             if no_deadline or self.expects_owner:
                 return cast("A", await work())
-            return cast("A", await self._while_owned(work, lambda: "the requested work has not finished"))
+            with suppress(NoOwner):
+                return cast("A", await self._while_owned(work))
+        # The work may have finished long ago, if reading its outcome took longer than looking for an owner.
+        return await self.offline.ask(request)
+
+    async def _finished_tasks(self, ranges: Ranges, pending: IdSet) -> AsyncGenerator[Ranges, None]:
+        """Yield pages of the `pending` tasks that have finished, and then raise `NoOwner` if any are left."""
+        with suppress(NotRunning):
+            async with aclosing(completion_pages(self.offline.reader(), ranges)) as pages:
+                async for page in pages:
+                    if fresh := [outcome for outcome in page if pending.mark(outcome[0])]:
+                        yield fresh
+        if pending.left:
+            raise NoOwner(self.name, f"{pending.left} of the tasks have not ended") from None
 
     async def _read(self, request: Request[A]) -> A:
         """Answer a request by querying the ledger."""
         return await self._retry(lambda: self._dispatcher.ask(request))
 
-    async def _while_owned(self, work: Callable[[], Awaitable[T]], what: Callable[[], str]) -> T:
-        """Await work that needs an owner, and raise `NoOwner` if none is running for too long.
-
-        `what` describes the unfinished work for the error message.
-        """
+    async def _while_owned(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Await work that needs an owner, and raise `NoOwner` if none is running for too long."""
         task: asyncio.Future[T] = asyncio.ensure_future(work())
         try:
             # Most waits end almost at once, which saves the check for an owner.
@@ -333,7 +345,7 @@ class PostgresClient:
             async with self._enter_with_retry(self._completions.abandoned) as no_owner:
                 await asyncio.wait((task, no_owner), return_when=asyncio.FIRST_COMPLETED)
             if not task.done():
-                raise NoOwner(self.name, what())
+                raise NoOwner(self.name, "the requested work has not finished")
             return task.result()
         finally:
             task.cancel()

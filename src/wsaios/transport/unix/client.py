@@ -4,7 +4,7 @@ import asyncio
 import math
 import time
 from collections.abc import AsyncGenerator
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from secrets import token_hex
 from typing import Final
 
@@ -17,16 +17,15 @@ from wsaios.kernel.errors import (
 )
 from wsaios.ledger.location import locate
 from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION
-from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Hello
-from wsaios.scheduler.api.requests import A, Flush, FollowEnd, FollowNext, FollowOpen, Ranges, Request
+from wsaios.scheduler.api.requests import A, Flush, Ranges, Request
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.system import files, sockets
+from wsaios.transport.completion_pages import completion_pages
 from wsaios.transport.offline import OfflineAccess
 from wsaios.transport.retry import RETRY_S, ConnectionLost, RetryState, already_applied
 from wsaios.transport.unix.connection import Connection, not_responding
 
-_PAGE: Final = 2000
 _TAKEOVER_S: Final = 2.0
 _POLL_S: Final = 0.02
 
@@ -142,7 +141,7 @@ class SocketClient:
             connection = None
             try:
                 connection = await self.connect()
-                async with aclosing(self._pages(connection or self.offline.reader(), ranges)) as pages:
+                async with aclosing(completion_pages(connection or self.offline.reader(), ranges)) as pages:
                     async for page in pages:
                         fresh = [outcome for outcome in page if pending.mark(outcome[0])]
                         if fresh and connection is not None:
@@ -184,15 +183,6 @@ class SocketClient:
             if connection is not None:
                 connection.close()
             raise InvalidInput("client", "it is closed; create a new one")
-
-    async def _pages(self, responder: Connection | Dispatcher, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
-        handle = await responder.ask(FollowOpen(ranges))
-        try:
-            while page := await responder.ask(FollowNext(handle, _PAGE)):
-                yield page
-        finally:
-            with suppress(ConnectionLost):
-                await responder.ask(FollowEnd(handle))
 
     async def _await_takeover(self) -> Connection | None:
         """Give an expected owner time to start: a task submitted offline lacks its handler's default options."""
