@@ -32,7 +32,15 @@ def spec_of(
         handler.accepts,
         reports_usage=handler.context is not None,
         batched=handler.batched,
+        keep_slot=handler.keep_slot,
     )
+
+
+def check_keep_slot(keep_slot: object) -> bool | None:
+    """Validate and return a handler's `keep_slot` option. Raises `InvalidInput`."""
+    if not isinstance(keep_slot, bool | None):
+        raise InvalidInput("keep_slot", f"must be True or False, not {keep_slot!r:.80}")
+    return keep_slot
 
 
 def check_preemptible(preemptible: object, kind: LaneKind | None) -> None:

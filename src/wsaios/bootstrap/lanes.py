@@ -1,6 +1,7 @@
 """The default lanes, and validation of configured ones."""
 
 import os
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, get_args
 
@@ -52,6 +53,13 @@ def lanes_of(settings: Settings) -> dict[str, LaneSpec]:
             raise InvalidInput(f"{field}.reserved", reason)
         amounts_of(f"{field}.resources", lane.resources)
     return {lane.name: lane for lane in (*given, *settings.lanes)}
+
+
+def chosen_slots(lanes: Mapping[str, LaneSpec]) -> dict[str, int]:
+    """Return the slots of those lanes from `lanes_of` that can have threads, and whose size the user has set."""
+    with_threads = [lane for lane in lanes.values() if lane.kind == "thread" or lane.mixed]
+    # The user may have chosen the default size.
+    return {lane.name: lane.slots for lane in with_threads if not any(lane is default for default in LANES)}
 
 
 def _lacks_workers(lane: LaneSpec) -> bool:

@@ -11,7 +11,7 @@ import msgspec
 
 from wsaios.bootstrap.clock import SystemClock
 from wsaios.bootstrap.interpreter import TUNING
-from wsaios.bootstrap.lanes import lanes_of
+from wsaios.bootstrap.lanes import chosen_slots, lanes_of
 from wsaios.bootstrap.ledgers import LazyReads, ledger_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings, callback_keys, check_settings
@@ -142,6 +142,7 @@ class Wiring:
             logs_failures=not for_run,
             deliver_chunk=chunks.deliver,
         )
+        self.engine.chosen_slots = chosen_slots(self.lanes)
         self.state_watchers = StateWatchers(self._watcher_failed)
         self.remote: RemoteLanes | None = None
         if remote and not settings.only_client:

@@ -15,6 +15,7 @@ from django.core.exceptions import ImproperlyConfigured, SynchronousOnlyOperatio
 from django.db import connections, transaction
 from django.utils import timezone
 
+from wsaios.bootstrap.handlers import check_keep_slot
 from wsaios.definitions.calls import ATTEMPT_OPTIONS, retries
 from wsaios.django.ledgers import ProjectLedger, ledger_of, transactions_at
 from wsaios.django.results import ASYNC_HANDLER, HANDLER, Call, argument_mismatch, set_fields, stored_result, task_at
@@ -27,7 +28,7 @@ from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.transaction import submit_in
 
 _TASK_OPTIONS: Final = tuple(name for name in ATTEMPT_OPTIONS if name != "concurrency_limit")
-_OPTIONS: Final = ("ledger", "database", *_TASK_OPTIONS)
+_OPTIONS: Final = ("ledger", "database", "keep_slot", *_TASK_OPTIONS)
 _DEFERRED: Final[dict[str, Call | str]] = {}
 """In a test, the calls that were enqueued in a transaction, by result id. A commit replaces each with its task id."""
 _deferred_numbers: Final = count(1)
@@ -37,7 +38,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]  # the base class is chose
     """Stores tasks in a ledger, from which ``wsaios work --app`` runs them.
 
     Its ``OPTIONS`` are `ledger` or `database`, and the options of `Scheduler.submit` for retries and timeouts. A task
-    has one attempt unless `max_attempts` says otherwise.
+    has one attempt unless `max_attempts` says otherwise. `keep_slot` is that of `Scheduler.handler`.
     """
 
     supports_defer = True
@@ -56,6 +57,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]  # the base class is chose
         self._task_options: dict[str, Any] = {"max_attempts": 1, **given}
         try:
             retries(self._task_options)
+            self.keep_slot = check_keep_slot(self.options.get("keep_slot"))
         except InvalidInput as error:
             raise ImproperlyConfigured(f"TASKS[{alias!r}]: {error}") from None
         self.ledger: ProjectLedger = ledger_of(self.options)

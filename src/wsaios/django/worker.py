@@ -19,6 +19,7 @@ from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.failures import store_kind_as
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.local.django_connections import close_dropped_connections
+from wsaios.engines.local.slot_release import set_keep_slot
 from wsaios.sdk.embedded.scheduler import Scheduler
 
 _LONGEST_DEPLOY: Final = timedelta(minutes=15)
@@ -92,6 +93,8 @@ def _started(context: Context, call: dict[str, Any]) -> Any:
         raise
     if is_recent and stored.fitted and (mismatch := argument_mismatch(result.task, stored.args, stored.kwargs)):
         raise RetryAfter(_RETRY_S, f"waiting for a worker with another version of {stored.task}: {mismatch}")
+    # The tasks of all backends share two handlers.
+    set_keep_slot(keep_slot=getattr(result.task.get_backend(), "keep_slot", None))
     return result
 
 

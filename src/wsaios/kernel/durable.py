@@ -115,6 +115,14 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
     arguments: str = ""
 
 
+class ModelWait(msgspec.Struct, frozen=True, array_like=True):
+    """A child that calls a model, with the key and the units of the resources that its options name, if any."""
+
+    handler: str
+    concurrency_key: str
+    resources: tuple[str, ...] | None
+
+
 class Budget(msgspec.Struct, array_like=True, gc=False):
     """The `max_cost` of a task in billionths, as releases up to 0.4.0 stored it. They stored more fields after it."""
 

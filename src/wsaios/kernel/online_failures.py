@@ -9,6 +9,8 @@ from wsaios.kernel.ports.model import RESPONSE_LABEL
 from wsaios.kernel.task import Failure
 from wsaios.kernel.usage import QUOTA_USED_UP
 
+QUOTA_FULL: Final = "QuotaFull"
+"""The kind of an online call that expired while its tenant's own tasks filled the quota of running calls."""
 _QUOTE_ANSWERS: Final = frozenset({"UnusableAnswer", "BrokenOffAnswer", "NotAResponse", "SchemaMismatch", "ModelError"})
 _OWN_WORDS: Final = frozenset(
     {
@@ -34,6 +36,7 @@ _OWN_WORDS: Final = frozenset(
         "UnknownHandler",
         "UnknownModel",
         "WrongLane",
+        QUOTA_FULL,
         QUOTA_USED_UP,
     }
 )

@@ -26,6 +26,7 @@ class Parked(Enum):
         CAP: A cap has no room, counting what running calls have reserved, or its usage is still being loaded.
         QUOTA_USED_UP: Its tenant's quota is used up for the current period.
         CONCURRENCY_KEY: Its concurrency key is taken, or is kept for an earlier task.
+        KEPT_SLOTS: The free slots of its lane belong to calls that wait for models.
         LIMIT: A limit has no room.
         FILLING_MICRO_BATCH: Its partial micro-batch waits for more rows.
     """
@@ -47,5 +48,6 @@ class Parked(Enum):
     CAP = auto()
     QUOTA_USED_UP = auto()
     CONCURRENCY_KEY = auto()
+    KEPT_SLOTS = auto()
     LIMIT = auto()
     FILLING_MICRO_BATCH = auto()

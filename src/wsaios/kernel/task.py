@@ -196,6 +196,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
             one may be its `Serving`.
         versions: During a deploy that changes its arguments, its versions on the live copies. A task may fit any.
         limits_requests: Whether its limit counts the requests to a server, so that a whole request is a call by itself.
+        keep_slot: Whether its calls keep their slots and keys while they wait for models; None if it is not set.
     """
 
     name: str
@@ -220,6 +221,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     free: bool = False
     versions: tuple[HandlerVersion, ...] = ()
     limits_requests: bool = False
+    keep_slot: bool | None = None
 
 
 class Processes(msgspec.Struct, frozen=True):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from wsaios.bootstrap.handlers import check_lane, check_preemptible, check_replaced, spec_of
+from wsaios.bootstrap.handlers import check_keep_slot, check_lane, check_preemptible, check_replaced, spec_of
 from wsaios.config.file import Config
 from wsaios.config.lanes import remote_lanes, routes_of
 from wsaios.config.models import ModelConfig
@@ -43,7 +43,7 @@ from wsaios.scheduler.api.records import Records
 if TYPE_CHECKING:
     from wsaios.monitoring.traces.export import Exporter
 
-_OWN_OPTIONS: Final = ("preemptible", "running", "rates", "learn", "schema")
+_OWN_OPTIONS: Final = ("keep_slot", "preemptible", "running", "rates", "learn", "schema")
 _HANDLER_OPTIONS: Final = (*ATTEMPT_OPTIONS, *USAGE_OPTIONS, *CALL_DEFAULTS, *_OWN_OPTIONS)
 
 
@@ -136,6 +136,7 @@ class Registry:
         if batch_size is not None:
             check_integer("batch_size", batch_size, 1, MAX_BATCH_SIZE)
         preemptible = options.pop("preemptible", False)
+        keep_slot = check_keep_slot(options.pop("keep_slot", None))
         schema = checked(options.pop("schema", None), "schema")
         if not isinstance(schema, dict | None):
             raise InvalidInput("schema", f"must be a JSON Schema as a dict, not {type(schema).__name__}")
@@ -151,7 +152,9 @@ class Registry:
         # Building a task validates the defaults.
         TaskBuilder(MAX_PAYLOAD_BYTES).build("check", {}, calls, None, time.time_ns() // 1000)
         before = self.handlers.get(check_name("name", name))
-        handler = self.handlers.add(name, function, lane=lane or self.routes.get(name), batched=batch_size is not None)
+        handler = self.handlers.add(
+            name, function, lane=lane or self.routes.get(name), batched=batch_size is not None, keep_slot=keep_slot
+        )
         try:
             kind = check_lane(handler, self.lanes, self.remote)
             check_preemptible(preemptible, kind)

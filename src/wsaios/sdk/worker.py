@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from wsaios.bootstrap.lanes import MAX_SLOTS, lanes_of
+from wsaios.bootstrap.lanes import MAX_SLOTS, chosen_slots, lanes_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.transports import transports_of
@@ -158,6 +158,7 @@ class WorkerProgram:
             registry.models.config.payloads.model_bytes,
             price_of=lambda name: registry.specs[name].price if name in registry.specs else None,
         )
+        self._engine.chosen_slots = {} if options.slots is None else chosen_slots(lanes)
         self.worker = Worker(
             worker,
             self.lane,

@@ -67,3 +67,7 @@ def __getattr__(name):
     if name != "app":
         raise AttributeError(name)
     return register(Scheduler(grace_s=0))
+
+
+def ask_chat(context):
+    return context.blocking.call("ask", "model/chat", {"prompt": "hello"})

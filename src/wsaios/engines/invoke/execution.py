@@ -49,6 +49,8 @@ class Execution(msgspec.Struct, eq=False):
             was `replaced` or has `open_waits`.
         replaced: Another worker has taken over the slot.
         open_waits: How many awaits on other tasks are in progress; the slot is released while there is one.
+        model_waits: How many waits for models are in progress under `keep_slot`.
+        blocked_waits: How many other waits are in progress during which it keeps its slot.
         preempted: The call must yield at its next checkpoint, as it does once `used_s` reaches `quantum_us`.
         resumed: While the call is suspended, a future that completes when it may continue.
         used: The tokens and cost that the handler has reported.
@@ -80,6 +82,8 @@ class Execution(msgspec.Struct, eq=False):
     closed: bool = False
     replaced: bool = False
     open_waits: int = 0
+    model_waits: int = 0
+    blocked_waits: int = 0
     preempted: bool = False
     quantum_us: int | None = None
     timed: bool = False

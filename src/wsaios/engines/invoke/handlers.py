@@ -30,6 +30,7 @@ class Handler(msgspec.Struct, frozen=True):
         required: The parameters without a default.
         accepts: All parameters that can be passed by keyword; None if it takes any, or the signature is unknown.
         convert: Converts the arguments of one task to the annotated types; None if they need no conversion.
+        keep_slot: As in `HandlerSpec`.
     """
 
     name: str
@@ -41,6 +42,7 @@ class Handler(msgspec.Struct, frozen=True):
     required: tuple[str, ...] = ()
     accepts: frozenset[str] | None = None
     convert: Conversion | None = None
+    keep_slot: bool | None = None
 
 
 class Handlers:
@@ -50,7 +52,13 @@ class Handlers:
         self._known: dict[str, Handler] = {}
 
     def add(
-        self, name: str, function: Callable[..., Any], *, lane: str | None = None, batched: bool = False
+        self,
+        name: str,
+        function: Callable[..., Any],
+        *,
+        lane: str | None = None,
+        batched: bool = False,
+        keep_slot: bool | None = None,
     ) -> Handler:
         """Register a callable. Without `lane`, coroutines run in ``"default"`` and plain functions in ``"thread"``.
 
@@ -67,9 +75,9 @@ class Handlers:
             raise InvalidInput("name", "a handler needs a name")
         if not callable(function):
             raise InvalidInput(f"handler {name!r}", f"{type(function).__name__} is not callable; pass a function")
-        handler = _inspected(name, function, lane, batched=batched)
+        handler = msgspec.structs.replace(_inspected(name, function, lane, batched=batched), keep_slot=keep_slot)
         known = self._known.get(name, handler)
-        is_same = msgspec.structs.replace(known, convert=handler.convert) == handler
+        is_same = msgspec.structs.replace(known, convert=handler.convert, keep_slot=keep_slot) == handler
         if not is_same and not _same_definition(known.function, function):
             raise InvalidInput("name", f"{name!r} is already registered with another function; use a new name")
         if known.lane != handler.lane:

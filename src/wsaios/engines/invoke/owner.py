@@ -28,8 +28,17 @@ class Owner(Protocol):
     def in_process(self) -> bool:
         """Whether the owner is this process."""
 
-    def ask(self, attempts: Sequence[Attempt], request: "Request[A]") -> "Future[A]":
-        """Send a request. Cancel the future to stop waiting for the answer."""
+    def ask(self, attempts: Sequence[Attempt], request: "Request[A]", *, keeps_slot: bool = False) -> "Future[A]":
+        """Send a request. Cancel the future to stop waiting for the answer.
+
+        A plain function may lose its slot while the request waits for work, unless it `keeps_slot`.
+        """
+
+    def wait_in_slot(self, attempts: Sequence[Attempt], *, for_model: bool) -> "Future[None]":
+        """Take the call out of its tenant's limit until the returned future is cancelled.
+
+        With `for_model`, calls of models may also use its slot, but no others.
+        """
 
     def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
         """Call a method of the state or the relations, and block until it is answered, even on the event loop."""
@@ -40,9 +49,13 @@ class _Unconnected:
 
     in_process = True
 
-    def ask(self, _attempts: Sequence[Attempt], _request: "Request[A]") -> "Future[A]":
+    def ask(self, _attempts: Sequence[Attempt], _request: "Request[A]", **_: bool) -> "Future[A]":
         """Refuse the request."""
         raise NotPossible("send a request from", "this call", "not connected to a scheduler")
+
+    def wait_in_slot(self, _attempts: Sequence[Attempt], **_: bool) -> "Future[None]":
+        """Do nothing."""
+        return Future()
 
     def call_component(self, _attempts: Sequence[Attempt], _call: ComponentCall) -> bytes:
         """Refuse the call."""

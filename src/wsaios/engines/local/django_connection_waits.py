@@ -26,7 +26,7 @@ _WARNING_INTERVAL_S: Final = 600.0
 _SERVER_IS_FULL: Final = re.compile("too many (clients|connections)|remaining connection slots|no more connections")
 _WARNING: Final = (
     "tasks wait for a connection to the database %r, for up to %g s each: %s. Allow more connections, or run fewer "
-    'tasks at once, as with lanes={"thread": 8}'
+    'tasks at once, as with lanes={"thread": 8} and, if they wait for models, keep_slot=True'
 )
 _THREAD: Final = threading.local()
 

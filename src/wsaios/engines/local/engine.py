@@ -61,6 +61,7 @@ class LocalEngine:
     Attributes:
         connect: Returns, at every `start`, the `Owner` that answers the requests of calls.
         failures: Logs the tasks that fail for good.
+        chosen_slots: The size of each lane for which the user has set one. Set it before `start`.
     """
 
     name = "local"
@@ -89,6 +90,7 @@ class LocalEngine:
         self._now_us = now_us
         self._warn = warn
         self.connect: Callable[[Tracker], Owner] = lambda _: NO_OWNER
+        self.chosen_slots: Mapping[str, int] = {}
         self._deliver_chunk = deliver_chunk
         self.failures = FailureLog(enabled=logs_failures)
         self._tracker: Tracker | None = None
@@ -102,7 +104,14 @@ class LocalEngine:
         await self.stop()
         add_environment()
         capture_records()
-        self._tracker = tracker = Tracker(asyncio.get_running_loop(), sink, self._warn, self.failures)
+        self._tracker = tracker = Tracker(
+            asyncio.get_running_loop(),
+            sink,
+            self._warn,
+            self.failures,
+            handlers=self._handlers,
+            chosen_slots=self.chosen_slots,
+        )
         tracker.owner = self.connect(tracker)
         tracker.send_chunk = self._deliver_chunk or tracker.send_chunk
         base = contextvars.copy_context()
@@ -147,7 +156,12 @@ class LocalEngine:
     def released_slots(self) -> list[SlotReleased]:
         """Return a report for each call that awaits other tasks now."""
         runs = () if self._tracker is None else dict.fromkeys(self._tracker.running.values())
-        return [SlotReleased(*run.keys[0]) for run in runs if run.open_waits and not run.reported]
+        unreported = [run for run in runs if not run.reported]
+        return [
+            *(SlotReleased(*run.keys[0]) for run in unreported if run.open_waits),
+            *(SlotReleased(*run.keys[0], to_models=True) for run in unreported if run.model_waits),
+            *(SlotReleased(*run.keys[0], tenant_only=True) for run in unreported if run.blocked_waits),
+        ]
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
         """Accept work and return one receipt per item, in order. A duplicate is accepted but not run again."""

@@ -37,7 +37,7 @@ class LocalOwner:
         self._plain_waits = PlainWaits(tracker)
         self._parking = Parking(tracker)
 
-    def ask(self, attempts: Sequence[Attempt], request: Request[A]) -> Future[A]:
+    def ask(self, attempts: Sequence[Attempt], request: Request[A], *, keeps_slot: bool = False) -> Future[A]:
         """Send a request to the dispatcher."""
         self._tracker.check_usable("this call's context")
         if (refusal := self._parking.refusal(request)) is not None:
@@ -45,14 +45,18 @@ class LocalOwner:
         future = asyncio.run_coroutine_threadsafe(self._answer(attempts, request), self._tracker.loop)
         self._parking.follow(request, future)
         run = self._tracker.running.get((attempts[0].task, attempts[0].fence)) if request.waits else None
-        if run is None or isinstance(run.lane, CoroutineLane):
+        if run is None or keeps_slot or isinstance(run.lane, CoroutineLane):
             return future
         if isinstance(request, AwaitStep) and request.wait.kind in {"call", "call_many"}:
-            self._plain_waits.release_slot(run.keys[0], future)
+            self._plain_waits.release_slot(run.keys[0], request, future)
         else:
             self._blocked.track_wait(run, waiting=True)
             future.add_done_callback(lambda _: self._blocked.track_wait(run, waiting=False))
         return future
+
+    def wait_in_slot(self, attempts: Sequence[Attempt], *, for_model: bool) -> "Future[None]":
+        """Report that the call waits, until the returned future is cancelled."""
+        return self._blocked.begin((attempts[0].task, attempts[0].fence), for_model=for_model)
 
     def call_component(self, _attempts: Sequence[Attempt], call: ComponentCall, /) -> bytes:
         """Call the method on the event loop. Like ``scheduler.state``, this also works after the call has ended."""

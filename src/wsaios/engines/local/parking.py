@@ -28,8 +28,8 @@ class Parking:
         self._changes = tracker.mailbox(self._apply)
 
     def refusal(self, request: Request[Any]) -> "Future[Any] | None":
-        """Return the answer False for a call that cannot be parked, because it has its slot or the engine stops."""
-        if not isinstance(request, ParkCall) or self._may_park((request.task, request.fence)):
+        """Return the answer False for a call that cannot be parked, because it blocks its child or the engine stops."""
+        if not isinstance(request, ParkCall) or self._may_park(request):
             return None
         refused = Future[Any]()
         refused.set_result(False)
@@ -41,12 +41,12 @@ class Parking:
             change = _Change((request.task, request.fence), is_parked=isinstance(request, ParkCall))
             answer.add_done_callback(partial(self._post_if_granted, change))
 
-    def _may_park(self, key: Key) -> bool:
-        run = self._tracker.running.get(key)
+    def _may_park(self, request: ParkCall) -> bool:
+        run = self._tracker.running.get((request.task, request.fence))
         if run is None:
             # The engine knows nothing against it, so the scheduler decides.
             return True
-        return bool(run.open_waits) and not self._tracker.draining
+        return bool(run.open_waits or request.kept_for) and not self._tracker.draining
 
     def _post_if_granted(self, change: _Change, answer: "Future[Any]") -> None:
         if answer.cancelled() or answer.exception() is not None:

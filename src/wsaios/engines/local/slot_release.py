@@ -8,7 +8,10 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import Final, Protocol
 
+from msgspec.structs import replace
+
 from wsaios.engines.invoke.execution import Execution
+from wsaios.engines.invoke.owner import OWNER
 
 
 class SlotReleasingLane(Protocol):
@@ -23,10 +26,30 @@ CALL: Final[ContextVar[tuple[SlotReleasingLane | None, Execution] | None]] = Con
 _NOTHING: Final = nullcontext()
 
 
-def releasing_slot() -> AbstractContextManager[None]:
-    """Return a context manager that releases the current call's slot; for a thread, see `BlockedCalls`."""
+def releasing_slot(*, to_models: bool = False) -> AbstractContextManager[None]:
+    """Return a context manager that releases the current call's slot; for a thread, see `BlockedCalls`.
+
+    With `to_models`, only calls of models may use the slot.
+    """
     call = CALL.get()
+    if to_models and call is not None:
+        return _lent(call[1])
     return _NOTHING if call is None or call[0] is None else _released(call[0], call[1])
+
+
+def set_keep_slot(*, keep_slot: bool | None) -> None:
+    """Override the handler's option for the current call."""
+    if (call := CALL.get()) is not None and call[1].handler.keep_slot is not keep_slot:
+        call[1].handler = replace(call[1].handler, keep_slot=keep_slot)
+
+
+@contextmanager
+def _lent(run: Execution) -> Iterator[None]:
+    wait = OWNER.get().wait_in_slot(run.attempts, for_model=True)
+    try:
+        yield
+    finally:
+        wait.cancel()
 
 
 @contextmanager

@@ -2,14 +2,14 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
 from wsaios.engines.invoke.call_log import redacted_lines
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.execution import Execution, Key, Lane
 from wsaios.engines.invoke.failure_log import FailureLog
-from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.outcomes import stopped
 from wsaios.engines.invoke.owner import NO_OWNER, Owner, refuse_fork
@@ -53,8 +53,19 @@ LOG_INTERVAL_S: Final = 1.0
 class Tracker:
     """Registers every call of an engine and batches its reports to the sink. Use it only on the event loop."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, sink: OutcomeSink, warn: Warn, failures: FailureLog) -> None:
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        sink: OutcomeSink,
+        warn: Warn,
+        failures: FailureLog,
+        *,
+        handlers: Handlers,
+        chosen_slots: Mapping[str, int],
+    ) -> None:
         self.loop = loop
+        self.handlers = handlers
+        self.chosen_slots = chosen_slots
         self.warn = warn
         self.owner: Owner = NO_OWNER
         self.failures = failures
@@ -214,14 +225,14 @@ class Tracker:
         self._settle(run)
         self._soon()
 
-    def track_wait(self, run: Execution, *, waiting: bool, tenant_only: bool = False) -> None:
+    def track_wait(self, run: Execution, *, waiting: bool, tenant_only: bool = False, to_models: bool = False) -> None:
         """Report that a call releases its slot to await other tasks, or takes the slot back."""
         task, fence = run.keys[0]
         # If the opposite report has not been sent yet, the two cancel out.
-        if self._reports and self._reports[-1] == SlotReleased(task, fence, waiting, tenant_only):
+        if self._reports and self._reports[-1] == SlotReleased(task, fence, waiting, tenant_only, to_models):
             self._reports.pop()
             return
-        self._reports.append(SlotReleased(task, fence, not waiting, tenant_only))
+        self._reports.append(SlotReleased(task, fence, not waiting, tenant_only, to_models))
         self._soon()
 
     def flush(self) -> None:

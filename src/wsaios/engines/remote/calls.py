@@ -24,6 +24,7 @@ from wsaios.kernel.ports.engine import (
     WorkerLost,
     Yielded,
 )
+from wsaios.kernel.task import MODEL
 
 Key = tuple[int, int]
 
@@ -31,13 +32,14 @@ Key = tuple[int, int]
 class Call:
     """One call. `keys` are its attempts that are not over, and `member` is None until it is sent to a worker."""
 
-    __slots__ = ("cancelled", "holds_slot", "is_retry", "keys", "member", "waits", "work")
+    __slots__ = ("cancelled", "holds_slot", "is_retry", "keys", "lends_slot", "member", "waits", "work")
 
     def __init__(self, work: Work) -> None:
         self.work = work
         self.keys = dict.fromkeys([(attempt.task, attempt.fence) for attempt in work.attempts])
         self.member: Member | None = None
         self.holds_slot = self.waits = False
+        self.lends_slot = False
         self.is_retry = False
         self.cancelled: set[AttemptRef] | None = None
 
@@ -63,6 +65,18 @@ class Call:
         if self.member is not None and waits != self.waits:
             self.waits = waits
             self.member.capacity.count_call(self.work.handler, -1 if waits else 1)
+
+    def track_wait(self, report: SlotReleased) -> None:
+        """Apply the start or end of a wait. With `keep_slot`, the slot is released only on a worker that has models."""
+        if self.member is None or report.tenant_only:
+            return
+        if not report.to_models:
+            self.wait(waits=not report.back)
+        elif self.lends_slot or any(name.startswith(MODEL) for name in self.member.capacity.registration.handlers):
+            self.lends_slot = not report.back
+        else:
+            return
+        self.hold_slot(held=not (self.waits or self.lends_slot))
 
     def request_cancel(self, key: AttemptRef) -> bool:
         """Record a cancellation request for one attempt; return True once every attempt of the call has one."""
@@ -164,10 +178,10 @@ class Calls:
             self._check()
         elif isinstance(report, (Ended, Freed, Returned)):
             self.remove(key)
-        elif isinstance(report, (Yielded, SlotReleased, Replaced)):
+        elif isinstance(report, SlotReleased):
+            call.track_wait(report)
+        elif isinstance(report, (Yielded, Replaced)):
             call.hold_slot(held=not isinstance(report, Replaced) and report.back)
-            if isinstance(report, SlotReleased):
-                call.wait(waits=not report.back)
         return report
 
     def running_on(self, member: Member) -> set[Call]:

@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.owner import Answer, encoded_request
+from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.parking import Parking
 from wsaios.engines.local.plain_waits import PlainWaits
 from wsaios.engines.local.tracker import Tracker
@@ -54,6 +55,7 @@ class Channel:
     def __init__(self, tracker: Tracker, send: Callable[[Requests], None], keep_alive: Callable[[], bool]) -> None:
         self._tracker = tracker
         self._plain_waits = PlainWaits(tracker)
+        self._blocked = BlockedCalls(tracker)
         self._parking = Parking(tracker)
         self._send = send
         self._keep_alive = keep_alive
@@ -66,7 +68,7 @@ class Channel:
         self._polls = False
         self._served = True
 
-    def ask(self, attempts: Sequence[Attempt], request: Request[A]) -> "Future[A]":
+    def ask(self, attempts: Sequence[Attempt], request: Request[A], *, keeps_slot: bool = False) -> "Future[A]":
         """Send a request."""
         self._tracker.check_usable("this call's context")
         if not self._served:
@@ -86,9 +88,13 @@ class Channel:
         future.add_done_callback(partial(self._forget, message))
         self._parking.follow(request, future)
         self._send(Requests([message]))
-        if request.waits:
-            self._plain_waits.release_slot(keys[0], future)
+        if request.waits and not keeps_slot:
+            self._plain_waits.release_slot(keys[0], request, future)
         return future
+
+    def wait_in_slot(self, attempts: Sequence[Attempt], *, for_model: bool) -> "Future[None]":
+        """Report that the call waits, until the returned future is cancelled."""
+        return self._blocked.begin((attempts[0].task, attempts[0].fence), for_model=for_model)
 
     def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
         """Send a call of the state or the relations, and wait for its answer, which follows its commit."""

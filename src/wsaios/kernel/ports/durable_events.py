@@ -5,7 +5,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from wsaios.kernel.durable import StepRecord, StepWait
+from wsaios.kernel.durable import ModelWait, StepRecord, StepWait
 from wsaios.kernel.task import NewTask
 
 
@@ -68,18 +68,21 @@ class Suspend(msgspec.Struct):
     task: int
     fence: int
     names: list[str]
+    kept_for: tuple[ModelWait, ...] = ()
 
 
 class Park(msgspec.Struct):
     """Release the concurrency key of a call that waits for a child. The reply is whether it may stay in memory.
 
-    With `back`, take the key again. The reply is then True, once the call has it.
+    With `back`, take the key again. The reply is then True, once the call has it. `kept_for` are the models for
+    which a call with `keep_slot` waits.
     """
 
     token: Any
     task: int
     fence: int
     back: bool
+    kept_for: tuple[ModelWait, ...] = ()
 
 
 class DeliverSignal(msgspec.Struct):

@@ -228,13 +228,15 @@ class OverdueThread(msgspec.Struct):
 class SlotReleased(msgspec.Struct):
     """A report that a call released its slot to await other tasks or, with `back`, that it took the slot again.
 
-    With `tenant_only`, the call keeps its slot, and releases only its place in its tenant's limit.
+    With `tenant_only`, the call keeps its slot, and releases only its place in its tenant's limit. With `to_models`,
+    only calls of models may use the slot, and the call still counts towards its handler's limit.
     """
 
     task: int
     fence: int
     back: bool = False
     tenant_only: bool = False
+    to_models: bool = False
 
 
 class Yielded(msgspec.Struct):

@@ -14,7 +14,7 @@ from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch, HandlerInfo
 from wsaios.kernel.commands import CommandOptions
 from wsaios.kernel.config_version import ConfigVersion
-from wsaios.kernel.durable import SignalReceipt, StepPage, StepRecord, StepWait, TaskStep, WaitView
+from wsaios.kernel.durable import ModelWait, SignalReceipt, StepPage, StepRecord, StepWait, TaskStep, WaitView
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalVerb, GoalView
 from wsaios.kernel.limit import Limit, LimitView
@@ -986,18 +986,26 @@ class StopAwaiting(Write[bool], frozen=True, tag="step_unawait"):
 
 
 class SuspendCall(Write[bool | None], frozen=True, tag="call_suspend"):
-    """End the attempt until one of these steps can end. Return False if not all of them are waiting."""
+    """End the attempt until one of these steps can end. Return False if not all of them are waiting.
+
+    `kept_for` is as in `ParkCall`.
+    """
 
     task: Number
     fence: int
     names: list[str]
+    kept_for: tuple[ModelWait, ...] = ()
 
 
 class ParkCall(Write[bool | None], frozen=True, tag="call_park"):
-    """Give up the concurrency key while the call waits for a child. Return False if it may not stay in memory."""
+    """Give up the concurrency key while the call waits for a child. Return False if it may not stay in memory.
+
+    A call with `keep_slot` whose children are all models names them in `kept_for`. It keeps what they do not need.
+    """
 
     task: Number
     fence: int
+    kept_for: tuple[ModelWait, ...] = ()
 
 
 class ResumeCall(Write[bool | None], frozen=True, tag="call_resume"):

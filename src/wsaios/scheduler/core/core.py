@@ -660,7 +660,7 @@ class Core:
             table.move(task, State.READY, "its delay has elapsed")
             executor.offer(task, table.shards[task.shard])
         for task in executor.expiring.due(table.now_us, _MAX_DUE_PER_STEP):
-            table.close(task, State.EXPIRED, "not started by its expires_at")
+            table.expire(task)
 
     def _refill(self) -> None:
         """Refill and trim the windows.

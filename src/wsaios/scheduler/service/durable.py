@@ -13,6 +13,7 @@ from wsaios.kernel.codec.text import storable
 from wsaios.kernel.durable import (
     APPROVALS,
     STEPS,
+    ModelWait,
     SignalReceipt,
     StepPage,
     StepRecord,
@@ -119,14 +120,14 @@ class DurableService:
         """Stop waiting for a step."""
         return bool(await self._post(lambda token: ev.UnwatchStep(token, task, fence, name)))
 
-    async def suspend(self, task: int, fence: int, names: list[str]) -> bool | None:
+    async def suspend(self, task: int, fence: int, names: list[str], kept_for: tuple[ModelWait, ...]) -> bool | None:
         """End the attempt until one of these steps can end. Return False if not all of them are waiting."""
-        refused: bool | None = await self._post(lambda token: ev.Suspend(token, task, fence, names))
+        refused: bool | None = await self._post(lambda token: ev.Suspend(token, task, fence, names, kept_for))
         return refused
 
-    async def park(self, task: int, fence: int, *, back: bool) -> bool | None:
+    async def park(self, task: int, fence: int, kept_for: tuple[ModelWait, ...] = (), *, back: bool) -> bool | None:
         """Release the concurrency key of a call that waits for a child or, with `back`, wait to take it again."""
-        allowed: bool | None = await self._post(lambda token: ev.Park(token, task, fence, back))
+        allowed: bool | None = await self._post(lambda token: ev.Park(token, task, fence, back, kept_for))
         return allowed
 
     async def keep(self, parent: int, kind: ev.Subtask, options: Mapping[str, Any]) -> None:

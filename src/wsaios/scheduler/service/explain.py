@@ -51,6 +51,7 @@ _PARKED: Final[dict[Parked | None, Blocker]] = {
     Parked.CASCADE_STARTING: Blocker("order", "its batch is about to try the cheap model"),
     Parked.PROVIDER_BATCH: Blocker("limit", "it waits for room in a batch at the provider"),
     Parked.BATCH_STOPPED: Blocker("pause", "its batch has stopped"),
+    Parked.KEPT_SLOTS: Blocker("slot", "its lane is full, counting calls that wait with keep_slot"),
     Parked.FILLING_MICRO_BATCH: Blocker("order", "its micro-batch is still filling"),
 }
 

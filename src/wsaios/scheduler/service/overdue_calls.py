@@ -60,4 +60,6 @@ def _blocks(core: Core, call: Reservation, window: ShardWindow) -> bool:
             for limiter in slots.limiters.of(shard, window.lane)
         )
     holds_its_slot = window.lane == call.lane and not call.away
+    if window.parked is Parked.KEPT_SLOTS:
+        return holds_its_slot
     return holds_its_slot and not window.parked and slots.room(call.lane, shard.priority_class) <= 0

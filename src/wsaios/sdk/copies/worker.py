@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.bootstrap.lanes import chosen_slots
 from wsaios.bootstrap.shared_lanes import COPY_LANE
 from wsaios.engines.invoke.owner import IN_WORKER
 from wsaios.engines.invoke.schema import arguments_schema
@@ -142,6 +143,7 @@ class CopyWorker:
             {"wsaios.worker.id": self._setup.worker, "wsaios.lane": lane},
             price_of=lambda _: None,  # the leader prices the calls
         )
+        engine.chosen_slots = chosen_slots(registry.lanes)
         return Worker(
             self._setup.worker,
             lane,

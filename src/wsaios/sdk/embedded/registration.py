@@ -52,6 +52,8 @@ class Registration:
         - `rates`: rate limits by unit, such as ``{"requests": "60/m"}``.
         - `learn`: True or a `Learn`, to adjust the number of running tasks automatically. The number falls when calls
           are rate-limited, and rises while they succeed.
+        - `keep_slot`: True to keep its slot, its place under `running` and its concurrency key while it waits for a
+          model. By default other tasks run meanwhile. False does the same, without a warning.
         - `preemptible`: True to let a waiting task take the slot of a running call, if that task has a higher priority
           class and comes first in the scheduling order. A coroutine is suspended at its next `Context.checkpoint`; a
           process is terminated, and its task runs again.

@@ -39,7 +39,7 @@ from wsaios.registry.provider_batches import connect_provider_batches
 from wsaios.registry.registry import Registrations, Registry
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
-from wsaios.scheduler.api.requests import A, Request, TimedWait, TriggerAct
+from wsaios.scheduler.api.requests import A, FollowOpen, Request, ResultOf, TimedWait, TriggerAct
 from wsaios.scheduler.components.goals import GoalQueue
 from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore
@@ -70,6 +70,7 @@ from wsaios.sdk.reload.follower import checked_setting
 from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
 from wsaios.sdk.remote.call_client import away_from_owner, call_client
+from wsaios.sdk.remote.handler_waits import keeps_slot_for
 from wsaios.sdk.subtasks import Subtasks
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflow_loader import Definition, name_in, plan_from
@@ -652,9 +653,11 @@ class Scheduler(
             yield Task(self, task_id)
 
     async def _finished_of(self, tasks: Batch | list[Task]) -> AsyncIterator[int]:
-        ends = self._service.waits.ended_of(ranges_of(tasks))
+        ranges = ranges_of(tasks)
+        keeps_slot = await keeps_slot_for(FollowOpen(ranges))
+        ends = self._service.waits.ended_of(ranges)
         while True:
-            with releasing_slot():
+            with releasing_slot(to_models=keeps_slot):
                 end = await anext(ends, None)
             if end is None:
                 return
@@ -663,15 +666,16 @@ class Scheduler(
     @on_scheduler_loop
     @forward_on_standby
     async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
-        """Wait for a task and return its result. A coroutine handler releases its slot while it waits here.
+        """Wait for a task and return its result. By default, a coroutine handler releases its slot meanwhile.
 
         Raises:
             TaskFailed: the task did not succeed; the error says how it finished.
             TimeoutError: `timeout_s` passed; the task is not cancelled.
             UnknownTask: there is no such task.
         """
-        with releasing_slot():
-            return await self._service.waits.result(task_number(task_id), timeout_s)
+        number = task_number(task_id)
+        with releasing_slot(to_models=await keeps_slot_for(ResultOf(number))):
+            return await self._service.waits.result(number, timeout_s)
 
     @on_scheduler_loop
     @forward_on_standby
@@ -765,7 +769,7 @@ class Scheduler(
     @on_scheduler_loop
     @forward_on_standby
     async def _wait(self, request: TimedWait, timeout_s: float | None, /) -> Any:
-        with releasing_slot():
+        with releasing_slot(to_models=await keeps_slot_for(request)):
             return await self._dispatcher.wait(request, timeout_s)
 
     @on_scheduler_loop

@@ -8,7 +8,7 @@ import asyncio
 import secrets
 import threading
 from collections.abc import AsyncGenerator
-from contextlib import nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import cache
 from typing import Any, Final
 
@@ -32,6 +32,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.requests import A, Ranges, Request
 from wsaios.scheduler.service.id_set import IdSet
 from wsaios.sdk.remote.client import AsyncClient
+from wsaios.sdk.remote.handler_waits import keeps_slot_for
 from wsaios.transport.connect import Transport
 
 _PAGE: Final = 10_000
@@ -55,10 +56,10 @@ def current_attempts() -> list[Attempt]:
     return call[1].attempts
 
 
-async def ask_owner(request: Request[A]) -> A:
+async def ask_owner(request: Request[A], *, keeps_slot: bool = False) -> A:
     """Send a request in the name of the current call. A coroutine releases its slot if the request waits for work."""
-    with releasing_slot() if request.waits else nullcontext():
-        return await asyncio.wrap_future(OWNER.get().ask(current_attempts(), request))
+    with releasing_slot(to_models=keeps_slot) if request.waits else nullcontext():
+        return await asyncio.wrap_future(OWNER.get().ask(current_attempts(), request, keeps_slot=keeps_slot))
 
 
 def _was_lost(error: WsaiosError) -> bool:
@@ -124,7 +125,7 @@ class _CallTransport:
 
     async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:  # noqa: ARG002  # it has none
         """Send a request and return its answer."""
-        return await ask_owner(request)
+        return await ask_owner(request, keeps_slot=request.waits and await keeps_slot_for(request))
 
     async def upload(self, opening: requests.BatchOpen) -> _Upload:
         """Start the upload of a batch."""
@@ -133,10 +134,11 @@ class _CallTransport:
     async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
         """Yield pages of finished tasks, each task once, also if the owner is replaced."""
         seen = IdSet(ranges)
+        keeps_slot = await keeps_slot_for(requests.FollowOpen(ranges))
         while True:
             handle = await ask_owner(requests.FollowOpen(ranges))
             try:
-                while page := await ask_owner(requests.FollowNext(handle, _PAGE)):
+                while page := await ask_owner(requests.FollowNext(handle, _PAGE), keeps_slot=keeps_slot):
                     yield [row for row in page if seen.mark(row[0])]
             except WsaiosError as error:
                 if not _was_lost(error):
@@ -178,6 +180,10 @@ class CallClient(AsyncClient):
 
     def _with_silent_owner(self, why: Any) -> Any:
         return why
+
+    def _waiting_for(self, _request: Request[Any], /) -> AbstractContextManager[object]:
+        # `ask_owner` reports these waits.
+        return nullcontext()
 
     async def _pause(self, pause_s: float, /) -> None:
         with releasing_slot():

@@ -17,7 +17,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import aclosing, contextmanager
+from contextlib import AbstractContextManager, aclosing, contextmanager
 from itertools import count
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overload
@@ -53,6 +53,7 @@ from wsaios.sdk.remote.blocking import (
 )
 from wsaios.sdk.remote.blocking_operations import BlockingOperations
 from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
+from wsaios.sdk.remote.handler_waits import outside_quota
 from wsaios.sdk.remote.redirection import ledger_in_use
 from wsaios.sdk.triggers import Triggers
 from wsaios.sdk.workflow_loader import Definition, name_in, plan_from
@@ -66,6 +67,8 @@ if TYPE_CHECKING:
 
 _MARGIN_BYTES: Final = 1 << 16
 _PAUSE_S: Final = 10.0
+_SAMPLED_RANGES: Final = 8
+"""How many of the tasks that a handler follows are looked up, to see whether they belong to its tenant."""
 _OWNER_CHECK_S: Final = 5.0
 """The least time between two checks that a scheduler runs. On PostgreSQL, each check is a query."""
 _UNOWNED: Final = (
@@ -296,8 +299,13 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
 
     async def pages(self, tasks: Batch | Iterable[Task]) -> AsyncGenerator[list[Task], None]:
         """Yield finished tasks as `as_completed` does, but in lists of several at a time."""
-        async with aclosing(self._transport.follow(ranges_of(tasks))) as pages:
-            async for page in pages:
+        ranges = ranges_of(tasks)
+        async with aclosing(self._transport.follow(ranges)) as pages:
+            while True:
+                with self._waiting_for(requests.FollowOpen(ranges[:_SAMPLED_RANGES])):
+                    page = await anext(pages, None)
+                if page is None:
+                    return
                 yield [Task(self, task_id) for task_id, _ in page]
 
     async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
@@ -360,15 +368,19 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
     async def _wait(self, request: requests.TimedWait, timeout_s: float | None, /) -> Any:
         transport: Transport = self._transport
         waiting: requests.Request[Any] = request
-        if timeout_s is None:
-            return await transport.ask(waiting)
 
         async def last_check() -> Any:
             return await transport.ask(waiting) if await self._finished(request) else None
 
-        return await wait_with_timeout(
-            timeout_s, lambda: transport.ask(waiting, no_deadline=True), last_check, _subject(request)
-        )
+        with self._waiting_for(waiting):
+            if timeout_s is None:
+                return await transport.ask(waiting)
+            return await wait_with_timeout(
+                timeout_s, lambda: transport.ask(waiting, no_deadline=True), last_check, _subject(request)
+            )
+
+    def _waiting_for(self, request: requests.Request[Any], /) -> AbstractContextManager[object]:
+        return outside_quota(request)
 
     async def _finished(self, request: requests.TimedWait) -> bool:
         """Return whether the work that the request waits for has finished."""

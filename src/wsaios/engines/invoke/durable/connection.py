@@ -4,13 +4,14 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Awaitable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, Final, NoReturn, Protocol
 
+from wsaios.engines.invoke.awaited_work import model_wait_of
 from wsaios.engines.invoke.durable.order import let_others_react
 from wsaios.engines.invoke.durable.timers import has_timer
 from wsaios.engines.invoke.owner import Owner
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.durable import ModelWait, StepRecord
 from wsaios.kernel.errors import Fenced, Interrupted, LedgerUnavailable, NotPossible, NotRunning, Unacknowledged
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.scheduler.api.requests import AwaitStep, ParkCall, Request, ResumeCall, StopAwaiting, SuspendCall
@@ -42,7 +43,7 @@ class Connection:
     the attempt is over, the function is cancelled.
 
     A call that only waits for a child is first parked: it stays in memory, but gives up its concurrency key as well as
-    its slot, and its timeout stops.
+    its slot, and its timeout stops. With `keep_slot`, a call that waits for models keeps both, and stays parked.
 
     Attributes:
         over: The scheduler has said that the attempt is over.
@@ -61,6 +62,8 @@ class Connection:
         self._working: Counter[str] = Counter()
         self._interruptible: Counter[str] = Counter()
         self._waiting: set[str] = set()
+        self._keeps_slot = bool(getattr(getattr(call, "handler", None), "keep_slot", False))
+        self._model_waits: dict[str, ModelWait] = {}
         self._short_waits = self._children = 0
         self._idle_since_s = 0.0
         self._parking: tuple[asyncio.AbstractEventLoop, asyncio.Lock] | None = None
@@ -75,16 +78,22 @@ class Connection:
     async def wait(self, request: AwaitStep) -> StepRecord:
         """Return a step when it has ended. The call may be suspended meanwhile."""
         wait = request.wait
+        model = model_wait_of(request) if self._keeps_slot else None
         after_s = self.suspend_after_s or 0.0
         short = wait.kind != "wait_for" and (wait.seconds is None or wait.seconds < after_s)
         self._waiting.add(wait.name)
         self._short_waits += short
         self._children += (child := wait.kind in {"call", "call_many"})
         self._changed()
+        slot = ExitStack()
         # A call that is about to be suspended keeps its slot if many are, so that no more start than memory can hold.
         releases = short or self.suspend_after_s is None or len(_without_slot) < _MAX_WITHOUT_SLOT
-        if releases:
+        if model is not None:
+            self._model_waits[wait.name] = model
+            slot.callback(self._owner.wait_in_slot(self._attempts, for_model=True).cancel)
+        elif releases:
             self._release_slot(wait.name, released=True)
+            slot.callback(self._release_slot, wait.name, released=False)
         try:
             step: StepRecord = await self.ask(request)
         except asyncio.CancelledError:
@@ -95,11 +104,11 @@ class Connection:
             self._waiting.remove(wait.name)
             self._short_waits -= short
             self._children -= child
+            self._model_waits.pop(wait.name, None)
             try:
                 await self.resume()
             finally:
-                if releases:
-                    self._release_slot(wait.name, released=False)
+                slot.close()
                 self._changed()
         return step
 
@@ -150,9 +159,10 @@ class Connection:
 
     async def answer(self, request: Request[Any]) -> Any:
         """Return the answer to a request, or None if the attempt is over."""
+        keeps_slot = isinstance(request, AwaitStep) and request.wait.name in self._model_waits
         while not self.over:
             try:
-                answer = await asyncio.wrap_future(self._owner.ask(self._attempts, request))
+                answer = await asyncio.wrap_future(self._owner.ask(self._attempts, request, keeps_slot=keeps_slot))
             except _TRANSIENT:
                 await asyncio.sleep(_RETRY_S)
             except (NotRunning, Fenced):
@@ -187,6 +197,10 @@ class Connection:
 
     def _only_waits(self) -> bool:
         return bool(self._waiting) and not self.over and self._working.keys() <= self._interruptible.keys()
+
+    def _kept_for(self) -> tuple[ModelWait, ...]:
+        """Return the models for which the call keeps its key; none if it has another child, which may need the key."""
+        return tuple(set(self._model_waits.values())) if len(self._model_waits) == self._children else ()
 
     def _changed(self) -> None:
         self._idle_since_s = time.monotonic()
@@ -224,7 +238,7 @@ class Connection:
             self._check_in(_PARK_AGAIN_S if parked else max(SETTLE_S, left_s))
             return
         self.suspended = True
-        self.suspended = await self.answer(SuspendCall(*self._ref, sorted(self._waiting))) is None
+        self.suspended = await self.answer(SuspendCall(*self._ref, sorted(self._waiting), self._kept_for())) is None
         self._check_in(SETTLE_S)
 
     async def _park(self) -> bool:
@@ -232,10 +246,11 @@ class Connection:
         async with self._parking_lock():
             has_room = self in _parked or len(_parked) < _MAX_PARKED
             in_time = time.monotonic() - self._idle_since_s < self.park_s
-            if not (self._children and has_room and in_time and self._only_waits()):
+            may_stay = (has_room and in_time) or self._kept_for()
+            if not (self._children and may_stay and self._only_waits()):
                 return False
             _parked.add(self)
-            return bool(await self.answer(ParkCall(*self._ref)))
+            return bool(await self.answer(ParkCall(*self._ref, self._kept_for())))
 
     async def _stop_awaiting(self, name: str) -> None:
         if name not in self._waiting:

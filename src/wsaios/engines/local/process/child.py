@@ -228,6 +228,7 @@ class Child:
             required=known.required,
             accepts=known.accepts,
             convert=conversion_of(function, known.context, batched=known.batched),
+            keep_slot=known.keep_slot,
         )
         return None
 

@@ -29,6 +29,7 @@ from wsaios.engines.local.process.wire import (
     Reply,
     RowOutcome,
     StructlogEvent,
+    WaitInSlot,
     WorkerReady,
 )
 from wsaios.engines.local.process.worker import Worker
@@ -427,7 +428,7 @@ class ProcessLane:
             self._on_logged(reply)
         elif type(reply) is JobStarted:
             worker.begins(reply.seq)
-        elif isinstance(reply, (CallRequest, DropRequest)):
+        elif isinstance(reply, (CallRequest, DropRequest, WaitInSlot)):
             worker.requests.receive(reply, self._tracker.owner)
         elif type(reply) is Imported:
             self._imported(worker, reply)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from wsaios.engines.invoke.owner import Answer, Owner, decoded_request, encoded_request, refuse_fork
-from wsaios.engines.local.process.wire import CallRequest, DropRequest, JobRow
+from wsaios.engines.local.process.wire import CallRequest, DropRequest, JobRow, WaitInSlot
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.engine import Attempt
@@ -25,13 +25,13 @@ class PipeOwner:
 
     in_process = False
 
-    def __init__(self, send: Callable[[CallRequest | DropRequest], None]) -> None:
+    def __init__(self, send: Callable[[CallRequest | DropRequest | WaitInSlot], None]) -> None:
         self._send = send
         self._pid = os.getpid()
         self._ids = count(1)
         self._open: dict[int, tuple[Future[Any], type[Request[Any]]]] = {}
 
-    def ask(self, attempts: Sequence[Attempt], request: "Request[A]") -> "Future[A]":
+    def ask(self, attempts: Sequence[Attempt], request: "Request[A]", *, keeps_slot: bool = False) -> "Future[A]":
         """Send a request to the lane."""
         if os.getpid() != self._pid:
             raise refuse_fork("this call's context")
@@ -40,12 +40,17 @@ class PipeOwner:
         future = Future[Any]()
         self._open[request_id] = future, type(request)
         future.add_done_callback(partial(self._done, request_id))
-        rows = [
-            JobRow(attempt.task, attempt.fence, attempt.number, 0, b"", attempt.tenant, attempt.batch)
-            for attempt in attempts
-        ]
-        self._send(CallRequest(request_id, rows, data))
+        self._send(CallRequest(request_id, _rows_of(attempts), data, keeps_slot))
         return future
+
+    def wait_in_slot(self, attempts: Sequence[Attempt], *, for_model: bool) -> "Future[None]":
+        """Tell the lane that the call waits, until the returned future is cancelled."""
+        wait = Future[None]()
+        if os.getpid() == self._pid:
+            wait_id = next(self._ids)
+            self._send(WaitInSlot(wait_id, _rows_of(attempts), for_model))
+            wait.add_done_callback(lambda _: self._send(DropRequest(wait_id)))
+        return wait
 
     def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
         """Send a call of the state or the relations, and wait for its answer."""
@@ -72,14 +77,14 @@ class ForwardedRequests:
         self._send = send
         self._open: dict[int, asyncio.Future[Any]] = {}
 
-    def receive(self, message: CallRequest | DropRequest, owner: Owner) -> None:
+    def receive(self, message: CallRequest | DropRequest | WaitInSlot, owner: Owner) -> None:
         """Pass a request on to `owner`, or stop waiting for one."""
         if isinstance(message, DropRequest):
             if (dropped := self._open.get(message.id)) is not None:
                 dropped.cancel()
             return
         try:
-            future = asyncio.wrap_future(owner.ask(message.rows, decoded_request(message.request)))
+            future = asyncio.wrap_future(_forwarded(message, owner))
         except WsaiosError as error:
             self._send(Answer.failed(message.id, error))
             return
@@ -99,3 +104,16 @@ class ForwardedRequests:
         self._send(
             Answer.failed(request_id, error) if error else Answer(request_id, msgspec.msgpack.encode(future.result()))
         )
+
+
+def _rows_of(attempts: Sequence[Attempt]) -> list[JobRow]:
+    return [
+        JobRow(attempt.task, attempt.fence, attempt.number, 0, b"", attempt.tenant, attempt.batch)
+        for attempt in attempts
+    ]
+
+
+def _forwarded(message: CallRequest | WaitInSlot, owner: Owner) -> "Future[Any]":
+    if isinstance(message, WaitInSlot):
+        return owner.wait_in_slot(message.rows, for_model=message.for_model)
+    return owner.ask(message.rows, decoded_request(message.request), keeps_slot=message.keeps_slot)

@@ -81,6 +81,7 @@ class HandlerInfo(msgspec.Struct, array_like=True):
     required: tuple[str, ...] = ()
     accepts: frozenset[str] | None = None
     log_handlers: list[LogHandler] = []
+    keep_slot: bool | None = None
 
 
 class Job(msgspec.Struct, array_like=True, gc=False):
@@ -195,6 +196,15 @@ class CallRequest(msgspec.Struct, array_like=True, tag=20):
     id: int
     rows: list[JobRow]
     request: bytes
+    keeps_slot: bool = False
+
+
+class WaitInSlot(msgspec.Struct, array_like=True, tag=22):
+    """A call of `Owner.wait_in_slot`. The wait lasts until the `DropRequest` with this `id`."""
+
+    id: int
+    rows: list[JobRow]
+    for_model: bool
 
 
 class DropRequest(msgspec.Struct, array_like=True, tag=21):
@@ -206,6 +216,7 @@ class DropRequest(msgspec.Struct, array_like=True, tag=21):
 Reply = (
     CallRequest
     | DropRequest
+    | WaitInSlot
     | JobFinished
     | Imported
     | JobStarted

@@ -192,6 +192,7 @@ class Worker:
             self._refs[handler.name] = ref
             takes = handler.required, handler.accepts
             new = HandlerInfo(number, handler.name, ref, handler.batched, handler.context, *takes, log_handlers())
+            new.keep_slot = handler.keep_slot
         rows = [
             JobRow(
                 attempt.task,

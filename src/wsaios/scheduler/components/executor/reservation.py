@@ -19,7 +19,7 @@ class Reservation(msgspec.Struct, eq=False, gc=False):
         left: How many of the attempts have not finished.
         since_us: When the call last took its slot or, while it is `away`, released it.
         ahead: The call was prefetched before a slot was free, so its real start time is unknown.
-        away: A bit mask of `AWAITING`, `SUSPENDED` and `HUNG`. While it is non-zero, the slot is free.
+        away: A bit mask of `AWAITING`, `SUSPENDED`, `HUNG` and `LENT`. While it is non-zero, the slot is free.
         delayed: The call waits for a worker, and its cost is set aside in each rate.
         used_us: Slot time used before `since_us`.
         charged: Slot time in µs that the tenant has been charged for the call so far.

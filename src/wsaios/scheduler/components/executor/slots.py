@@ -1,12 +1,13 @@
 """Accounting of the lane slots, concurrency keys and limits that running calls hold."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from wsaios.kernel.task import PRIORITY_CLASSES, Effective, Shard
+from wsaios.kernel.task import MODEL, PRIORITY_CLASSES, Effective, Shard
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
 from wsaios.scheduler.components.executor.ordering.timings import Timings
 from wsaios.scheduler.components.executor.reservation import Reservation
-from wsaios.scheduler.components.executor.values import AWAITING
+from wsaios.scheduler.components.executor.values import AWAITING, LENT
 
 Ref = tuple[int, int]
 
@@ -17,6 +18,7 @@ class Slots:
     Attributes:
         reserved: For each lane that reserves slots, the number reserved per priority class.
         limiters: The limits that the reservations count against.
+        lent: By lane, the number of slots that waiting calls have lent to models. It has no zeros.
     """
 
     def __init__(self, timings: Timings) -> None:
@@ -26,6 +28,7 @@ class Slots:
         self._taken: dict[str, int] = {}
         self._taken_by_class: dict[str, list[int]] = {}
         self.reserved: dict[str, list[int]] = {}
+        self.lent = Counter[str]()
         self._keys: dict[str, int] = {}
         self._key_limits: dict[str, list[int]] = {}
         self._reservations: dict[Ref, Reservation] = {}
@@ -61,6 +64,15 @@ class Slots:
             max(0, reserved[above] - taken_by_class[above])
             for above in range(priority_class + 1, len(PRIORITY_CLASSES))
         )
+
+    def room_beside_lent(self, lane: str, priority_class: int) -> int:
+        """Return how many calls other than those of models can start at least, without taking a lent slot."""
+        room = self.room(lane, priority_class) - self.lent[lane]
+        if room > 0:
+            return room
+        running = (call for call in set(self._reservations.values()) if call.lane == lane and not call.away)
+        model_calls = sum(call.shard.handler.startswith(MODEL) for call in running)
+        return max(0, room + min(model_calls, self.lent[lane]))
 
     def taken(self) -> int:
         """Return the number of occupied slots in all lanes. Calls that released their slots do not count."""
@@ -142,9 +154,12 @@ class Slots:
         if reservation is None:
             return
         was = reservation.away
-        reservation.away = now = was | why if released else was & ~why
-        if self.limiters.any and (was ^ now) & AWAITING:
-            self.limiters.set_released(reservation, released=released)
+        now = was | why if released else was & ~why
+        self.limiters.set_waiting(reservation, away=now, blocked=reservation.blocked)
+        if was == LENT:
+            self.lent -= Counter([reservation.lane])
+        if now == LENT:
+            self.lent[reservation.lane] += 1
         if bool(was) is bool(now):
             return
         if now:
@@ -190,10 +205,8 @@ class Slots:
     def set_blocked(self, ref: Ref, *, blocked: bool) -> None:
         """Stop counting a call for its tenant while it awaits other tasks in its slot, or count it again."""
         reservation = self._reservations.get(ref)
-        if reservation is not None and reservation.blocked != blocked:
-            reservation.blocked = blocked
-            if self.limiters.any:
-                self.limiters.set_released(reservation, released=blocked, tenant_only=True)
+        if reservation is not None:
+            self.limiters.set_waiting(reservation, away=reservation.away, blocked=blocked)
 
     def _accrue(self, reservation: Reservation, now_us: int) -> None:
         """Charge the slot time used so far: a call may release and retake its slot for hours before it finishes."""
@@ -213,6 +226,8 @@ class Slots:
             self._taken[reservation.lane] = self._taken.get(reservation.lane, 0) + (not reservation.away)
             if reservation.lane in self.reserved:
                 self._taken_by_class[reservation.lane][reservation.shard.priority_class] += not reservation.away
+            if reservation.away == LENT:
+                self.lent[reservation.lane] += 1
             reservation.charged = 0.0
             if reservation.turn is not None:
                 reservation.turn.asked_us = None
@@ -243,6 +258,8 @@ class Slots:
             if now_us is not None:
                 held_us = now_us - reservation.since_us
                 used_us += held_us * slots // taken if reservation.ahead and taken > slots else held_us
+        elif reservation.away == LENT:
+            self.lent -= Counter([lane])
         if now_us is None:
             self.timings.undo(lane, reservation.shard, reservation.charged)
         else:

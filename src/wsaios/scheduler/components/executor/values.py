@@ -23,6 +23,8 @@ SUSPENDED: Final = 2
 """Reason for releasing a slot: the call stopped at a checkpoint."""
 HUNG: Final = 4
 """Reason for releasing a slot: the call outlived its timeout, and another worker took over the slot."""
+LENT: Final = 8
+"""Reason for releasing a slot: the call waits for a model with `keep_slot`. Only calls of models may use the slot."""
 
 
 class YieldState:

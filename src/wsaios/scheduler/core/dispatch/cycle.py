@@ -140,6 +140,8 @@ class Cycle:
         parking = self.parking
         if parking.fills:
             parking.end_fills()
+        if parking.behind_kept_slots:
+            parking.wake_for_kept_slots()
         lanes = parking.freed_lanes() if parking.promised or parking.freed else []
         if self._limiters.any:
             lanes += parking.wake_for_limits()

@@ -6,7 +6,7 @@ import msgspec
 
 from wsaios.kernel.limit import MANY, NEVER
 from wsaios.kernel.parked import Parked
-from wsaios.kernel.task import Shard
+from wsaios.kernel.task import MODEL, Shard
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.caps import Caps
@@ -106,6 +106,8 @@ class Filters:
             verdict = _UNBOUNDED
         if verdict.rows and self._executor.unmet_demands and self._lacks_worker(window):
             return Verdict(parked=Parked.NO_WORKER)
+        if self._executor.slots.lent and verdict.rows:
+            verdict = self._check_kept_slots(window, verdict)
         # Limits come last, because a window that waits for a limit blocks the windows behind it.
         if verdict.rows and self._limiters.any:
             return self._check_limits(window, verdict.rows)
@@ -166,6 +168,17 @@ class Filters:
         """Check the batch's own cap and the tenant's quota."""
         allowed, reason = self._caps.rows_allowed(window, rows)
         return Verdict(allowed, reason)
+
+    def _check_kept_slots(self, window: ShardWindow, verdict: Verdict) -> Verdict:
+        """Keep all tasks but those of models out of the slots of calls that wait with `keep_slot`."""
+        slots = self._executor.slots
+        shard = window.shard
+        if window.lane not in slots.lent or shard.handler.startswith(MODEL):
+            return verdict
+        calls = slots.room_beside_lent(window.lane, shard.priority_class)
+        if not calls:
+            return Verdict(parked=Parked.KEPT_SLOTS)
+        return Verdict(min(verdict.rows, calls * self._executor.handlers[shard.handler].batch_size))
 
     def _check_limits(self, window: ShardWindow, rows: int) -> Verdict:
         """Check the concurrency key, and the limits on running calls and rates."""

@@ -4,7 +4,6 @@ from typing import Final
 
 from wsaios.kernel.batch_definition import OPENAI_JOB
 from wsaios.kernel.limit import MANY
-from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.overtaking import WaitingCall, next_in_turn, overtaken_calls
@@ -116,7 +115,7 @@ class LaneFiller:
         most = 1 if spec.limits_requests and self._is_whole_request(head, shard) else spec.batch_size
         if head.expires_us is not None and head.expires_us <= table.now_us and not head.body.flags & _STARTED:
             window.take(1, table.now_us)
-            table.close(head, State.EXPIRED, "not started by its expires_at")
+            table.expire(head)
             return
         room = self._parking.room_of_key(window, head) if shard.concurrency_key else MANY
         if not room:

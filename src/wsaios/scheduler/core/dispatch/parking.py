@@ -28,6 +28,7 @@ class Parking:
         promised: By concurrency key, the attempts that are being preempted, and the id of the shard that may use the
             key when they have ended.
         freed: By lane, the position of the first task whose key or stage queue has room again.
+        behind_kept_slots: The lane and the priority class of each window that is parked for `Parked.KEPT_SLOTS`.
     """
 
     def __init__(self, table: TaskTable, pauses: Pauses, filters: Filters, oversized: OversizedTasks) -> None:
@@ -39,6 +40,7 @@ class Parking:
         self._oversized = oversized
         self._waiting_by_key: dict[Key, list[int]] = {}
         self.has_new_waiter = False
+        self.behind_kept_slots: set[tuple[str, int]] = set()
         self.fills: dict[int, int] = {}
         self.promised: dict[str, tuple[list[Ref], int]] = {}
         self.freed: dict[str, tuple[int, int]] = {}
@@ -65,6 +67,8 @@ class Parking:
         else:
             window.parked = reason
             self.has_new_waiter |= reason in _HELD_BY_CALLS
+        if reason is Parked.KEPT_SLOTS:
+            self.behind_kept_slots.add((window.lane, window.shard.priority_class))
         if reason is Parked.OTHER_COMMAND and (held := self._table.commands.held(window.shard)) is not None:
             self._table.commands.report(held)
         if window.parked is not Parked.LIMIT:
@@ -88,6 +92,16 @@ class Parking:
         for window in list(self._executor.windows.values()):
             if window.parked == reason:
                 self._executor.unpark(window)
+
+    def wake_for_kept_slots(self) -> None:
+        """Unpark the windows that wait for kept slots, if one of them need not any more."""
+        slots = self._executor.slots
+        if any(
+            lane not in slots.lent or slots.room_beside_lent(lane, priority_class)
+            for lane, priority_class in self.behind_kept_slots
+        ):
+            self.behind_kept_slots.clear()
+            self.wake(Parked.KEPT_SLOTS)
 
     def wake_key(self, key: Key) -> None:
         """Unpark the windows that wait for capacity under a concurrency key or in a stage queue."""

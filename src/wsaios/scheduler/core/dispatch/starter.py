@@ -42,6 +42,8 @@ class Starter:
             self._warn_unlimited(shard, lane, options)
         refs = [(task.id, task.fence) for task in tasks]
         self._executor.slots.take(lane, shard, refs, options, table.now_us)
+        if shard.concurrency_key:
+            table.released_keys.note_start(tasks[0], shard, options.concurrency_limit)
         quantum = self._executor.yields.quantum_us()
         work = Work(handler, lane, attempts, options.timeout_s, options.at_most_once, None, quantum)
         work.metered = self._limiters.any and self._has_rate(shard, lane)

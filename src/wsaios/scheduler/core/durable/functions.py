@@ -76,7 +76,7 @@ class Functions:
         self._clean_ups = CleanUps(table, store, admission)
         self._notices = Notices(table, store, self.watchers, control, book, self._clean_ups)
         self._children = Children(table, admission, batches, control)
-        self._parked = ParkedCalls(table, store)
+        self._parked = ParkedCalls(table, store, self.watchers)
         self._waits = Waits(table, store, self.watchers, self._children, self._notices.wake)
         self.handlers: dict[type, Callable[[Any], None]] = {
             ev.ReadSteps: self._read,
@@ -102,6 +102,7 @@ class Functions:
         ends = [end for end in closed[self._seen :] if end.outcome.body.durable is not None]
         self._seen = len(closed)
         for end in ends:
+            self._table.released_keys.discard(end.outcome.id)
             self._notices.task_ended(end)
         for request in self.watchers.due():
             self._watch(request)
@@ -277,12 +278,16 @@ class Functions:
         durable = self._store.enrol(task)
         durable.waiting = describe(waiting)
         durable.waits = [StepWait(wait.name, wait.kind, wait.subject) for wait in waits]
+        if (reservation := table.executor.slots.reservation((task.id, task.fence))) is not None:
+            self._parked.note_released_key(task.id, reservation)
+        keeps_turn = self._parked.keeps_turn(event)
         table.cancel_attempt(task)
         task.body.attempts -= 1
         task.body.deaths = task.body.losses = task.body.worker_deaths = 0
         table.move(task, State.PENDING, durable.waiting, fence=True)
         times = [watcher.wake_us for watcher in waiting if watcher.wake_us is not None]
-        task.due_us = min(times, default=None)
+        # A task that is ready at once takes its key again before any later task can.
+        task.due_us = table.now_us if keeps_turn else min(times, default=None)
         table.executor.due.add(task)
         self.watchers.dismiss(task.id)
         table.active.functions = True

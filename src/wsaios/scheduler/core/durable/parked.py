@@ -1,7 +1,13 @@
 """The concurrency keys of the calls that wait in memory for a child."""
 
-from wsaios.kernel.ports.durable_events import Park
+from collections.abc import Sequence
+
+from wsaios.kernel.durable import ModelWait
+from wsaios.kernel.ports.durable_events import Park, Suspend
+from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.durable.store import Store
+from wsaios.scheduler.core.durable.watchers import Watchers
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 
@@ -12,7 +18,8 @@ class ParkedCalls:
         resuming: The requests of the calls that wait for their keys, oldest first.
     """
 
-    def __init__(self, table: TaskTable, store: Store) -> None:
+    def __init__(self, table: TaskTable, store: Store, watchers: Watchers) -> None:
+        self._watchers = watchers
         self._table = table
         self._store = store
         self.resuming: list[Park] = []
@@ -27,11 +34,12 @@ class ParkedCalls:
         elif event.back:
             self.resuming.append(event)
             table.active.functions = True
-        elif reservation is None or reservation.options.resources:
+        elif reservation is None or self._must_release_resources(reservation, event.kept_for):
             # Only a suspension releases resources, which the child may need.
             table.reply(event.token, value=False)
         else:
-            if key := slots.release_key(reservation):
+            if self._must_release_key(reservation, event.kept_for) and (key := slots.release_key(reservation)):
+                self.note_released_key(event.task, reservation)
                 table.listener.key_freed(key)
             table.reply(event.token, value=True)
 
@@ -46,6 +54,39 @@ class ParkedCalls:
             if self._store.running(event.task, event.fence) is None:
                 table.reply(event.token)
             elif reservation is None or slots.retake_key(reservation):
+                table.released_keys.discard(event.task)
                 table.reply(event.token, value=True)
             else:
                 self.resuming.append(event)
+
+    def keeps_turn(self, event: Suspend) -> bool:
+        """Return whether a call with `keep_slot` is suspended only because its worker stops."""
+        reservation = self._table.executor.slots.reservation((event.task, event.fence))
+        if reservation is None or not event.kept_for:
+            return False
+        return not self._must_release_resources(reservation, event.kept_for)
+
+    def note_released_key(self, task_id: int, reservation: Reservation) -> None:
+        """Record that a task gives up its key, if `keep_slot` would have prevented that."""
+        waits = [watcher.requests[0].wait for watcher in self._watchers.of(task_id).values()]
+        children = [wait.subject for wait in waits if wait.kind in {"call", "call_many"}]
+        if reservation.shard.concurrency_key and children and all(child.startswith(MODEL) for child in children):
+            self._table.released_keys.add(task_id, reservation)
+
+    def _must_release_key(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
+        keys = {model.concurrency_key or self._spec_of(model).calls.get("concurrency_key") for model in models}
+        return not models or reservation.key in keys
+
+    def _must_release_resources(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
+        held = {unit for unit, _ in reservation.options.resources}
+        if not models:
+            return bool(held)
+        return any(not held.isdisjoint(self._resources_of(model)) for model in models)
+
+    def _resources_of(self, model: ModelWait) -> Sequence[str]:
+        if model.resources is not None:
+            return model.resources
+        return [unit for unit, _ in self._spec_of(model).options.resources or ()]
+
+    def _spec_of(self, model: ModelWait) -> HandlerSpec:
+        return self._table.executor.handlers.get(model.handler) or HandlerSpec(model.handler, "")

@@ -38,7 +38,9 @@ from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.commands import Commands
+from wsaios.scheduler.core.state.full_quotas import FullQuotas
 from wsaios.scheduler.core.state.lineages import Lineages
+from wsaios.scheduler.core.state.released_keys import ReleasedKeys
 from wsaios.scheduler.core.state.stage_counts import StageCounts
 from wsaios.scheduler.core.state.table_listener import TableListener
 from wsaios.scheduler.core.state.working_set import WorkingSet, finished
@@ -65,6 +67,8 @@ class TaskTable(WorkingSet):
         self.stage_counts = StageCounts(self, listener)
         self.lineages = Lineages(self, opening.facts, listener)
         self.commands = Commands(self, opening.facts, listener)
+        self.released_keys = ReleasedKeys(self)
+        self._full_quotas = FullQuotas(self)
 
     def add(self, task: Task, payload: Payload) -> None:
         """Accept a new task. Its first history entry must already exist."""
@@ -305,6 +309,11 @@ class TaskTable(WorkingSet):
             self.lineages.note_end(task, state)
         if shard.batch:
             self._count(shard, state, ran=was == _RUNNING)
+
+    def expire(self, task: Task) -> None:
+        """Finish a task that has not started in time."""
+        failure = self._full_quotas.failure_of(self.shards[task.shard]) if task.body.flags & _TRANSIENT else None
+        self.close(task, State.EXPIRED, "not started by its expires_at", failure=failure)
 
     def _erase(self, task: Task, result: bytes) -> bytes:
         """Erase the arguments of an online call, and return what to store as its result.

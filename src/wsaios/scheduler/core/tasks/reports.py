@@ -51,7 +51,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Effective, Entry, Failure, Flag, Shard, Task, effective
 from wsaios.kernel.task_log import KEPT_ATTEMPTS, AttemptLog, storing
 from wsaios.scheduler.components.executor.reservation import Reservation
-from wsaios.scheduler.components.executor.values import HUNG
+from wsaios.scheduler.components.executor.values import AWAITING, HUNG, LENT
 from wsaios.scheduler.core.dispatch.breakers import ProviderFault
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -191,7 +191,8 @@ class Reports:
             if report.tenant_only:
                 table.executor.slots.set_blocked(ref, blocked=not report.back)
             else:
-                table.executor.slots.set_released(ref, released=not report.back, now_us=table.now_us)
+                why = LENT if report.to_models else AWAITING
+                table.executor.slots.set_released(ref, released=not report.back, now_us=table.now_us, why=why)
         elif type(report) is Yielded:
             self._yielded(report)
         elif type(report) is OverdueThread:

@@ -13,6 +13,7 @@ from starlette.types import Receive, Scope, Send
 from wsaios.inference.formats import responses
 from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INPUT_FIELDS, RESPONSES, check_request
 from wsaios.kernel.errors import InvalidInput, TaskFailed, WsaiosError
+from wsaios.kernel.online_failures import QUOTA_FULL
 from wsaios.kernel.ports.model import RESPONSE_LABEL
 from wsaios.kernel.task import BULK_TO, PRIORITY_MAX
 from wsaios.kernel.usage import QUOTA_USED_UP
@@ -132,7 +133,8 @@ def _check_embeddings(body: dict[str, Any], *, streamed: bool) -> None:
 def _failure(error: TaskFailed) -> tuple[int, object]:
     """Return the status and the body for a task that did not succeed."""
     if error.state == "expired":
-        return error_of(Refusal(429, "The model is busy; the call did not start in time.", code="rate_limit_exceeded"))
+        message = error.message if error.kind == QUOTA_FULL else "The model is busy; the call did not start in time."
+        return error_of(Refusal(429, message, code="rate_limit_exceeded"))
     if error.kind == QUOTA_USED_UP:
         return 429, ErrorObject(ErrorDetail(error.message, "insufficient_quota", code="insufficient_quota"))
     if error.state in {"cancelled", "lost"}:

@@ -12,7 +12,7 @@ from wsaios.scheduler.components.executor.limits.adaptive import AdaptiveLimit
 from wsaios.scheduler.components.executor.limits.sliding_window import SlidingWindow, Used
 from wsaios.scheduler.components.executor.limits.token_bucket import TokenBucket
 from wsaios.scheduler.components.executor.reservation import Reservation
-from wsaios.scheduler.components.executor.values import AWAITING
+from wsaios.scheduler.components.executor.values import AWAITING, LENT
 
 HOLD_US: Final = 1_000_000
 """How long a task waits for a slot or another limit before its part of this limit is held for it."""
@@ -246,13 +246,9 @@ class Limiter:
             changed |= spent != amount
         return changed
 
-    def set_released(self, reservation: Reservation, *, released: bool) -> None:
-        """Stop counting a call while it awaits other tasks (`released`), or count it again.
-
-        The limit of a concurrency key counts it throughout.
-        """
-        if reservation in self.reservations and not self.keyed:
-            self.running += -1 if released else 1
+    def counts(self, reservation: Reservation) -> int:
+        """Return 1 if the limit has this call and counts it as running, else 0."""
+        return _counted(self, reservation) if reservation in self.reservations else 0
 
 
 def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
@@ -269,7 +265,11 @@ def _counted(limiter: Limiter, reservation: Reservation) -> int:
     """Return 1 if the call counts as running under this limit, else 0."""
     if reservation.blocked and limiter.of_tenant:
         return 0
-    return 0 if reservation.away & AWAITING and not limiter.keyed else 1
+    if limiter.keyed or not reservation.away:
+        return 1
+    # The model that a call waits for may be under any of its other limits.
+    released_by = AWAITING if limiter.name.startswith("handler:") else AWAITING | LENT
+    return 0 if reservation.away & released_by else 1
 
 
 def gathered(limiter: Limiter, options: Effective, rows: int) -> Effective:

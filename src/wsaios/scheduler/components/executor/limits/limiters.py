@@ -179,13 +179,16 @@ class Limiters:
             if limiter.queue and (limiter.returns or now_us is None or reservation.spent):
                 self.dirty[limiter.name] = None
 
-    def set_released(self, reservation: Reservation, *, released: bool, tenant_only: bool = False) -> None:
-        """Stop counting a call while it awaits other tasks (`released`), or count it again."""
-        for limiter in self.of(reservation.shard, reservation.lane):
-            if tenant_only and not limiter.of_tenant:
-                continue
-            limiter.set_released(reservation, released=released)
-            if released and limiter.queue and limiter.returns:
+    def set_waiting(self, reservation: Reservation, *, away: int, blocked: bool) -> None:
+        """Set these two attributes of a reservation, and count its call under each limit accordingly."""
+        limiters = self.of(reservation.shard, reservation.lane) if self.any else ()
+        counted = [limiter.counts(reservation) for limiter in limiters]
+        reservation.away = away
+        reservation.blocked = blocked
+        for limiter, before in zip(limiters, counted, strict=True):
+            change = limiter.counts(reservation) - before
+            limiter.running += change
+            if change < 0 and limiter.queue and limiter.returns:
                 self.dirty[limiter.name] = None
 
     def learning(self, reservation: Reservation) -> Iterator[tuple[Limiter, AdaptiveLimit]]:

@@ -249,6 +249,7 @@ export const CHINESE_MESSAGES = {
   "its batch is looking for answers to reuse": "所属批次正在查找可复用的回答",
   "its batch is about to try the cheap model": "所属批次即将试用低价模型",
   "its micro-batch is still filling": "所属微批次仍在凑批",
+  "its lane is full, counting calls that wait with keep_slot": "所属通道已满（含以 keep_slot 等待的调用）",
   "it waits for room in a batch at the provider": "等待服务商处的批次腾出空间",
   "waiting for its batch to choose between the cheap and the expensive model":
     "等待所属批次在低价模型与主模型之间作出选择",
