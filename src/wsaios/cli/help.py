@@ -27,10 +27,22 @@ class GroupedOptions(TyperCommand):
 
     groups: ClassVar[Groups] = {}
 
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:  # noqa: ARG002  # the signature is Typer's
+        """Return the parts of the usage line."""
+        return ["[OPTIONS]", *self._argument_labels().values()]
+
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """Write the groups, and then the options that are in none."""
         rows = {param.opts[0]: record for param in self.get_params(ctx) if (record := param.get_help_record(ctx))}
+        for name, label in self._argument_labels().items():
+            _, description = rows[name]
+            rows[name] = label, description
         _write(formatter, self.groups, rows, "Other options")
+
+    def _argument_labels(self) -> dict[str, str]:
+        """Return each argument's label by its name, without the braces and the Python type that Typer adds."""
+        arguments = [param for param in self.params if param.param_type_name == "argument"]
+        return {argument.opts[0]: argument.metavar or argument.opts[0].upper() for argument in arguments}
 
 
 def _write(formatter: Any, groups: Groups, rows: Mapping[str, tuple[str, str]], rest: str) -> None:

@@ -9,7 +9,10 @@ import typer
 RUN_ID: Final = re.compile(r"run_[0-9][0-9a-z]*")
 """Recognises a run id in an argument that also accepts a file or a workflow name."""
 LedgerOption = Annotated[
-    str | None, typer.Option("--ledger", help="Ledger path or URL. Default: WSAIOS_LEDGER, else sqlite:///wsaios.db.")
+    str | None,
+    typer.Option(
+        "--ledger", metavar="LEDGER", help="Ledger path or URL. Default: WSAIOS_LEDGER, else sqlite:///wsaios.db."
+    ),
 ]
 MetricsPortOption = Annotated[
     int | None,
@@ -44,7 +47,7 @@ LogFormatOption = Annotated[
     ),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON on one line.")]
-LimitOption = Annotated[int, typer.Option("--limit", min=1, max=1000, help="Maximum number to list.")]
+LimitOption = Annotated[int, typer.Option("--limit", metavar="N", min=1, max=1000, help="Maximum number to list.")]
 TaskArgument = Annotated[str, typer.Argument(metavar="ID", help="The id of a task, such as task_0s9vgx7540800.")]
 TasksArgument = Annotated[
     list[str], typer.Argument(metavar="ID...", help="Ids of tasks, such as task_0s9vgx7540800.", show_default=False)

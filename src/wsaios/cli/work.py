@@ -82,7 +82,9 @@ def work(
     metrics_host: MetricsHostOption = "127.0.0.1",
     log_format: LogFormatOption = LogFormat.TEXT,  # noqa: ARG001  # its callback applies it
 ) -> None:
-    """Run a scheduler that executes the ledger's tasks and fires its triggers, until SIGINT or SIGTERM.
+    """Start a worker for your application (--app), or a standalone scheduler.
+
+    It executes the ledger's tasks and fires its triggers, until SIGINT or SIGTERM.
 
     With --app, any number of workers share one ledger. One leads and fires the triggers, and all run the functions.
 

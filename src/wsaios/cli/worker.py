@@ -23,7 +23,11 @@ from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 
-worker = typer.Typer(name="worker", help="Start, list and drain the workers of remote lanes.", no_args_is_help=True)
+worker = typer.Typer(
+    name="worker",
+    help="List and drain workers, or start a remote one. For an application's worker, use `work --app`.",
+    no_args_is_help=True,
+)
 
 
 @worker.command()

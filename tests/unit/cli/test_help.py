@@ -29,3 +29,9 @@ def test_the_options_of_batch_run_are_grouped_and_a_switch_takes_no_value():
     ]
     assert re.findall(r"^(\w[\w ]*):$", text, re.MULTILINE) == [*RunCommand.groups, "Other options"]
     assert re.search(r"^  --fresh +Start over", text, re.MULTILINE)
+
+
+def test_the_help_of_batch_run_shows_no_python_types():
+    text = help_of("batch", "run")
+    assert text.startswith("Usage: wsaios batch run [OPTIONS] INPUT...\n")
+    assert re.findall(r"<(?:list|str|int|float)\S*", text) == []

@@ -199,7 +199,7 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
     id_column: Annotated[
         str | None, typer.Option("--id", metavar="COLUMN", help="Column that identifies each row in the results.")
     ] = None
-    limit: Annotated[int | None, typer.Option("--limit", help="Run only the first N rows.")] = None
+    limit: Annotated[int | None, typer.Option("--limit", metavar="N", help="Run only the first N rows.")] = None
     sample: Annotated[
         int | None,
         typer.Option(
@@ -243,15 +243,17 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         str | None,
         typer.Option(
             "--lane",
+            metavar="NAME",
             help="Lane: default, thread, process, or one in the configuration file. "
             "If omitted: default for coroutines, thread for plain functions.",
         ),
     ] = None
     batch_size: Annotated[
-        int | None, typer.Option("--batch-size", help="Call the handler with lists of up to this many rows.")
+        int | None,
+        typer.Option("--batch-size", metavar="N", help="Call the handler with lists of up to this many rows."),
     ] = None
     max_attempts: Annotated[
-        int | None, typer.Option("--max-attempts", help="Maximum attempts per row (default 3).")
+        int | None, typer.Option("--max-attempts", metavar="N", help="Maximum attempts per row (default 3).")
     ] = None
     running: Annotated[
         int | None,
@@ -299,8 +301,9 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             help="Stop once the batch has used this many tokens. To limit each answer, use --param max_tokens=N.",
         ),
     ] = None
+    # Hidden, because providers use this name for the limit of one answer.
     max_tokens: Annotated[
-        int | None, typer.Option("--max-tokens", metavar="NUMBER", help="Another name for --token-budget.")
+        int | None, typer.Option("--max-tokens", metavar="NUMBER", hidden=True, help="Another name for --token-budget.")
     ] = None
     cheap_model: Annotated[
         str | None,
@@ -428,7 +431,7 @@ class RunCommand(GroupedOptions):
         ),
         "Cost": (
             *("--provider-batch", "--finish-within", "--no-wait", "--cheap-model", "--agreement", "--recall"),
-            *("--confidence", "--cheap-price", "--cache", "--price", "--token-budget", "--max-tokens"),
+            *("--confidence", "--cheap-price", "--cache", "--price", "--token-budget"),
         ),
         "Reading the input": (
             *("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet", "--quoting", "--skip"),
