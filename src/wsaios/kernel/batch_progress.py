@@ -53,7 +53,7 @@ class HandlerInfo(msgspec.Struct, frozen=True):
         fields: For a batched handler, the required fields of its row type; None if it is not batched.
         known: False if only workers have the handler, and none of them has described it yet.
         price, spec: For a model, what an estimate needs. A filler with as many tokens stands for its system text.
-        revisions: For a model with several endpoints, the revision of which of them get calls.
+        revisions: For a model with several endpoints, a digest that changes when other endpoints get its calls.
     """
 
     required: tuple[str, ...]

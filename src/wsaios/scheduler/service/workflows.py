@@ -483,7 +483,8 @@ class WorkflowService:
         tasks: dict[int, Task | Outcome] = {}
         for cursor in range(0, len(ids), _PAGE):
             answer = await self._reads.asked(ById(tuple(ids[cursor : cursor + _PAGE])))
-            tasks.update((row.id, row) for row in (*answer.tasks, *answer.outcomes))
+            tasks.update((task.id, task) for task in answer.tasks)
+            tasks.update((outcome.id, outcome) for outcome in answer.outcomes)
         return tasks
 
     async def _values(self, plan: WorkflowPlan, rows: list[StepRow]) -> dict[int, JsonValue]:
