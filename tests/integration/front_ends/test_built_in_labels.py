@@ -20,7 +20,7 @@ from wsaios.kernel.errors import MissingExtra
 pytestmark = pytest.mark.slow
 
 TOPICS = ["billing", "delivery", "login"]
-CHINESE = {"这个月被扣了两次费": "账单", "我的包裹还没到": "物流", "我忘记密码了": "登录"}
+CHINESE = {"这个月被扣了两次费": "账单", "快递员把包裹放在雨里": "物流", "我忘记密码了": "登录"}
 MARKS = {
     "word " * 254: None,
     "word " * 255: "cut",

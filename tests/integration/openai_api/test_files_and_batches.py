@@ -93,7 +93,10 @@ def test_the_urls_of_azure_are_accepted(client, endpoint):
 
 
 def test_models_are_listed_and_retrieved(client):
-    assert {each.id for each in client.models.list()} - {"all-MiniLM-L6-v2"} == {"echo", "org/lengths"}
+    assert {each.id for each in client.models.list()} - {"all-MiniLM-L6-v2", "multilingual-MiniLM"} == {
+        "echo",
+        "org/lengths",
+    }
     assert client.models.retrieve("org/lengths").id == "org/lengths"
     assert refused(404, client.models.retrieve, "hf:other").code == "model_not_found"
 

@@ -45,7 +45,10 @@ def test_pipelines_dependencies_and_models_work(http):
     first = submit(http, "echo", {"a": 4}, then=["add"])
     second = submit(http, "model/upper", {"prompt": "hi"}, depends_on=[first])
     assert [finished(http, f"/tasks/{each}")["result"] for each in (first, second)] == [5, "UPPER"]
-    assert {each["name"] for each in ok(http.get("/models"))["items"]} - {"all-MiniLM-L6-v2"} == {"upper", "instructed"}
+    assert {each["name"] for each in ok(http.get("/models"))["items"]} - {
+        "all-MiniLM-L6-v2",
+        "multilingual-MiniLM",
+    } == {"upper", "instructed"}
 
 
 def test_an_idempotency_key_returns_the_first_task(http):
