@@ -17,6 +17,7 @@ from wsaios.engines.remote.engine import Ownership, RemoteEngine
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.engines.remote.multiplex import Multiplexer
 from wsaios.engines.remote.router import Router
+from wsaios.engines.remote.shared_processes import SharedProcesses
 from wsaios.engines.remote.supply import Supply
 from wsaios.engines.remote.transport import CopyTransport, SchedulerTransport, WorkerPool
 from wsaios.kernel.config_version import ModelUpdate
@@ -120,11 +121,13 @@ class RemoteLanes:
         """Run the `application`'s handlers in these local lanes on the workers behind `transport`."""
         self.shared = SharedLanes(lanes, application, self._registered)
         multiplexer = Multiplexer(transport)
+        processes = SharedProcesses()
         for name in lanes:
             on_supply = partial(self._shared_supplied, name, transport)
             engine = self._add_engine(name, COPY_LANE, multiplexer.lane(name), on_supply)
             engine.listen_s = LISTEN_S
             engine.prefetches = True
+            engine.processes = processes
             engine.shares_log = True
             self._lanes[name] = self.shared.registration(name)
         self.engine.share({name: self._engines[name] for name in lanes}, self.shared.on_workers)

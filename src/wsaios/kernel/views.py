@@ -323,6 +323,7 @@ class Overview(msgspec.Struct, frozen=True):
         overdue: By handler, the task id of each call that has timed out and still runs.
         blocking: The handlers in `overdue` whose calls keep other tasks from starting.
         awaiting_workers: The labels and resources that tasks are waiting for, because no live worker has them.
+        cancelled_threads: By handler, the task id of each thread that holds a slot after a cancellation or a pause.
     """
 
     live: dict[str, int]
@@ -336,6 +337,7 @@ class Overview(msgspec.Struct, frozen=True):
     overdue: dict[str, list[str]] = {}
     blocking: list[str] = []
     awaiting_workers: list[str] = []
+    cancelled_threads: dict[str, list[str]] = {}
 
 
 def about(seconds: float) -> str:

@@ -91,3 +91,8 @@ def test_settings_that_keep_enqueue_out_of_a_transaction_are_warned_of(postgres_
     assert warning.startswith("enqueue is outside the transaction")
     assert '"OPTIONS": {"database": "default"}' in warning
     assert checked == ["[]", "{'wsaios.W001'} []"]
+
+
+def test_keep_slot_applies_to_the_tasks_of_its_own_backend(tmp_path):
+    database = {"ENGINE": "django.db.backends.sqlite3", "NAME": str(tmp_path / "shop.db")}
+    assert run(["kept_slots.py"], database, tmp_path).stdout.split() == ["True", "None"]

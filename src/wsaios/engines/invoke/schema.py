@@ -1,6 +1,7 @@
 """Describe the arguments of a handler as a JSON Schema."""
 
-from typing import Any, Final, get_origin
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, get_args, get_origin
 
 import msgspec
 
@@ -36,7 +37,23 @@ def _schema(annotation: Any, definitions: dict[str, Any]) -> dict[str, Any]:
     try:
         return type_schema(annotation, definitions)
     except Exception:  # noqa: BLE001  # this evaluates the annotations of the user's classes
+        return _lenient_container(options[0], definitions)
+
+
+def _lenient_container(kind: Any, definitions: dict[str, Any]) -> dict[str, Any]:
+    """Describe a list or dict that msgspec cannot, such as one of two models. The schema also accepts any other value.
+
+    Workers are chosen by the fields of those models.
+    """
+    options = members(get_args(kind)[-1]) if get_args(kind) else ()
+    items = {"anyOf": [_schema(option, definitions) for option in options if isinstance(option, type)]}
+    if items["anyOf"] and get_origin(kind) in {list, Sequence}:
+        described = {"type": "array", "items": items}
+    elif items["anyOf"] and get_origin(kind) in {dict, Mapping}:
+        described = {"type": "object", "additionalProperties": items}
+    else:
         return {}
+    return {"anyOf": [described, {}]}
 
 
 def type_schema(annotation: Any, definitions: dict[str, Any]) -> dict[str, Any]:

@@ -4,7 +4,7 @@ import asyncio
 import contextvars
 import math
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final, Literal
 
@@ -140,6 +140,10 @@ class LocalEngine:
             return []
         self._tracker.flush()
         return [run.work for run in dict.fromkeys(self._tracker.running.values()) if not run.reported]
+
+    def executions(self) -> Iterable[Execution]:
+        """Return the calls that have not returned, including those that have timed out, once for each row."""
+        return () if self._tracker is None else self._tracker.running.values()
 
     def count_running(self) -> int:
         """Return the number of calls that have no outcome yet. Any thread may call this."""

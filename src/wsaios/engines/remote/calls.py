@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from wsaios.engines.local.tracker import REMEMBERED
 from wsaios.engines.remote.capacity import ISOLATING_DEATHS
-from wsaios.engines.remote.matching import Needs, needs_of
+from wsaios.engines.remote.matching import Needs
 from wsaios.engines.remote.roster import Member
 from wsaios.kernel.limit import Amounts
 from wsaios.kernel.ports.engine import (
@@ -32,7 +32,17 @@ Key = tuple[int, int]
 class Call:
     """One call. `keys` are its attempts that are not over, and `member` is None until it is sent to a worker."""
 
-    __slots__ = ("cancelled", "holds_slot", "is_retry", "keys", "lends_slot", "member", "waits", "work")
+    __slots__ = (
+        "cancelled",
+        "holds_slot",
+        "is_retry",
+        "keys",
+        "lends_slot",
+        "member",
+        "waits",
+        "waits_in_slot",
+        "work",
+    )
 
     def __init__(self, work: Work) -> None:
         self.work = work
@@ -40,8 +50,14 @@ class Call:
         self.member: Member | None = None
         self.holds_slot = self.waits = False
         self.lends_slot = False
+        self.waits_in_slot = 0
         self.is_retry = False
         self.cancelled: set[AttemptRef] | None = None
+
+    @property
+    def is_working(self) -> bool:
+        """Whether it holds a slot, and does not wait for other tasks there."""
+        return self.holds_slot and self.waits_in_slot <= 0
 
     def assign(self, member: Member) -> None:
         """Reserve a slot and the call's resources on a worker."""
@@ -68,6 +84,8 @@ class Call:
 
     def track_wait(self, report: SlotReleased) -> None:
         """Apply the start or end of a wait. With `keep_slot`, the slot is released only on a worker that has models."""
+        if report.tenant_only or report.to_models:
+            self.waits_in_slot += -1 if report.back else 1
         if self.member is None or report.tenant_only:
             return
         if not report.to_models:
@@ -188,7 +206,7 @@ class Calls:
         """Return the calls that hold a slot of this worker."""
         return {call for call in self._calls.values() if call.member is member and call.holds_slot}
 
-    def abandon(self, member: Member, reason: str | None) -> list[Report]:
+    def abandon(self, member: Member, reason: str | None, *, beside_other_lanes: bool = False) -> list[Report]:
         """Forget a worker's calls, and return the reports that say so. Without a reason they never started."""
         keys = [key for key, call in self._calls.items() if call.member is member]
         reports: list[Report] = [Freed(*key) for key in keys if key in self._stuck]
@@ -197,10 +215,12 @@ class Calls:
             reports += [Returned(*ref) for ref in unfinished]
         elif unfinished:
             # Calls that only wait are suspected only if no other was running.
-            running = {ref for ref in unfinished if self._calls[ref].holds_slot} or set(unfinished)
+            running = {ref for ref in unfinished if self._calls[ref].is_working}
+            if not running and not beside_other_lanes:
+                running = set(unfinished)
             suspects = [] if member.draining else [ref for ref in unfinished if ref in running]
             if suspects:
-                reports.append(WorkerLost(suspects, reason, remote=True))
+                reports.append(WorkerLost(suspects, reason, remote=True, beside_other_lanes=beside_other_lanes))
             if others := [ref for ref in unfinished if member.draining or ref not in running]:
                 reports.append(WorkerLost(others, reason, blameless=True, remote=True))
         for key in keys:
@@ -218,9 +238,9 @@ class Waiting:
     def __init__(self) -> None:
         self._queues: dict[tuple[int, str, Amounts, str, bool, Needs], deque[Call]] = {}
 
-    def add(self, call: Call, key: str) -> None:
+    def add(self, call: Call, key: str, needs: Needs) -> None:
         """Queue a call that is tied to a worker by `key`, or by nothing."""
-        demand = _isolation(call.work), call.work.handler, call.work.resources, key, call.is_retry, needs_of(call.work)
+        demand = _isolation(call.work), call.work.handler, call.work.resources, key, call.is_retry, needs
         if demand not in self._queues:
             self._queues[demand] = deque()
         self._queues[demand].append(call)

@@ -16,10 +16,12 @@ from wsaios.engines.remote.balancer import Balancer
 from wsaios.engines.remote.calls import Call, Calls, Key, Waiting
 from wsaios.engines.remote.capacity import ISOLATING_DEATHS, Capacity
 from wsaios.engines.remote.failing_workers import FailingWorkers
+from wsaios.engines.remote.field_matching import worse_versions
 from wsaios.engines.remote.matching import Needs, matching, needs_of
 from wsaios.engines.remote.messages import Advice, Control, Registration, Run
 from wsaios.engines.remote.request_messages import CallRequest, Requests
 from wsaios.engines.remote.roster import Member, Roster
+from wsaios.engines.remote.shared_processes import SharedProcesses
 from wsaios.engines.remote.stalls import OVERRUN_S
 from wsaios.engines.remote.supply import Supply, supply_of
 from wsaios.engines.remote.transport import SchedulerTransport
@@ -78,6 +80,7 @@ class RemoteEngine:
         prefetches: Whether workers get short calls beyond their slots, as local lanes do.
         shares_log: Whether the workers write to the application's log. A failed attempt is then logged here only if
             there are several workers, and its own has not logged it.
+        processes: Lanes whose calls run in the same worker processes must share this.
         listen_s: How long a start listens for workers if attempts are running or during a deploy; see `Roster.open`.
     """
 
@@ -102,6 +105,7 @@ class RemoteEngine:
         self._on_joined = on_joined
         self.listen_s = 0.0
         self.prefetches = False
+        self.processes = SharedProcesses()
         self.shares_log = False
         self._prefetch: Counter[str] = Counter()
         self.dispatcher: CallDispatcher | None = None
@@ -149,6 +153,8 @@ class RemoteEngine:
             self._placing.cancel()
             self._placing = None
         self._calls.clear()
+        for worker in self._roster.members:
+            self.processes.leave(self.lane, worker)
         await self._roster.close()
 
     async def submit(self, batch: Sequence[Work]) -> Sequence[Receipt]:
@@ -245,6 +251,7 @@ class RemoteEngine:
 
     def joined(self, member: Member, calls: list[Work]) -> None:
         """Adopt a new worker's calls that the ledger still records as running, and cancel the others."""
+        self.processes.join(self.lane, member, self._calls)
         obsolete: list[AttemptRef] = []
         for work in calls:
             wanted = [attempt for attempt in work.attempts if (attempt.task, attempt.fence) in self._adoptable]
@@ -356,7 +363,7 @@ class RemoteEngine:
         """Report the calls of a worker that is gone, so that they run on other workers."""
         self._balancer.forget(member.id)
         self._failing.forget(member.id)
-        reports = self._calls.abandon(member, reason)
+        reports = self._calls.abandon(member, reason, beside_other_lanes=self.processes.leave(self.lane, member.id))
         # The scheduler must learn of the missing slots first, or it would fill them again.
         self.changed()
         self._report(reports)
@@ -384,8 +391,14 @@ class RemoteEngine:
         if unseen is not None:
             call = self._calls.add(unseen)
             call.is_retry = self._failing.is_retry(unseen)
-            self._waiting.add(call, self._balancer.key_of(work))
+            self._waiting.add(call, self._balancer.key_of(work), self._needs_of(unseen))
         return Receipt.ACCEPTED
+
+    def _needs_of(self, work: Work) -> Needs:
+        needs = needs_of(work)
+        if len(self._supply.versions.get(work.handler, ())) > 1:
+            return needs._replace(avoided=worse_versions(work, self._suitable(work, needs)[0]))
+        return needs
 
     def _place(self) -> None:
         """Send waiting calls to the workers that have room for them."""
@@ -398,8 +411,9 @@ class RemoteEngine:
                 self._give_back(first, list(queue), mismatch)
                 queue.clear()
                 continue
-            if queue[0].is_retry:
-                candidates = self._for_retry(first, candidates)
+            candidates = self._available(queue, candidates)
+            if not candidates:
+                continue
             usable = [worker for worker in candidates if worker.worker not in reserved] if reserved else candidates
             self._assign(queue, self._balancer.choices(first, usable), assigned)
             # A call that may have killed its workers runs alone. While it waits, the least busy of its workers gets
@@ -412,13 +426,20 @@ class RemoteEngine:
 
     def _candidates(self, work: Work, needs: Needs) -> tuple[Sequence[Capacity], str]:
         """Return the workers that a call may go to, and why a worker's version of its handler does not suit it."""
-        suitable = [member.capacity for member in self._active.values() if member.capacity.suits(work)]
-        suitable, mismatch = matching(work.handler, needs, suitable)
+        suitable, mismatch = self._suitable(work, needs)
         return self._balancer.candidates(work, suitable), mismatch
 
-    def _for_retry(self, work: Work, candidates: Sequence[Capacity]) -> Sequence[Capacity]:
-        """Leave out the workers that a retry avoids. The reasons for that expire, so check again soon."""
-        preferred = self._failing.for_retry(work, candidates)
+    def _suitable(self, work: Work, needs: Needs) -> tuple[list[Capacity], str]:
+        with_handler = [member.capacity for member in self._active.values() if member.capacity.suits(work)]
+        return matching(work.handler, needs, with_handler)
+
+    def _available(self, queue: deque[Call], candidates: Sequence[Capacity]) -> Sequence[Capacity]:
+        """Leave out the workers that a retry avoids or another lane needs. Both reasons expire, so check again soon."""
+        call = queue[0] if queue[0].keys else next((call for call in queue if call.keys), None)
+        if call is None:
+            return candidates
+        preferred = self._failing.for_retry(call.work, candidates) if call.is_retry else candidates
+        preferred = self.processes.admitting(self.lane, call, preferred)
         if len(preferred) < len(candidates) and self._placing is None:
             self._placing = asyncio.get_running_loop().call_later(self._config.heartbeat_s, self._place_again)
         return preferred
@@ -438,6 +459,7 @@ class RemoteEngine:
                     return
                 member = self._active[chosen.worker]
                 call.assign(member)
+                self.processes.claim(self.lane, call, member.id)
                 assigned.setdefault(member, []).append(call)
             queue.popleft()
 

@@ -29,6 +29,7 @@ class Needs(NamedTuple):
         cleans_up: It is the clean-up of a cancelled durable function, which release 0.3.0 would run as a new task.
         has_labels: It asks a model for a label. An embedding model of release 0.6.0 would return a vector.
         has_examples: It gives a model examples, which an embedding model of release 0.7.0 would ignore.
+        avoided: The workers that get it only if no other can, because their models lack some of its fields.
     """
 
     names: frozenset[frozenset[str]] = frozenset()
@@ -36,6 +37,7 @@ class Needs(NamedTuple):
     cleans_up: bool = False
     has_labels: bool = False
     has_examples: bool = False
+    avoided: frozenset[str] = frozenset()
 
 
 def needs_of(work: Work) -> Needs:
@@ -63,6 +65,8 @@ def matching(handler: str, needs: Needs, workers: Sequence[Capacity]) -> tuple[l
         for worker in workers
     ]
     suitable = [worker for worker, reason in zip(workers, reasons, strict=True) if not reason]
+    if needs.avoided:
+        suitable = [worker for worker in suitable if worker.worker not in needs.avoided] or suitable
     return suitable, next(filter(None, reasons), "")
 
 

@@ -62,6 +62,9 @@ class Replacement(Protocol):
     def is_hung(self, ran_s: float, timeout_s: float) -> bool:
         """Return whether a thread that has run for this long is not expected to return."""
 
+    def calls_changed(self, starting: Sequence[Work]) -> None:
+        """Take note that these calls are about to start, or that others may have ended."""
+
     def replace_process(self, handlers: Sequence[str]) -> None:
         """Have a new process started, because hung threads of these handlers keep other tasks from starting."""
 
@@ -362,6 +365,8 @@ class Worker:
             return
         for work in works:
             work.lane = self._lanes.get(work.handler, "")
+        if self._replacement is not None:
+            self._replacement.calls_changed(works)
         for work, receipt in zip(works, await self._engine.submit(works), strict=True):
             if receipt == Receipt.REJECTED:
                 reason = f"worker {self.id} cannot run this call of {work.handler!r}; is it batched there too?"
@@ -387,6 +392,8 @@ class Worker:
 
     def _report(self, reports: Sequence[Report]) -> Awaitable[None]:
         self._prefetch.update((report.handler, report) for report in reports if type(report) is Prefetch)
+        if self._replacement is not None:
+            self._replacement.calls_changed(())
         if reports and self._state != "stopped":
             self._send(self._link.add(reports), reports)
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()

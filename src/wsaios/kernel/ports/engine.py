@@ -263,6 +263,7 @@ class WorkerLost(msgspec.Struct):
         blameless: These attempts did not cause it: the worker was asked to stop, or they were only waiting.
         remote: A whole worker of a remote lane died, and not only the process of one call.
         worker: If only the process of a call died, the remote worker that had started it.
+        beside_other_lanes: The same process was also running calls of other lanes.
     """
 
     held: list[AttemptRef]
@@ -272,6 +273,7 @@ class WorkerLost(msgspec.Struct):
     blameless: bool = False
     remote: bool = False
     worker: str = ""
+    beside_other_lanes: bool = False
 
 
 class ProgressReport(msgspec.Struct):

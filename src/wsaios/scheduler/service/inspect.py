@@ -49,7 +49,7 @@ from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.explain import Blocker
-from wsaios.scheduler.service.overdue_calls import blocking_handlers, overdue_by_handler
+from wsaios.scheduler.service.overdue_calls import blocking_handlers, cancelled_threads, overdue_by_handler
 from wsaios.scheduler.service.task_inputs import NOT_KEPT, arguments_json, rendered_json
 
 ID_COLUMN: Final = "id_column"
@@ -385,6 +385,7 @@ class Inspector:
             else [],
             paused=explain.paused_names(totals.paused),
             overdue={} if core is None else overdue_by_handler(core),
+            cancelled_threads={} if core is None else cancelled_threads(core),
             blocking=[] if core is None else blocking_handlers(core),
             awaiting_workers=[] if core is None else [absence.detail for absence in explain.missing_resources(core)],
         )

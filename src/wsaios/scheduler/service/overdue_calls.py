@@ -1,4 +1,4 @@
-"""The calls that still run after their timeouts, and whether they keep other tasks from starting."""
+"""The calls that still run after a timeout or a cancellation, and whether they keep other tasks from starting."""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TASKS
 from wsaios.kernel.parked import Parked
+from wsaios.kernel.task import MODEL
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
@@ -15,6 +16,21 @@ from wsaios.scheduler.core.core import Core
 def overdue_by_handler(core: Core) -> dict[str, list[str]]:
     """Return the task id of each call that has timed out and has not returned, by handler."""
     return {handler: [encode(task) for task, _ in attempts] for handler, attempts in _overdue_attempts(core).items()}
+
+
+def cancelled_threads(core: Core) -> dict[str, list[str]]:
+    """Return the task id of each plain function that was told to stop and still holds its slot, by handler."""
+    task_ids = defaultdict(list)
+    for call in _reservations(core, core.executor.slots):
+        handler = call.shard.handler
+        # A model's probe has no running task either.
+        if call.overdue or call.away or handler.startswith(MODEL) or core.table.served(call.refs[0]):
+            continue
+        # The kind of a handler that only remote workers have is unknown.
+        spec = core.executor.handlers.get(handler)
+        if spec is not None and spec.kind in {"thread", None}:
+            task_ids[handler].append(encode(call.refs[0][0]))
+    return dict(task_ids)
 
 
 def blocking_handlers(core: Core) -> list[str]:

@@ -220,7 +220,7 @@ def _hints(url: str, overview: Overview | None) -> list[Problem]:
     remedy = "start such a worker, or cancel the tasks"
     waiting = [Problem(f"tasks wait for a worker: {lack}", remedy) for lack in overview.awaiting_workers]
     failing = _failing_workers(url) if overview.owned else []
-    return [*overdue, *failing, *waiting, *_paused(overview), *_skipping_triggers(url)]
+    return [*overdue, *_cancelled_threads(overview), *failing, *waiting, *_paused(overview), *_skipping_triggers(url)]
 
 
 def _failing_workers(url: str) -> list[Problem]:
@@ -239,6 +239,17 @@ def _failing_workers(url: str) -> list[Problem]:
         )
         for worker in workers
         if worker.failing
+    ]
+
+
+def _cancelled_threads(overview: Overview) -> list[Problem]:
+    return [
+        Problem(
+            f"{handler} has {amount(len(task_ids), 'cancelled thread')}, still holding "
+            f"{amount(len(task_ids), 'slot')} (first: {task_ids[0]})",
+            "a thread cannot be interrupted: restart its process, and have the function check context.cancelled",
+        )
+        for handler, task_ids in overview.cancelled_threads.items()
     ]
 
 

@@ -17,12 +17,14 @@ from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.engines.remote.load_average import estimated_load
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.worker import Worker
+from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.version import __version__
 from wsaios.registry.event_loop import loop_factory
 from wsaios.registry.handler_info import describe
 from wsaios.sdk.copies.application import handlers_by_lane
 from wsaios.sdk.copies.parent_link import ParentLink
-from wsaios.sdk.copies.worker_setup import DRAINED, EXITING, REPLACE, TO_PARENT, WorkerSetup
+from wsaios.sdk.copies.time_left import TimeLeft
+from wsaios.sdk.copies.worker_setup import DRAINED, EXITING, REPLACE, TIME_LEFT, TO_PARENT, WorkerSetup
 from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.sdk.embedded.view import SchedulerView
 from wsaios.sdk.observed_engine import ObservedEngine
@@ -58,6 +60,7 @@ class CopyWorker:
         self._view = view
         self._link = link
         self._workers: list[Worker] = []
+        self._time_left = TimeLeft(lambda left_s: link.send(TO_PARENT, TIME_LEFT + str(left_s).encode()))
         self._leaving: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
@@ -89,6 +92,10 @@ class CopyWorker:
     def is_hung(self, ran_s: float, timeout_s: float) -> bool:
         """Return whether a thread that has run for this long is not expected to return."""
         return ran_s >= _HUNG_FACTOR * max(timeout_s, self._setup.grace_s)
+
+    def calls_changed(self, starting: Sequence[Work]) -> None:
+        """Tell the parent how long this process may stall from now on."""
+        self._time_left.update(starting)
 
     def replace_process(self, handlers: Sequence[str]) -> None:
         """Ask the parent for a new worker process, and exit once the healthy calls of all lanes have ended."""
@@ -144,6 +151,7 @@ class CopyWorker:
             price_of=lambda _: None,  # the leader prices the calls
         )
         engine.chosen_slots = chosen_slots(registry.lanes)
+        self._time_left.engines.append(engine)
         return Worker(
             self._setup.worker,
             lane,
@@ -152,7 +160,7 @@ class CopyWorker:
             engine,
             lanes=dict.fromkeys(names, lane),
             registration=lambda: registration,
-            measure=_measure,
+            measure=self._measure,
             warn=warn,
             replacement=self,
             on_same_loop=self._workers,
@@ -166,6 +174,6 @@ class CopyWorker:
             registry.specs[name], registry.schemas.get(name) or arguments_schema(handler), describe(registry, name)
         )
 
-
-async def _measure() -> Load:
-    return estimated_load()
+    async def _measure(self) -> Load:
+        self._time_left.refresh()
+        return estimated_load()

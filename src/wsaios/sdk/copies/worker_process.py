@@ -1,6 +1,7 @@
 """One worker process of a copy, as its parent starts, watches and stops it."""
 
 import asyncio
+import math
 import socket
 import subprocess
 import sys
@@ -13,10 +14,10 @@ from wsaios.bootstrap.shared_lanes import COPY_LANE
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.messages import Codec, Command, Notice
 from wsaios.engines.remote.multiplex import lane_of, split_lane, with_lane
-from wsaios.engines.remote.stalls import LATE, exit_notice, stall_notice
+from wsaios.engines.remote.stalls import LATE, OVERRUN_S, exit_notice, stall_notice
 from wsaios.kernel.ports.log import Log
 from wsaios.sdk.copies.relay import Relay
-from wsaios.sdk.copies.worker_setup import EXITING, REPLACE, TO_PARENT, WorkerSetup
+from wsaios.sdk.copies.worker_setup import EXITING, REPLACE, TIME_LEFT, TO_PARENT, WorkerSetup
 from wsaios.system import processes
 from wsaios.transport.unix.worker_messages import MessageStream
 
@@ -41,6 +42,8 @@ class WorkerProcess:
         self._relay = relay
         self._log = log
         self._silent_s = 0.0
+        self._time_left_s = math.inf
+        self._is_hung = False
         self._kill_at_s: float | None = None
         self._last_messages: list[bytes] | None = None
         self._process: subprocess.Popen[bytes] | None = None
@@ -48,7 +51,7 @@ class WorkerProcess:
     @property
     def takes_calls(self) -> bool:
         """Whether it has imported the application, and has neither ended nor been replaced."""
-        is_running = self._process is not None and self._process.returncode is None
+        is_running = self._process is not None and self._process.returncode is None and not self._is_hung
         return is_running and bool(self.lanes) and not self.replaced.done()
 
     async def run(self) -> int:
@@ -108,11 +111,17 @@ class WorkerProcess:
         if not self.lanes or self._silent_s <= LATE * COPY_LANE.heartbeat_s or processes.is_stopped(process.pid):
             return
         if self._silent_s > COPY_LANE.max_stall_s:
-            reason = f"a handler has blocked it for more than {COPY_LANE.max_stall_s:g} s"
-            self._log.error("the worker is hung; killing it", worker=self.id, reason=reason)
-            process.kill()
+            self._kill_hung(process, f"a handler has blocked it for more than {COPY_LANE.max_stall_s:g} s")
+        elif self._silent_s > self._time_left_s + OVERRUN_S:
+            self._kill_hung(process, f"a handler blocks it, and all its calls are {OVERRUN_S:g} s past their timeouts")
         else:
             self._tell_leader(stall_notice(self.id, self._silent_s))
+
+    def _kill_hung(self, process: subprocess.Popen[bytes], reason: str) -> None:
+        if not self._is_hung:
+            self._is_hung = True
+            self._log.error("the worker is hung; killing it", worker=self.id, reason=reason)
+            process.kill()
 
     def _received(self, message: bytes) -> None:
         self._silent_s = 0.0
@@ -128,6 +137,8 @@ class WorkerProcess:
     def _handle(self, request: bytes) -> None:
         if request == REPLACE:
             self.replaced.set_result(None)
+        elif request.startswith(TIME_LEFT):
+            self._time_left_s = float(request.removeprefix(TIME_LEFT))
         elif request == EXITING:
             # Its last messages release the keys of the hung threads, so they wait until those are gone.
             self._last_messages = []

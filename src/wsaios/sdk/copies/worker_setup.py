@@ -9,11 +9,13 @@ from wsaios.sdk.copies.application import Application
 DRAINED: Final = 86
 """The exit status of a worker that was drained. A handler that ends the process is unlikely to choose it."""
 TO_PARENT: Final = ""
-"""In place of a lane, this marks a message that is for the parent itself: `REPLACE` or `EXITING`."""
+"""In place of a lane, this marks a message that is for the parent itself: `REPLACE`, `EXITING` or `TIME_LEFT`."""
 REPLACE: Final = b"replace"
 """The worker takes no more calls because its threads hang, and the parent should start another."""
 EXITING: Final = b"exiting"
 """That worker's healthy calls have ended."""
+TIME_LEFT: Final = b"time left "
+"""Precedes the number of seconds in which all calls of the worker will have timed out, or ``inf``."""
 
 
 class WorkerSetup(msgspec.Struct, frozen=True):

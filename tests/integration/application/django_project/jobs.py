@@ -5,6 +5,8 @@ from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.db import connection
 
+from wsaios.engines.local.slot_release import CALL
+
 task = import_module(settings.PACKAGE).task
 
 
@@ -76,3 +78,8 @@ async def enqueues(awaited):
 
 def undecorated():
     pass
+
+
+@task
+def keep_slot():
+    return CALL.get()[1].handler.keep_slot

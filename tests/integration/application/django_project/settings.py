@@ -13,6 +13,9 @@ BASE_DIR = os.environ["BASE_DIR"]
 QUEUES = ["default", "mail"]
 TASKS = {
     "default": {"BACKEND": "wsaios.django.Backend", "QUEUES": QUEUES},
-    "patient": {"BACKEND": "wsaios.django.Backend", "OPTIONS": {"max_attempts": 2, "backoff_initial_s": 0}},
+    "patient": {
+        "BACKEND": "wsaios.django.Backend",
+        "OPTIONS": {"max_attempts": 2, "backoff_initial_s": 0, "keep_slot": True},
+    },
     "immediate": {"BACKEND": f"{PACKAGE}.backends.immediate.ImmediateBackend", "QUEUES": QUEUES},
 }

@@ -442,7 +442,7 @@ class Reports:
 
     def _lost(self, report: WorkerLost) -> None:
         table = self._table
-        alone = len(report.held) == 1
+        alone = len(report.held) == 1 and not report.beside_other_lanes
         for ref in report.held:
             reservation = self._table.free((ref.task, ref.fence))
             task = self._holder((ref.task, ref.fence))
