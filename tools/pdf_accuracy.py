@@ -1,6 +1,7 @@
 """Compare the text of PDFs with ``pdftotext -layout``: ``python -m tools.pdf_accuracy FOLDER``.
 
 It lists where they differ. pdftotext makes mistakes too, so look at those pages before you count a file as wrong.
+It also mixes columns, so sentences are compared with the order in which the PDF draws them.
 """
 
 import re
@@ -12,15 +13,20 @@ from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
 
-from wsaios.kernel.errors import InputError
-from wsaios.tables.content import Content
 from wsaios.tables.documents.document import ReadingOptions
-from wsaios.tables.documents.reading import read_document
+from wsaios.tables.documents.reading import read_file
 
 _CELL = re.compile(r"\S+(?: \S+)*")
 _NUMBER = re.compile(r"[-+($€£]*\d[\d.,]*[%)€]*")
 _WORD = re.compile(r"\w+")
 _MAX_MISSING_SHARE = 0.01
+_SENTENCE_END = re.compile(r"(?<=[.!?])\s")
+_MIN_LINE_WORDS = 4
+_READERS = {
+    "drawing order": ReadingOptions(release="0.6.0"),
+    "0.7.0": ReadingOptions(release="0.7.0"),
+    "today": ReadingOptions(),
+}
 
 
 def differences(text: str, reference: str) -> dict[str, list[str]]:
@@ -83,25 +89,40 @@ def _nearest(cell: tuple[int, int], columns: list[tuple[int, int]]) -> int:
     return max(range(len(columns)), key=lambda at: min(cell[1], columns[at][1]) - max(cell[0], columns[at][0]))
 
 
+def broken_sentences(text: str, drawn: str) -> list[str]:
+    """Return the sentences that run over a line break in drawing order, and have other text between their lines now."""
+    whole = _letters(text)
+    broken = []
+    for sentence in _SENTENCE_END.split(drawn):
+        for first, second in pairwise(sentence.splitlines()):
+            is_wrapped = len(first.split()) >= _MIN_LINE_WORDS and second.lstrip()[:1].islower()
+            has_both = is_wrapped and _letters(first) in whole and _letters(second) in whole
+            if has_both and _letters(first + second) not in whole:
+                broken.append(f"{first} {second}")
+                break
+    return broken
+
+
+def _letters(text: str) -> str:
+    return "".join(_WORD.findall(unicodedata.normalize("NFKC", text).lower()))
+
+
 def main(folder: Path) -> None:
-    """Print each file's differences, and the counts with and without positions."""
+    """Print each file's differences, and the counts of each reader."""
     counts = defaultdict[str, Counter[str]](Counter)
     for path in sorted(folder.glob("*.pdf")):
         command = ["pdftotext", "-layout", str(path), "-"]
         reference = subprocess.run(command, capture_output=True, text=True, check=False).stdout
-        for reader, is_legacy in (("drawing order", True), ("positions", False)):
-            try:
-                document = read_document(
-                    Content(path, path.name), ReadingOptions(release="0.6.0" if is_legacy else None)
-                )
-            except InputError:
-                counts[reader]["refused"] += 1
-                continue
+        documents = {reader: read_file(path, options) for reader, options in _READERS.items()}
+        for reader, document in documents.items():
             counts[reader].update(files=1, characters=len(document.text))
-            counts[reader]["named in a note"] += bool(document.failure or document.unread or document.note)
-            for kind, examples in differences(document.text, reference).items():
+            counts[reader]["failed or named in a note"] += bool(document.failure or document.unread or document.note)
+            places = differences(document.text, reference)
+            if broken := broken_sentences(document.text, documents["drawing order"].text):
+                places["broken sentences"] = broken
+            for kind, examples in places.items():
                 counts[reader].update({kind: len(examples), f"files with {kind}": 1})
-                if not is_legacy:
+                if reader == "today":
                     print(f"{path.name}: {len(examples)} {kind}, such as {' '.join(examples[0].split())!r}")
     for reader, counted in counts.items():
         print(f"{reader}: {dict(sorted(counted.items()))}")

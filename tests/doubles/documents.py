@@ -41,20 +41,23 @@ def typed(text: str, x: float = 10, y: float = 50, *, size: float = 12) -> str:
     return f"BT /F1 {size} Tf {x} {y} Td ({text}) Tj ET "
 
 
-def drawn_pdf(*pages: str, annotations: str = "", objects: tuple[str, ...] = (), catalog: str = "") -> bytes:
+def drawn_pdf(
+    *pages: str, annotations: str = "", objects: tuple[str, ...] = (), catalog: str = "", font: str = ""
+) -> bytes:
     """Return a PDF from each page's drawing commands, which may use ``/Picture``, and ``/Form`` that draws it.
 
-    `annotations` are on the first page. They can refer to `objects`, whose numbers start at 5.
+    `annotations` are on the first page. They can refer to `objects`, whose numbers start at 5. `font` has further
+    entries for the font.
     """
     image = "/Subtype /Image /Width 1 /Height 1 /ColorSpace /DeviceGray /BitsPerComponent 8"
-    font = "/Font << /F1 << /Type /Font /Subtype /Type1 /BaseFont /Helvetica >> >>"
+    fonts = f"/Font << /F1 << /Type /Font /Subtype /Type1 /BaseFont /Helvetica {font} >> >>"
     form = "/Subtype /Form /Matrix [10 0 0 10 0 0] /Resources << /XObject << /Picture 3 0 R >> >>"
     bodies = [f"<< /Type /Catalog /Pages 2 0 R {catalog} >>", "", _stream("x", image), _stream("/Picture Do", form)]
     bodies += objects
     kids: list[str] = []
     for commands in pages:
         bodies.append(_stream(commands))
-        resources = f"/Resources << {font} /XObject << /Picture 3 0 R /Form 4 0 R >> >>"
+        resources = f"/Resources << {fonts} /XObject << /Picture 3 0 R /Form 4 0 R >> >>"
         own = f"/Contents {len(bodies)} 0 R /Annots [{'' if kids else annotations}]"
         bodies.append(f"<< /Type /Page /Parent 2 0 R /MediaBox [0 0 300 100] {resources} {own} >>")
         kids.append(f"{len(bodies)} 0 R")

@@ -39,6 +39,35 @@ def test_filled_fields_follow_the_text_of_their_page(annotations, added):
     assert (document.text, document.unread) == (f"One{added}\n\nTwo", "")
 
 
+def form_lines(entries, *, rectangle="100 47 200 61", turn="", **options):
+    labels = turn + typed("Rent", y=80) + typed("Heating") + typed("Water", y=5)
+    text = read("a.pdf", drawn_pdf(labels, annotations=widget(f"{entries} /Rect [{rectangle}]")), **options).text
+    return [" ".join(line.split()) for line in text.splitlines()]
+
+
+@pytest.mark.parametrize("name", ["costs[0].f2_07[0]", "Text12", "undefined_3", "Textfeld 4", "17"])
+@pytest.mark.parametrize(
+    "place",
+    [{}, {"rectangle": "10 32 90 46"}, {"rectangle": "39 100 53 200", "turn": "0 1 -1 0 100 0 cm "}],
+    ids=["beside", "below", "turned"],
+)
+def test_a_value_without_a_telling_name_also_stands_beside_its_label(name, place):
+    assert form_lines(f"/FT /Tx /T ({name}) /V (85)", **place) == ["Rent", "Heating 85", "Water", f"{name}: 85"]
+
+
+def test_a_ticked_box_stands_before_its_label():
+    assert form_lines("/FT /Btn /T (Check Box3) /V /1", rectangle="0 49 8 57")[1] == "☒ Heating"
+
+
+@pytest.mark.parametrize("entries", ["/T (heating)", "/T (f1) /TU (Gas)", "/T (f1) /F 2", "/T (f1) /Ff 8192"])
+def test_named_hidden_and_password_values_leave_the_page_as_it_is(entries):
+    assert form_lines(f"/FT /Tx {entries} /V (85)")[:3] == ["Rent", "Heating", "Water"]
+
+
+def test_the_form_of_0_7_0_can_be_read_again():
+    assert form_lines("/FT /Tx /T (f1) /V (85)", release="0.7.0") == ["Rent", "Heating", "Water", "f1: 85"]
+
+
 def test_a_field_that_no_page_refers_to_is_read():
     form = "/AcroForm << /Fields [5 0 R] >>"
     data = drawn_pdf(typed("One"), objects=("<< /FT /Tx /T (name) /V (Ann) >>",), catalog=form)

@@ -9,7 +9,7 @@ from wsaios.tables.documents.pdf.lines import Line, Span, lines_of
 _MIN_LINES: Final = 3
 _MIN_WORDS: Final = 3
 _MAX_DEPTH: Final = 20
-_FULL_LINE: Final = 0.7
+FULL_LINE: Final = 0.7
 """The share of a paragraph's width that a wrapped line fills."""
 _FIRST_IDEOGRAPH: Final = "\u2e80"
 # These are multiples of the font's size.
@@ -53,7 +53,7 @@ def _paragraphs(lines: list[Line]) -> list[list[Span]]:
 def _is_below(cell: Span, above: Span) -> bool:
     is_next_line = 0 < cell.baseline - above.baseline < _MAX_LINE_DISTANCE * cell.size
     narrower, wider = sorted((cell.right - cell.left, above.right - above.left))
-    return is_next_line and narrower >= _FULL_LINE * wider and abs(cell.left - above.left) < _MAX_INDENT * cell.size
+    return is_next_line and narrower >= FULL_LINE * wider and abs(cell.left - above.left) < _MAX_INDENT * cell.size
 
 
 def _divided(lines: list[Line], paragraph: list[Span], gutter: float) -> list[list[Span]] | None:

@@ -5,19 +5,26 @@ A page without such a fault keeps that text exactly, because an answer is paid f
 
 import re
 import unicodedata
+from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
+from statistics import median
 from typing import Final
 
 from wsaios.tables.documents.formatting import RAISED
 from wsaios.tables.documents.pdf.columns import is_phrase
-from wsaios.tables.documents.pdf.lines import Line, Span, sections_of
+from wsaios.tables.documents.pdf.lines import COLONS, Line, Span, sections_of
 
+RIGHT_TO_LEFT: Final = re.compile(r"[\u0590-\u08ff\ufb1d-\ufdcf\ufdf0-\ufdff\ufe70-\ufefc]")
+_LETTERS: Final = re.compile(r"[^\W\d_]{2,}")
+_MAX_LOST_SHARE: Final = 0.02
+_MIN_MISPLACED_LINES: Final = 2
+_MIN_BLOCK_LINES: Final = 4
+_PROSE_SHARE: Final = 0.4
 _LIST_MARK: Final = re.compile(r"\W|o|[(\[]?(?:\d{1,3}|[A-Za-z]{1,2}|[ivxIVX]+)[.)\]]|\d{1,2}(?:\.\d{1,2})*\.?")
 _PAGE_NUMBER: Final = re.compile(r"\W*(?:[Pp]age |[A-Z]-)?\d{1,4}(?: ?/ ?\d{1,3})?\W*")
 _NUMBER_EDGE: Final = re.compile(r"(?<=[\d%)€])(?=[-($€£]?\d)|(?<=\d)(?=[^\W_])|(?<=[^\W_])(?=\d)")
 _DIGIT: Final = re.compile(r"\d")
-_COLONS: Final = (":", "\uff1a")
 _MAX_GLUED_CHARS: Final = 200
 _MIN_TEXT_COLUMNS: Final = 3
 """Two columns without values or labels are often two addresses, which are right one after the other."""
@@ -93,6 +100,38 @@ class DrawnText:
         return chars * char_width >= _PADDED_SHARE * (row[-1].right - start)
 
 
+def is_drawn_out_of_order(blocks: list[list[Line]]) -> bool:
+    """Return whether a block or several lines are drawn out of turn, which parts headings from their text.
+
+    That does not count on a page of prose, whose captions and footnotes are best left at its end.
+    """
+    starts = [line[0] for block in blocks for line in block]
+    if sum(is_phrase(cell) and cell.text[0].islower() for cell in starts) > _PROSE_SHARE * len(starts):
+        return False
+    orders = [median(line[0].order for line in block) for block in blocks if len(block) >= _MIN_BLOCK_LINES]
+    if orders != sorted(orders):
+        return True
+    misplaced = 0
+    for block in blocks:
+        cells = [max(line, key=lambda cell: len(cell.text)) for line in block]
+        for above, cell in pairwise(cell for cell in cells if _LETTERS.search(cell.text)):
+            is_below = cell.left < above.right and above.left < cell.right
+            if cell.order < above.order and is_below:
+                misplaced += 1
+    return misplaced >= _MIN_MISPLACED_LINES
+
+
+def loses_text(drawn: str, placed: str) -> bool:
+    """Return whether both characters and words are missing. Text that is drawn twice to look bold loses no words."""
+    kept = squeezed(placed).lower()
+    drawn = drawn.lower()  # the libraries differ on small capitals
+    characters = Counter(filter(str.isalnum, squeezed(drawn)))
+    if (characters - Counter(kept)).total() <= _MAX_LOST_SHARE * characters.total():
+        return False
+    words = set(_LETTERS.findall(drawn))
+    return not words or sum(squeezed(word) not in kept for word in words) > _MAX_LOST_SHARE * len(words)
+
+
 def squeezed(text: str) -> str:
     """Return a text without what the two libraries write differently: spaces and ligatures."""
     return "".join(unicodedata.normalize("NFKC", text).replace(RAISED, "").split())
@@ -137,8 +176,8 @@ def _nearby(table: list[Line], index: int) -> list[Line]:
 
 
 def _is_labelled(label: Span, value: Span) -> bool:
-    if label.text.endswith(_COLONS):
-        return value.is_value or not any(colon in value.text for colon in _COLONS)
+    if label.text.endswith(COLONS):
+        return value.is_value or not any(colon in value.text for colon in COLONS)
     return value.is_value and not (value.text.endswith((".", ")")) and _LIST_MARK.fullmatch(value.text))
 
 

@@ -1,17 +1,36 @@
 """Read what was typed onto a PDF, which is not part of its pages' text: the values of a form, and text boxes."""
 
+import re
 from collections.abc import Iterator
-from typing import Any, Final
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
 
 from pypdf import PdfReader
 from pypdf.generic import BooleanObject, NameObject, NullObject, StreamObject, create_string_object
 
 from wsaios.tables.documents.pdf.pages import dictionary_at, value_at
 
+TICK: Final = "☒"
 _HIDDEN_FLAG: Final = 2
+_NO_VIEW_FLAG: Final = 1 << 5
 _PASSWORD_FLAG: Final = 1 << 13
 _MARKS: Final = {"/Stamp": "the stamps on", "/StrikeOut": "the strike-outs on"}
 _MAX_FIELD_DEPTH: Final = 32
+_DEFAULT_NAME: Final = re.compile(
+    r"te[xs]t[eo]?|txt|fi?e?ld|champ|campo|check|chk|box|radio|button|btn|group|combo|dropdown|list|choice|option"
+    r"|numeric|decimal|input|value|fill|toggle|cell|row|col(?:umn)?|line|page|form|undefined|untitled|unnamed|widget"
+    r"|kontrollkästchen|case à cocher|casilla de verificación|文本[框域]?|复选框|\d[a-z\d]*|[a-f]+\d[a-f\d]{2,}",
+    re.IGNORECASE,
+)
+"""What the editors of forms put into a name that nobody has chosen."""
+_TELLING_WORD: Final = re.compile(r"[^\W\d_]{3}|[\u2e80-\ud7ff]")
+
+
+class FieldValue(NamedTuple):
+    """What a field shows, on one line, and the x and y of two opposite corners."""
+
+    text: str
+    rectangle: tuple[float, float, float, float]
 
 
 def typed_lines(page: Any, seen_fields: dict[int, bool]) -> Iterator[str]:
@@ -32,6 +51,22 @@ def typed_lines(page: Any, seen_fields: dict[int, bool]) -> Iterator[str]:
             if is_shown and not was_read and (line := _field_line(lineage)):
                 seen_fields[id(field)] = True
                 yield line
+
+
+def unnamed_values(page: Any) -> list[FieldValue]:
+    """Return the visible values of a page of which neither a tooltip nor a name says what they are."""
+    values = []
+    with suppress(Exception):  # `typed_lines` fails likewise, and the page is then named as damaged
+        for widget in _annotations(page):
+            if widget.get("/Subtype") != "/Widget" or _flags(value_at(widget, "/F")) & (_HIDDEN_FLAG | _NO_VIEW_FLAG):
+                continue
+            lineage = _lineage(widget)
+            if (shown := _shown_value(lineage)) and not _has_telling_name(lineage):
+                text = TICK if _inherited(lineage, "/FT") == "/Btn" else " ".join(shown.split())
+                match value_at(widget, "/Rect"):
+                    case [left, low, right, high] if left != right and low != high:
+                        values.append(FieldValue(text, (float(left), float(low), float(right), float(high))))
+    return values
 
 
 def unread_marks(page: Any) -> list[str]:
@@ -72,25 +107,39 @@ def _lineage(widget: dict[str, Any]) -> list[dict[str, Any]]:
     return lineage
 
 
+def _inherited(lineage: list[dict[str, Any]], key: str) -> Any:
+    return next((holder[key] for holder in lineage if key in holder), None)
+
+
+def _full_name(lineage: list[dict[str, Any]]) -> str:
+    return ".".join(_text(holder["/T"]) for holder in reversed(lineage) if "/T" in holder)
+
+
+def _has_telling_name(lineage: list[dict[str, Any]]) -> bool:
+    """Return whether a field's tooltip, or else the last part of its name, has a word that somebody chose."""
+    name = _text(_inherited(lineage, "/TU")) or _full_name(lineage).rstrip(".0123456789").rpartition(".")[2]
+    return _TELLING_WORD.search(_DEFAULT_NAME.sub(" ", name)) is not None
+
+
 def _field_line(lineage: list[dict[str, Any]]) -> str:
     """Return a field's name and value, or "" if it is blank."""
+    shown = _shown_value(lineage)
+    # The tooltip is written for people, and the name often is not.
+    name = _text(_inherited(lineage, "/TU")) or _full_name(lineage)
+    return f"{name.removesuffix(':')}: {shown}" if name and shown else shown
 
-    def inherited(key: str) -> Any:
-        return next((holder[key] for holder in lineage if key in holder), None)
 
-    chosen = inherited("/V")
+def _shown_value(lineage: list[dict[str, Any]]) -> str:
+    """Return a field's value, or "" if it is blank or a password."""
+    chosen = _inherited(lineage, "/V")
     values = [_text(value) for value in (chosen if isinstance(chosen, list) else [chosen])]
-    is_button = inherited("/FT") == "/Btn"
+    is_button = _inherited(lineage, "/FT") == "/Btn"
     if is_button:
         values = [_button_value(lineage[0], _text(chosen))]
-    elif _flags(inherited("/Ff")) & _PASSWORD_FLAG:
+    elif _flags(_inherited(lineage, "/Ff")) & _PASSWORD_FLAG:
         return ""
-    labels = _option_labels(inherited("/Opt"), is_button=is_button)
-    shown = ", ".join(labels.get(value, value) for value in values if value).strip()
-    # The tooltip is written for people, and the name often is not.
-    full_name = ".".join(_text(holder["/T"]) for holder in reversed(lineage) if "/T" in holder)
-    name = _text(inherited("/TU")) or full_name
-    return f"{name.removesuffix(':')}: {shown}" if name and shown else shown
+    labels = _option_labels(_inherited(lineage, "/Opt"), is_button=is_button)
+    return ", ".join(labels.get(value, value) for value in values if value).strip()
 
 
 def _button_value(widget: dict[str, Any], chosen: str) -> str:

@@ -3,14 +3,17 @@
 import heapq
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from copy import copy
 from itertools import groupby
 from statistics import median
 from typing import Final
 
 from wsaios.tables.documents.formatting import RAISED, with_formatting
 from wsaios.tables.documents.pdf.columns import blocks_of
-from wsaios.tables.documents.pdf.faults import DrawnText, squeezed
+from wsaios.tables.documents.pdf.faults import RIGHT_TO_LEFT, DrawnText, is_drawn_out_of_order, loses_text
+from wsaios.tables.documents.pdf.field_positions import value_words
+from wsaios.tables.documents.pdf.forms import FieldValue
 from wsaios.tables.documents.pdf.lines import (
     Line,
     Span,
@@ -18,27 +21,41 @@ from wsaios.tables.documents.pdf.lines import (
     sections_of,
     with_centred_values,
     with_indices_in_place,
+    with_surrogates_joined,
     without_overprints,
 )
+from wsaios.tables.documents.pdf.panels import panels_of
 
-_RIGHT_TO_LEFT: Final = re.compile(r"[\u0590-\u08ff\ufb1d-\ufdcf\ufdf0-\ufdff\ufe70-\ufefc]")
 _POWER: Final = re.compile(f"([^\\s{RAISED}]{{0,20}}\\d){RAISED}([-+\u2212\u2013]?\\d[^{RAISED}]*){RAISED}")
-_LETTERS: Final = re.compile(r"[^\W\d_]{2,}")
-_MAX_LOST_SHARE: Final = 0.02
 _MAX_LINE_CHARS: Final = 400
 _CELL_GAP_CHARS: Final = 2
 
 
-def corrected(drawn: str, words: list[Span]) -> str | None:
-    """Return a page's text: `drawn` if that is right, and None if it is wrong and the words are no better."""
-    cells = without_overprints(cells_of(with_indices_in_place(words)))
-    if not cells:
+def corrected(
+    drawn: str, words: list[Span], values: Sequence[FieldValue] = (), *, finds_panels: bool = True
+) -> str | None:
+    """Return a page's text: `drawn` if that is right, and None if it is wrong and the words are no better.
+
+    `values` are put beside their labels. Without them and `finds_panels`, the text is that of release 0.7.0.
+    """
+    if not words:
         return drawn
     [(angle, _)] = Counter(word.angle for word in words).most_common(1)
-    blocks = list(blocks_of([cell for cell in cells if cell.angle == angle]))
-    if _RIGHT_TO_LEFT.search(drawn):  # pdfium reverses some of its letters
+    is_right_to_left = RIGHT_TO_LEFT.search(drawn) is not None
+    filled = value_words(values, words, angle) if values and not is_right_to_left else []
+    cells = without_overprints(cells_of(with_indices_in_place(words + filled)))
+    upright = [cell for cell in cells if cell.angle == angle]
+    panels = panels_of(upright) if finds_panels and not is_right_to_left else [upright]
+    # `blocks_of` joins the cells that it is given.
+    blocks = [block for panel in panels for block in blocks_of(list(map(copy, panel)))]
+    if is_right_to_left:  # pdfium reverses some of its letters
         return None if DrawnText(drawn).glues_numbers(blocks) else drawn
-    if not DrawnText(drawn).misrepresents(blocks) and (text := _with_powers(drawn, blocks)) is not None:
+    is_wrong = DrawnText(drawn).misrepresents(blocks)
+    if len(panels) > 1:
+        # Dividing a page can also produce what looks like a table.
+        is_wrong = is_wrong and DrawnText(drawn).misrepresents(list(blocks_of(upright)))
+        is_wrong = is_wrong or is_drawn_out_of_order(blocks)
+    if not (is_wrong or filled) and (text := _with_powers(drawn, blocks)) is not None:
         return text
     lines = [line for block in blocks for line in _block_lines(block)]
     for turn, group in groupby((cell for cell in cells if cell.angle != angle), lambda cell: cell.angle):
@@ -46,9 +63,8 @@ def corrected(drawn: str, words: list[Span]) -> str | None:
             lines.append(" ".join(with_formatting(cell.text) for cell in group))
         else:
             lines += (line for block in blocks_of(list(group)) for line in _block_lines(block))
-    # pdfium gives a character beyond U+FFFF as two.
-    text = "\n".join(lines).encode("utf-16", "surrogatepass").decode("utf-16", "replace")
-    return None if _loses_text(drawn, text) else text
+    text = with_surrogates_joined("\n".join(lines))
+    return None if loses_text(drawn, text) else text
 
 
 def _with_powers(drawn: str, blocks: list[list[Line]]) -> str | None:
@@ -89,14 +105,3 @@ def _padded(table: list[Line], margin: float, char_width: float) -> list[str]:
         if len(table[number]) > 1:
             heapq.heappush(ends, (cell.right, len(texts[number])))
     return texts
-
-
-def _loses_text(drawn: str, placed: str) -> bool:
-    """Return whether both characters and words are missing. Text that is drawn twice to look bold loses no words."""
-    kept = squeezed(placed).lower()
-    drawn = drawn.lower()  # the libraries differ on small capitals
-    characters = Counter(filter(str.isalnum, squeezed(drawn)))
-    if (characters - Counter(kept)).total() <= _MAX_LOST_SHARE * characters.total():
-        return False
-    words = set(_LETTERS.findall(drawn))
-    return not words or sum(squeezed(word) not in kept for word in words) > _MAX_LOST_SHARE * len(words)

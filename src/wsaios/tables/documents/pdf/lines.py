@@ -10,6 +10,9 @@ import msgspec
 
 from wsaios.tables.documents.formatting import RAISED
 
+UNKNOWN: Final = "\ufffd"
+COLONS: Final = (":", "\uff1a")
+_MAX_REPEATED_WORDS: Final = 40
 # Distances are shares of the font's size.
 _SPACE: Final = 0.13
 _WORD_GAP: Final = 0.9
@@ -95,6 +98,21 @@ def without_overprints(cells: Iterable[Span]) -> list[Span]:
     return kept
 
 
+def without_repeated_words(words: list[Span]) -> list[Span]:
+    """Leave out each word that is drawn onto itself before its line continues. pdfium leaves out only some."""
+    kept = words[:1]
+    for word in words[1:]:
+        goes_back = word.left < kept[-1].right - 1 and abs(word.baseline - kept[-1].baseline) < 1
+        if not (goes_back and any(_repeats(word, other) for other in kept[-_MAX_REPEATED_WORDS:])):
+            kept.append(word)
+    return kept
+
+
+def with_surrogates_joined(text: str) -> str:
+    """Restore the characters beyond U+FFFF, each of which pdfium gives as two."""
+    return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+
+
 def lines_of(cells: Iterable[Span]) -> list[Line]:
     """Return the lines from top to bottom."""
     lines: list[Line] = []
@@ -141,6 +159,12 @@ def with_centred_values(lines: list[Line]) -> list[Line]:
 def _is_same_place(one: Span, other: Span) -> bool:
     shift = max(abs(one.left - other.left), abs(one.baseline - other.baseline))
     return one.angle == other.angle and shift < _MAX_OVERPRINT_SHIFT * one.size
+
+
+def _repeats(word: Span, other: Span) -> bool:
+    """Return whether a word lies on an equal one, or on its end."""
+    shift = max(abs(word.right - other.right), abs(word.baseline - other.baseline))
+    return shift < _MAX_OVERPRINT_SHIFT * word.size and word.angle == other.angle and other.text.endswith(word.text)
 
 
 def _starts_line(cell: Span, highest: Span, largest: Span) -> bool:

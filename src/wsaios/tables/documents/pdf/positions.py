@@ -1,39 +1,72 @@
-"""Check the pages that pypdf has read against pdfium's positions, and say when that is not possible."""
+"""Check the pages that pypdf has read against pdfium's characters and positions, and say when that is not possible."""
 
+from collections.abc import Callable
 from contextlib import closing
+from functools import partial
 from typing import Final, NamedTuple
 
+from wsaios.tables.documents.document import ReadingOptions
+from wsaios.tables.documents.pdf.characters import Reading, best_reading, lacks_characters
+from wsaios.tables.documents.pdf.forms import FieldValue
 from wsaios.tables.documents.pdf.layout import corrected
+from wsaios.tables.documents.pdf.lines import Span
 from wsaios.tables.documents.pdf.pages import is_garbled
 
 _MISSING: Final = "tables may be scrambled, because pypdfium2 is not installed (pip install pypdfium2)"
 _FAILED: Final = "tables may be scrambled, because pdfium could not place their words"
 
 
-class PageTexts(NamedTuple):
-    """The text of each page. The other fields are those of `Document`."""
+class PageText(NamedTuple):
+    """The text of a page, and what is wrong with it. `note` and `is_provisional` are those of `Document`."""
 
-    texts: list[str]
+    text: str
+    is_garbled: bool = False
+    lacks_characters: bool = False
     note: str = ""
     is_provisional: bool = False
 
 
-def with_positions(data: bytes, drawn: list[str], *, avoids_pdfium: bool) -> PageTexts:
-    """Return the pages of a PDF, whose texts in drawing order are `drawn`."""
-    if avoids_pdfium:
-        return PageTexts(drawn, _FAILED, is_provisional=True)
+def with_positions(
+    data: bytes, drawn: list[str], values: list[list[FieldValue]], options: ReadingOptions
+) -> list[PageText]:
+    """Return the pages of a PDF, from each one's text in drawing order and the form's values to put into it."""
+    if options.is_legacy:
+        return [PageText(text, is_garbled(text)) for text in drawn]
+    if options.avoids_pdfium:
+        return [_unchecked(text, _FAILED) for text in drawn]
     try:
         from wsaios.tables.documents.pdf.words import WordReader  # noqa: PLC0415 - it may be missing
     except (ImportError, OSError):
-        return PageTexts(drawn, _MISSING, is_provisional=True)
-    placed: list[str | None] = []
-    has_failed = False
+        return [_unchecked(text, _MISSING) for text in drawn]
+    pages = []
     with closing(WordReader(data)) as reader:
         for index, text in enumerate(drawn):
             try:
-                placed.append(corrected(text, reader.words(index)) if text and not is_garbled(text) else text)
+                pages.append(_checked(text, partial(reader.words, index), values[index], options))
             except Exception:  # noqa: BLE001 - whatever the cause, pypdf's text is still of use
-                placed.append(None)
-                has_failed = True
-    texts = [better or text for better, text in zip(placed, drawn, strict=True)]
-    return PageTexts(texts, _FAILED if None in placed else "", has_failed)
+                pages.append(_unchecked(text, _FAILED))
+    return pages
+
+
+def _unchecked(drawn: str, note: str) -> PageText:
+    return PageText(drawn, is_garbled(drawn), note=note, is_provisional=True)
+
+
+def _checked(
+    drawn: str, read_words: Callable[..., list[Span]], values: list[FieldValue], options: ReadingOptions
+) -> PageText:
+    if not drawn:
+        return PageText("")
+    is_current = options.release is None
+    if is_current:
+        reading = best_reading(drawn, read_words(), partial(read_words, marks_unknown=True))
+    else:
+        reading = Reading(drawn, read_words(), is_garbled(drawn))
+    if reading.is_garbled:
+        return PageText(drawn, is_garbled=True)
+    placed = corrected(reading.text, reading.words, values, finds_panels=is_current)
+    return PageText(
+        placed or reading.text,
+        lacks_characters=is_current and lacks_characters(reading.text),
+        note=_FAILED if placed is None else "",
+    )

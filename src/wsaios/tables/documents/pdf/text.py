@@ -12,9 +12,15 @@ from pypdf import PdfReader
 
 from wsaios.kernel.errors import InputError
 from wsaios.tables.documents.document import Document, ReadingOptions, check_size
-from wsaios.tables.documents.pdf.forms import is_dynamic_form, typed_lines, unplaced_field_lines, unread_marks
-from wsaios.tables.documents.pdf.pages import is_garbled, is_scanned, x_objects
-from wsaios.tables.documents.pdf.positions import PageTexts, with_positions
+from wsaios.tables.documents.pdf.forms import (
+    is_dynamic_form,
+    typed_lines,
+    unnamed_values,
+    unplaced_field_lines,
+    unread_marks,
+)
+from wsaios.tables.documents.pdf.pages import is_scanned, x_objects
+from wsaios.tables.documents.pdf.positions import PageText, with_positions
 
 MAX_PAGES: Final = 5000
 MAX_PAGE_MEMORY_BYTES: Final = 1_600_000_000
@@ -29,19 +35,18 @@ _WORD: Final = re.compile(rb"(?<![^\s/\])>])[A-Za-z]")
 def read_pdf(data: bytes, name: str, options: ReadingOptions) -> Document:
     """Read a PDF. Raises `InputError` if it needs a password or is too large, and whatever pypdf raises."""
     reader = _opened(data, name)
-    pages = PageTexts([page.extract_text().strip() for page in reader.pages])
-    placed = pages if options.is_legacy else with_positions(data, pages.texts, avoids_pdfium=options.avoids_pdfium)
+    drawn = [page.extract_text().strip() for page in reader.pages]
+    values = [unnamed_values(page) if options.release is None else [] for page in reader.pages]
+    page_texts = with_positions(data, drawn, values, options)
     texts = []
     unread_pages = defaultdict[str, list[int]](list)
     seen_fields: dict[int, bool] = {}
     for number, page in enumerate(reader.pages, 1):
-        text = pages.texts[number - 1]
-        lines = [placed.texts[number - 1]] if text else []
+        page_text = page_texts[number - 1]
+        lines = [page_text.text] if page_text.text else []
         try:
-            if is_garbled(text):
-                unread_pages["garbled"].append(number)
-            elif is_scanned(page, text):
-                unread_pages["scanned"].append(number)
+            if kind := _unread_text(page, drawn[number - 1], page_text):
+                unread_pages[kind].append(number)
             lines += typed_lines(page, seen_fields)
             for kind in unread_marks(page):
                 unread_pages[kind].append(number)
@@ -62,9 +67,18 @@ def read_pdf(data: bytes, name: str, options: ReadingOptions) -> Document:
         "\n\n".join(texts),
         unread=" and ".join(unread),
         is_scan=not _UNREADABLE.isdisjoint(unread_pages),
-        note=placed.note,
-        is_provisional=placed.is_provisional,
+        note=next((page_text.note for page_text in page_texts if page_text.note), ""),
+        is_provisional=any(page_text.is_provisional for page_text in page_texts),
     )
+
+
+def _unread_text(page: Any, drawn: str, page_text: PageText) -> str:
+    """Return the words that name a page whose text is incomplete, such as ``scanned``, or ""."""
+    if page_text.is_garbled:
+        return "garbled"
+    if is_scanned(page, drawn):
+        return "scanned"
+    return "some characters on" if page_text.lacks_characters else ""
 
 
 def _opened(data: bytes, name: str) -> PdfReader:

@@ -11,7 +11,7 @@ from typing import Any, Final
 import pypdfium2
 from pypdfium2 import raw
 
-from wsaios.tables.documents.pdf.lines import Span
+from wsaios.tables.documents.pdf.lines import UNKNOWN, Span
 
 MAX_PAGE_CHARS: Final = 200_000
 _LOCK: Final = threading.Lock()
@@ -37,15 +37,18 @@ class WordReader:
         self._data = data
         self._document: Any = None
 
-    def words(self, index: int) -> list[Span]:
-        """Return a page's words in the order in which they are drawn. Raises whatever pdfium raises."""
+    def words(self, index: int, *, marks_unknown: bool = False) -> list[Span]:
+        """Return a page's words in the order in which they are drawn. Raises whatever pdfium raises.
+
+        pdfium gives the font's own code for a character that it cannot decode. `marks_unknown` gives `UNKNOWN`.
+        """
         if index % _PAGES_PER_OPENING == 0:
             self.close()
         with _LOCK:
             if self._document is None:
                 self._document = pypdfium2.PdfDocument(self._data)
             with closing(self._document[index]) as page, closing(page.get_textpage()) as text_page:
-                return list(_Characters(text_page).words())
+                return list(_Characters(text_page, marks_unknown=marks_unknown).words())
 
     def close(self) -> None:
         """Release pdfium's memory."""
@@ -58,7 +61,7 @@ class WordReader:
 class _Characters:
     """The characters of one page. Calls of pdfium are slow, so a plain word is measured only at its ends."""
 
-    def __init__(self, text_page: Any) -> None:
+    def __init__(self, text_page: Any, *, marks_unknown: bool) -> None:
         self._page = text_page.raw
         count = text_page.count_chars()
         if count > MAX_PAGE_CHARS:
@@ -66,6 +69,8 @@ class _Characters:
         text = text_page.get_text_range()
         if len(text) != count:  # it lacks some, so the indexes would not match
             text = "".join(chr(raw.FPDFText_GetUnicode(self._page, index)) for index in range(count))
+        if marks_unknown:
+            text = "".join(UNKNOWN if self._is_unknown(index, sign) else sign for index, sign in enumerate(text))
         self._text: str = text.translate(_HYPHENS)
         self._box = raw.FS_RECTF()
         self._matrix = raw.FS_MATRIX()
@@ -84,6 +89,11 @@ class _Characters:
                 word = self._word(start, end)
                 start += len(word.text)
                 yield word
+
+    def _is_unknown(self, index: int, character: str) -> bool:
+        if ord(character) in _HYPHENS:  # a glyph that the font maps to NUL looks the same
+            return not raw.FPDFText_IsHyphen(self._page, index)
+        return character != " " and bool(raw.FPDFText_HasUnicodeMapError(self._page, index))
 
     def _word(self, start: int, end: int) -> Span:
         """Return the characters from `start` on that stand side by side, up to `end`."""

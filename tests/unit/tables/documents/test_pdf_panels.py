@@ -1,0 +1,62 @@
+"""Columns with line spacings of their own are read one after the other, and tables keep their rows."""
+
+import pytest
+
+from tests.doubles.documents import drawn_pdf, typed
+from tests.unit.tables.documents.reading import read
+from tools.pdf_accuracy import broken_sentences
+
+CAREER = ["Career", "Coast Ferries", "Purser", "Ran the ticket office on two routes and", "hired the summer crew."]
+CAREER += ["Island Post", "Driver", "Carried mail to the outer farms in", "all seasons.", "Pier Hotel", "Porter"]
+SIDE = ["Licences", "Radio", "2016", "Lorry", "2018", "Interests", "Rowing", "Chess"]
+LABELS = ["Vessel", "Flag", "Agent", "Berth", "Cargo", "Draught", "Crew"]
+VALUES = ["Northern Star", "Malta", "", "East pier", "Timber", "7", "12"]
+
+
+def column(lines, x, step, top=700):
+    return [typed(text, x, top - step * index, size=10) for index, text in enumerate(lines) if text]
+
+
+def lines_of(commands, **options):
+    text = read("a.pdf", drawn_pdf("".join(commands)), **options).text
+    return [" ".join(line.split()) for line in text.splitlines()]
+
+
+@pytest.mark.parametrize("step", [11, 16, 17, 19, 22])
+@pytest.mark.parametrize("career_x, side_x", [(40, 380), (200, 40)], ids=["right", "left"])
+def test_a_side_panel_follows_the_main_column(career_x, side_x, step):
+    assert lines_of(column(CAREER, career_x, 14) + column(SIDE, side_x, step)) == CAREER + SIDE
+
+
+def test_a_table_below_two_columns_keeps_its_rows():
+    table = column(LABELS[:4], 40, 14, 500) + column(["1.50", "2.50", "3.50", "4.50"], 380, 14, 500)
+    rows = [f"{label} {number}.50" for number, label in enumerate(LABELS[:4], 1)]
+    assert lines_of(table + column(CAREER, 40, 14) + column(SIDE, 380, 17)) == CAREER + SIDE + rows
+
+
+def test_headings_that_are_drawn_last_stand_above_their_columns():
+    career = column(CAREER, 40, 14)
+    side = column(SIDE, 380, 17)
+    assert lines_of(career[1:] + side[1:] + [career[0], side[0]]) == CAREER + SIDE
+
+
+@pytest.mark.parametrize("offsets", [[0] * 7, [4] * 7, [-3] * 7, [1.5, 3, 0, -2, 2.5, -1, 0]])
+def test_values_that_are_printed_onto_a_template_keep_their_rows(offsets):
+    values = [typed(text, 200, 700 - 20 * row + offsets[row], size=10) for row, text in enumerate(VALUES)]
+    rows = [f"{label} {value}".strip() for label, value in zip(LABELS, VALUES, strict=True)]
+    assert lines_of(column(LABELS, 40, 20) + values) == rows
+
+
+def test_values_of_several_lines_start_beside_their_labels():
+    values = column(["Northern Star", "Second voyage"], 200, 11, 702) + column(["East pier", "Gate B"], 200, 11, 612)
+    lines = lines_of(column(LABELS, 40, 30) + values + column(["12", "Two cadets"], 200, 11, 522))
+    assert {"Vessel Northern Star", "Berth East pier", "Crew 12"} < set(lines)
+
+
+def test_the_mixed_columns_of_0_7_0_can_be_read_again_and_count_as_broken_sentences():
+    commands = column(CAREER, 40, 14) + column(SIDE, 380, 17)
+    mixed = lines_of(commands, release="0.7.0")
+    assert mixed[:2] == ["Career Licences", "Coast Ferries Radio"]
+    drawn = "\n".join(CAREER + SIDE)
+    assert len(broken_sentences("\n".join(mixed), drawn)) == 2
+    assert broken_sentences("\n".join(lines_of(commands)), drawn) == []
