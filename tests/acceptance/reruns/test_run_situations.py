@@ -66,7 +66,7 @@ class Job:
 
     def fail(self):
         self.write("rejected", "")
-        self.terminal.run(*self.words(), status=1)
+        return self.terminal.run(*self.words(), status=1)
 
     def reach_cap(self):
         self.terminal.run(*self.words(), *CAP, status=75)
@@ -198,6 +198,14 @@ def test_a_command_treats_an_earlier_run_as_the_reference_says(job, earlier, cha
     assert [prompt for prompt in job.terminal.bought[3:] if prompt in PAID_AGAIN["none"]] == PAID_AGAIN[answers]
     assert [step.state for step in job.client.run_steps(job.client.runs()[0].id)[:4]] == ["succeeded"] * 4
     assert len((job.terminal.folder / "tidied").read_text().split()) == runs
+
+
+def test_a_failed_run_names_the_option_with_which_a_corrected_input_pays_nothing(job):
+    assert "`reuse: true`" in job.fail().err
+    job.top = {"reuse": True}
+    job.change_input()
+    job.fail()
+    assert job.terminal.bought == ["topic", "row", "draft"]
 
 
 def test_a_correction_that_fails_too_does_not_pass_its_draft_to_later_nights(job):

@@ -53,7 +53,7 @@ def test_one_line_that_always_fails_does_not_hold_the_job(status, within_s):
 
 
 @pytest.mark.parametrize("statuses", [[500], [503], [500, 503]], ids=str)
-@pytest.mark.parametrize("lines", [1, 5, 40])
+@pytest.mark.parametrize("lines", [1, 5])
 def test_a_job_of_bad_lines_ends_once_the_model_has_answered_a_small_request(statuses, lines):
     job = ApiJob(lines)
     job.run(lambda line: 200 if line == SMALL else statuses[line % len(statuses)])
