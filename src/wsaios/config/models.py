@@ -110,10 +110,10 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         health: The active health check of the endpoints; by default HTTP if there are several, and otherwise none.
         api_key_header: The header that carries the key.
         headers_env: Extra headers, each with the environment variable that holds its value.
-        responses_api: Whether its servers have the Responses API; by default each is tried.
+        responses_api: Whether to use its servers' own Responses API; by default each is tried, except llama.cpp.
         api_key_file: A file with a key that expires, in place of `api_key_env`. It is read again every 30 seconds, and
             after status 401 or 403. Only a node's own configuration file can set it.
-        conversation_memory_s: How long signed thinking and translated responses stay in memory after their last use, so
+        conversation_memory_s: How long signed thinking and responses stay in memory after their last use, so
             that clients can continue a conversation. With 0, nothing is kept.
         online_model: The deployment that takes the direct calls, if `model` takes only the provider's batches, as on
             Azure. It must run the same model, because the answers of both are reused alike.

@@ -4,10 +4,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.integration.openai_api.batch_helpers import client_of, until
+from tests.integration.openai_api.batch_helpers import client_of
 from tests.integration.openai_api.responses_provider import Provider
 from tests.integration.openai_api.test_responses import ENV
 from tests.integration.service.helpers import all_pages, ok
+from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 

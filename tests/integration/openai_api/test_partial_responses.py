@@ -144,6 +144,11 @@ def test_item_references_are_resolved_only_for_their_tenant(server, client, prov
     assert not provider.requests
 
 
+def test_references_cannot_exceed_the_size_of_a_request(client):
+    long_answer = respond(client, "chat", "x" * 500_000)
+    assert "more than 32 MiB" in refused(400, respond, client, "chat", references_to(long_answer) * 70).message
+
+
 @pytest.mark.parametrize("model, options", [("ollama", {"store": False}), ("ollama_without_memory", {})])
 def test_a_response_that_nobody_has_kept_cannot_be_continued(client, provider, model, options):
     assert_cannot_continue(client, provider, model, respond(client, model, "one", **options))

@@ -4,14 +4,14 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.json_schema import Mismatch, check_schema
 from wsaios.inference.conversation_memory import Caller, ConversationMemory, current_caller, item_key, response_key
-from wsaios.inference.errors import no_longer_kept, response_not_found
+from wsaios.inference.errors import InvalidField, no_longer_kept, response_not_found
 from wsaios.inference.formats.requests import RESPONSES, is_request
 from wsaios.inference.formats.responses_api.from_chat import TRANSLATED_PREFIX
 from wsaios.inference.formats.responses_api.references import referenced_id
@@ -19,6 +19,9 @@ from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
+
+_MAX_REFERENCED_BYTES: Final = 32 << 20
+"""The size of the largest request. Without a limit, a short one could repeat a long item until the memory is full."""
 
 
 class Conversations:
@@ -58,7 +61,7 @@ class Conversations:
         """Return a row with remembered responses and items in place of their ids. Other ids are left to the server.
 
         Raises:
-            InvalidField: the memory lacks something that no server can have.
+            InvalidField: the memory lacks something that no server can have, or the referenced items are too large.
         """
         body = _responses_body(row)
         if not body:
@@ -122,13 +125,18 @@ def _history(caller: Caller, response_id: str) -> list[Any] | None:
 
 def _resolve_references(caller: Caller, items: list[Any], *, remote: bool) -> list[Any]:
     resolved = list(items)
+    size_bytes = 0
     for at, item_id in enumerate(map(referenced_id, items)):
         if not isinstance(item_id, str):
             continue
         if (item := caller.recall(item_key(item_id))) is not None:
             resolved[at] = item
+            size_bytes += len(msgspec.json.encode(item))
         elif not remote:
             raise no_longer_kept(f"input[{at}].id", item_id)
+        if size_bytes > _MAX_REFERENCED_BYTES:
+            reason = f"the items that it refers to have more than {_MAX_REFERENCED_BYTES >> 20} MiB"
+            raise InvalidField(InvalidInput("input", reason), "invalid_value")
     return resolved
 
 
