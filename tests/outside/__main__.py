@@ -1,4 +1,6 @@
-"""Run `wsaios batch run` and LangChain's tests against real servers. What passes directly must pass through WSAIOS.
+"""Run `wsaios batch run`, agent libraries and LangChain's tests against real servers.
+
+Those of LangChain's tests that pass directly must pass through WSAIOS.
 
 Usage: ``python -m tests.outside [--all] [--server NAME] [--install]``
 """
@@ -132,6 +134,8 @@ def main():
         return 0
     for name in [each for each in os.environ if each.startswith(_FOREIGN) or each.lower().endswith("_proxy")]:
         del os.environ[name]
+    from tests.outside.agent_libraries import agent_problems  # noqa: PLC0415  # slow to import
+
     problems = []
     for name in [arguments.server] if arguments.server else SERVERS:
         print(name, flush=True)
@@ -139,6 +143,7 @@ def main():
         with tempfile.TemporaryDirectory() as temporary, SERVERS[name](folder := Path(temporary)) as url:
             configure(folder, url)
             found = batch_problems(folder)
+            found += agent_problems(name, folder / "agents", url)
             found += suite_problems(langchain_results(name, folder, url, whole=arguments.all))
         problems += [f"{name}: {each}" for each in found]
         print(f"  {time.monotonic() - begun_s:.0f} s", flush=True)
