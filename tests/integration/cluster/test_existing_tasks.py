@@ -1,5 +1,6 @@
 """Tasks of an existing Celery application, on an ordinary Celery worker."""
 
+import json
 import os
 import shutil
 import signal
@@ -122,6 +123,24 @@ async def test_a_timeout_revokes(scheduler, team, redis_server):
 
 
 @pytest.mark.slow
+async def test_attempts_that_timed_out_do_not_run_when_the_workers_return(team, redis_server, tmp_path):
+    import redis  # noqa: PLC0415
+
+    # The worker hears nothing of this broker, so it misses the revokes as if it were down.
+    with served_redis(tmp_path) as away, redis.Redis.from_url(away.url) as unserved:
+        (tmp_path / "wsaios.toml").write_text(APP.format(broker=away.url))
+        async with wsaios.Scheduler(str(tmp_path / "ledger.db"), config=tmp_path / "wsaios.toml") as scheduler:
+            with pytest.raises(TaskFailed, match="TimedOut"):
+                await (await scheduler.submit("team.fail", {"name": "late"}, timeout_s=0.2)).result()
+            message = await eventually(lambda: unserved.rpop("team"))
+    with redis.Redis.from_url(redis_server.url) as served:
+        served.lpush("team", message)
+        stored = await eventually(lambda: served.get(f"celery-task-meta-{json.loads(message)['headers']['id']}"))
+    assert json.loads(stored)["result"]["exc_message"] == ["expired"]
+    assert calls(team, "late") == []
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
 async def test_the_next_scheduler_follows_a_task_that_was_sent(scheduler, team, tmp_path, how):
     name, ledger = f"restart-{how.name}", tmp_path / "ledger.db"
@@ -151,6 +170,10 @@ async def test_the_next_scheduler_follows_a_task_that_was_sent(scheduler, team, 
     [
         (b'{"status": "SUCCESS", "result": 3}', None),
         (b'{"status": "REVOKED", "result": null}', "Revoked"),
+        (
+            b'{"status": "REVOKED", "result": {"exc_type": "TaskRevokedError", "exc_message": ["expired"]}}',
+            "TimedOut",
+        ),
         (b"\x80\x04K\x03.", "GiveUp"),
     ],
 )

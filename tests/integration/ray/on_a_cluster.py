@@ -177,7 +177,7 @@ async def test_scaling_in_drains_the_idle_actor_first_and_interrupts_no_call(lan
         assert not (await scheduler.workers()).items
 
 
-async def test_the_next_scheduler_adopts_running_calls_and_replaces_outdated_actors(lane):
+async def test_the_next_scheduler_adopts_running_calls_and_replaces_outdated_actors(lane, capfd):
     lane.configure("slots = 10\n")
     with Served(lane.folder, "--ledger", lane.ledger) as served:
         async with wsaios.AsyncClient(lane.ledger) as client:
@@ -185,7 +185,11 @@ async def test_the_next_scheduler_adopts_running_calls_and_replaces_outdated_act
             ids = [(await lane.hold(client)).id for _ in range(10)]
             await eventually(lambda: len(lane.calls()) == 10)
         served.process.kill()
+    for name in ("a.txt", "b.txt", "c.txt", "d.txt", "e.txt", "f.txt", ".env", "a.db"):
+        (lane.folder / name).write_text("new")
     async with lane.scheduler() as scheduler:
+        warning = await eventually(lambda: capfd.readouterr().err, lambda log: "files have changed" in log)
+        assert "'a.txt, b.txt, c.txt, d.txt, e.txt and " in warning
         assert [(each.id, each.running, each.state) for each in (await scheduler.workers()).items] == [
             (first.id, 10, "active")
         ]

@@ -24,6 +24,9 @@ from tests.polling import eventually
 from tests.servers.etcd import served_etcd
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_worker import WorkerProcess
+from wsaios.bootstrap.log import StderrLog
+from wsaios.config.cluster import ClusterConfig
+from wsaios.sdk.reload.sources import ConfigKey
 from wsaios.transport.cluster.etcd import Etcd, _base64
 
 KEY = "/wsaios/default/config"
@@ -67,3 +70,16 @@ async def test_every_node_follows_the_key_and_keeps_its_configuration_if_the_key
                 await becomes(partial(answer, standby), "e")
                 await becomes(sources_of_versions, ["file", "etcd", "etcd", "file"])
                 assert await limits(standby) == {"key:db": 1}
+
+
+@pytest.mark.slow
+async def test_the_exact_key_wins_over_an_older_one_that_starts_like_it(tmp_path, capfd):
+    with served_etcd(tmp_path, 1) as cluster:
+        key = ConfigKey(ClusterConfig(etcd=tuple(cluster.urls)), tmp_path, StderrLog())
+        key._etcd = etcd = Etcd(cluster.urls, 30)
+        for name, running in ((f"{KEY}.bak", 1), (f"{KEY}.bak", 2), (KEY, 3)):
+            await etcd.put(name, limit(running).encode(), 0)
+            await key.read()
+            assert key.change.document["limits"]["key:db"]["running"] == running
+        await key.close()
+    assert capfd.readouterr().err.count(f"{KEY}.bak") == 1

@@ -6,6 +6,7 @@ import weakref
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
@@ -23,6 +24,7 @@ from wsaios.engines.celery.broker import is_amqp
 from wsaios.engines.celery.line import Line
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
+from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.tracker import Warn
 
 _FIRST_POLL_S: Final = 0.01
@@ -35,6 +37,10 @@ class Revoked(GiveUp):
     """Someone else revoked the Celery task."""
 
     kind = "Revoked"
+
+
+class TimedOut(Exception):
+    """A worker discarded the message because it had expired. The name is the kind of any other timeout."""
 
 
 class ExistingTasks:
@@ -72,12 +78,13 @@ class ExistingTasks:
 
     async def _call(self, task: str, arguments: dict[str, Any], context: Context) -> Any:
         celery_id = context.saved
+        headers = _expiry_header()
         try:
             meta = await self._outcome(celery_id, context) if celery_id else None
             # An earlier attempt that was paused has revoked its task, and could not clear the checkpoint.
             if meta is None or meta["status"] == states.REVOKED:
                 celery_id = str(uuid.uuid4())
-                await self._send(task, arguments, celery_id, context)
+                await self._send(partial(self._publish, task, arguments, celery_id, headers), context)
                 context.save(celery_id)
                 meta = await self._outcome(celery_id, context)
         except asyncio.CancelledError:
@@ -89,14 +96,16 @@ class ExistingTasks:
             return meta["result"]
         context.save(None)
         if meta["status"] == states.REVOKED:
+            if str(meta["result"]) == "expired":
+                raise TimedOut(f"the Celery task {celery_id} expired before a worker started it")
             raise Revoked(f"the Celery task {celery_id} was revoked")
         error = meta["result"] if isinstance(meta["result"], Exception) else RuntimeError(repr(meta["result"]))
         error.add_note(f"In the Celery task {celery_id}:\n{meta.get('traceback') or ''}")
         raise error
 
-    async def _send(self, task: str, arguments: dict[str, Any], celery_id: str, context: Context) -> None:
+    async def _send(self, publish: Callable[[], None], context: Context) -> None:
         try:
-            await asyncio.wrap_future(self._sending.submit(self._publish, task, arguments, celery_id))
+            await asyncio.wrap_future(self._sending.submit(publish))
         except NotFound:
             raise RetryAfter(_RESEND_S, f"RabbitMQ has no queue {self._config.queue!r}; start a worker") from None
         except _UNREACHABLE as error:
@@ -104,8 +113,10 @@ class ExistingTasks:
             # The message may have arrived all the same.
             raise (GiveUp(reason) if context.at_most_once else RetryAfter(_RESEND_S, reason)) from None
 
-    def _publish(self, task: str, arguments: dict[str, Any], celery_id: str) -> None:
-        send = partial(self._sender.send_task, task, kwargs=arguments, task_id=celery_id, queue=self._config.queue)
+    def _publish(self, task: str, arguments: dict[str, Any], celery_id: str, headers: dict[str, str]) -> None:
+        send = partial(
+            self._sender.send_task, task, kwargs=arguments, task_id=celery_id, queue=self._config.queue, headers=headers
+        )
         if self._line is None:
             send()
             return
@@ -150,6 +161,17 @@ class ExistingTasks:
             self._sender.control.revoke(celery_id, terminate=self._config.terminate)
         except _UNREACHABLE as error:
             self._warn("cannot revoke a Celery task; it may still run", id=celery_id, reason=str(error))
+
+
+def _expiry_header() -> dict[str, str]:
+    """Return the header that makes workers discard a message once the current attempt has timed out.
+
+    A revoke reaches only the workers that are running. Celery's option ``expires`` would also make RabbitMQ drop the
+    message without storing a result, so that the next scheduler would wait for it in vain.
+    """
+    call = CALL.get()
+    timeout_s = None if call is None else call[1].work.timeout_s
+    return {} if timeout_s is None else {"expires": (datetime.now(UTC) + timedelta(seconds=timeout_s)).isoformat()}
 
 
 def _app(broker: str, backend: str | None) -> Any:

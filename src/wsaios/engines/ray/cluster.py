@@ -8,6 +8,7 @@ import re
 import secrets
 import socket
 import tomllib
+from collections.abc import Iterator
 from contextlib import suppress
 from importlib.metadata import version
 from pathlib import Path
@@ -73,16 +74,22 @@ def revision_of(setup: Setup) -> str:
     shared = {key: value for key, value in table.items() if key not in lane.__struct_fields__}
     models = [tables.get(name) for name in ("models", "model_pool", "prices")]
     digest = hashlib.sha256(msgspec.json.encode([version("wsaios"), lane, shared, models], order="sorted"))
-    for parent, folders, names in os.walk(file.parent):
+    for path in files_in(file.parent):
+        if path.name.endswith(".py"):
+            with suppress(OSError):
+                digest.update(os.fsencode(path.relative_to(file.parent)) + b"\0" + path.read_bytes())
+    return digest.hexdigest()[:6]
+
+
+def files_in(folder: Path) -> Iterator[Path]:
+    """Yield the files below a folder in a fixed order, without those in hidden folders and virtual environments."""
+    for parent, folders, names in os.walk(folder):
         folders[:] = sorted(
             subfolder
             for subfolder in folders
             if subfolder[0] != "." and not Path(parent, subfolder, "pyvenv.cfg").exists()
         )
-        for path in (Path(parent, name) for name in sorted(names) if name.endswith(".py")):
-            with suppress(OSError):
-                digest.update(os.fsencode(path.relative_to(file.parent)) + b"\0" + path.read_bytes())
-    return digest.hexdigest()[:6]
+        yield from (Path(parent, name) for name in sorted(names))
 
 
 def start_actor(setup: Setup, revision: str) -> tuple[str, Any]:

@@ -11,6 +11,7 @@ from ray.exceptions import ActorUnavailableError, RayError
 
 from wsaios.engines.ray.cluster import find_actors, revision_of, start_actor
 from wsaios.engines.ray.hangs import Location, end_if_frozen
+from wsaios.engines.ray.newer_files import changed_since, uploaded
 from wsaios.engines.ray.pipe import FromDriver, Gone, Problem, Ready, Relay, Setup, Stalled
 from wsaios.engines.remote.stalls import LATE
 
@@ -18,6 +19,7 @@ _RETRY_S: Final = 1.0
 _MAX_RETRY_S: Final = 30.0
 _CLOSE_S: Final = 2.0
 _SLOW_START_S: Final = 30.0
+_NAMED_FILES: Final = 5
 
 
 class _Actor:
@@ -62,6 +64,7 @@ class ActorPool:
         self._size = setup.ray.actors
         self._retry_s = _RETRY_S
         self._started = self._closed = False
+        self._checking_files: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Take over the actors of earlier schedulers, and start the missing ones."""
@@ -73,7 +76,10 @@ class ActorPool:
                     await actor.answered.wait()
         self._tell(Ready())
         self._started = True
+        adopted = [actor for actor in self._actors.values() if actor.answered.is_set()]
         self.resize(self._size)
+        if not self._closed:
+            self._checking_files = self._group.create_task(self._warn_of_newer_files(adopted))
 
     def resize(self, size: int) -> None:
         """Start or drain actors until `size` remain. Those that have not started go first, then the least busy."""
@@ -108,6 +114,8 @@ class ActorPool:
     async def close(self) -> None:
         """Try briefly to deliver what is queued, and stop relaying."""
         self._closed = True
+        if self._checking_files is not None:
+            self._checking_files.cancel()
         with suppress(TimeoutError):
             async with asyncio.timeout(_CLOSE_S):
                 for actor in list(self._actors.values()):
@@ -215,6 +223,24 @@ class ActorPool:
                         actor.hung = "was stopped by a signal or a debugger"
                         return
             await asyncio.sleep(_RETRY_S)
+
+    async def _warn_of_newer_files(self, adopted: list[_Actor]) -> None:
+        """Name the uploaded files of which adopted actors still have an older version."""
+        start_times_s = []
+        for actor in adopted:
+            if not actor.leaving:
+                with suppress(RayError):
+                    _, _, started_s = await _result(actor.handle.locate.remote())
+                    start_times_s.append(started_s)
+        changed = await asyncio.to_thread(changed_since, self._setup.ray, min(start_times_s)) if start_times_s else []
+        with suppress(RayError):
+            if changed and (names := await _result(ray.remote(uploaded).options(num_cpus=0).remote(changed))):
+                more = f" and {len(names) - _NAMED_FILES} more" if len(names) > _NAMED_FILES else ""
+                reason = (
+                    f"{', '.join(names[:_NAMED_FILES])}{more}; replace each actor with `wsaios worker drain ID`, "
+                    f"or all with `wsaios worker remove --lane {self._setup.lane}`"
+                )
+                self._tell(Problem("files have changed since the Ray actors started, which keep the old ones", reason))
 
     async def _warn_if_slow(self, actor: _Actor) -> None:
         await asyncio.sleep(_SLOW_START_S)

@@ -54,7 +54,7 @@ class Follower:
     def __init__(self, config: Config, log: Log) -> None:
         self.config = config
         self.file = ConfigFile(config.file, config.document)
-        self.key = None if config.cluster is None else ConfigKey(config.cluster, config.folder)
+        self.key = None if config.cluster is None else ConfigKey(config.cluster, config.folder, log)
         self.change = Change(config.document, source="file")
         self.stored: ConfigVersion | None = None
         self.parts: list[Part] = []

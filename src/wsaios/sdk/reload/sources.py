@@ -14,6 +14,7 @@ from wsaios.config.documents import read_document
 from wsaios.config.file import parse_config, parse_toml
 from wsaios.kernel.config_version import Source
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.ports.log import Log
 from wsaios.system import files
 
 if TYPE_CHECKING:
@@ -85,28 +86,39 @@ class ConfigFile:
 class ConfigKey:
     """The key in etcd. It holds TOML, or a `Change` as JSON.
 
+    While the key does not exist, the oldest key that starts with its name is used, as in earlier releases.
+
     Attributes:
         change: Its last valid value, or None if it does not exist.
         known: Whether `change` has been read yet.
     """
 
-    def __init__(self, cluster: ClusterConfig, folder: Path) -> None:
+    def __init__(self, cluster: ClusterConfig, folder: Path, log: Log) -> None:
         self.name = f"/wsaios/{cluster.name}/config"
         self.change: Change | None = None
         self.known = False
         self._urls = cluster.etcd
         self._folder = folder
+        self._log = log
+        self._used_key = self.name
         self._writes = 0
         self._etcd: Etcd | None = None
 
     async def read(self) -> None:
         """Update `change`. Raises `ClusterUnavailable`, or `InputError` if the value is invalid."""
         writes = self._writes
-        values, _ = await self._client().values(self.name)
+        entries, _ = await self._client().entries(self.name)
         # A value that was read before this node's own write would undo it.
-        if writes == self._writes:
-            self.change = self._decoded(values[0]) if values else None
-            self.known = True
+        if writes != self._writes:
+            return
+        values = {entry.key.decode(errors="replace"): entry.value for entry in entries}
+        key = self.name if self.name in values else next(iter(values), self.name)
+        if key not in {self.name, self._used_key}:
+            hint = f"{self.name} does not exist; move the value there, or delete the other key"
+            self._log.warning("the configuration comes from another key in etcd", key=key, reason=hint)
+        self._used_key = key
+        self.change = self._decoded(values[key]) if values else None
+        self.known = True
 
     async def write(self, change: Change) -> None:
         """Replace the value. Raises `ClusterUnavailable`."""

@@ -21,6 +21,7 @@ class Entry(msgspec.Struct):
     """A stored value."""
 
     value: bytes = b""
+    key: bytes = b""
 
 
 class _Header(msgspec.Struct):
@@ -73,11 +74,16 @@ class Etcd:
         await self._call("kv/put", {"key": _base64(key.encode()), "value": _base64(value), "lease": str(lease)}, object)
 
     async def values(self, prefix: str) -> tuple[list[bytes], int]:
-        """Return the values under a prefix, oldest key first, and the revision at which a quorum confirmed them."""
+        """Return the values of what `entries` returns, and its revision."""
+        entries, revision = await self.entries(prefix)
+        return [entry.value for entry in entries], revision
+
+    async def entries(self, prefix: str) -> tuple[list[Entry], int]:
+        """Return the entries under a prefix, oldest key first, and the revision at which a quorum confirmed them."""
         response = await self._call(
             "kv/range", _span(prefix) | {"sort_order": "ASCEND", "sort_target": "CREATE"}, _Range
         )
-        return [entry.value for entry in response.kvs], response.header.revision
+        return response.kvs, response.header.revision
 
     async def wait_for_change(self, prefix: str, revision: int, timeout_s: float) -> None:
         """Return when a key under the prefix has changed since `revision`, the watch has broken, or time is up."""
