@@ -138,7 +138,7 @@ def _type(node: dict[str, Any]) -> str:
 def _default(key: Key) -> str:
     if key.default is msgspec.NODEFAULT:
         return "required"
-    if key.default in (None, "", (), {}):
+    if key.default in (None, msgspec.UNSET, "", (), {}):
         return ""
     whole = isinstance(key.default, float) and key.default.is_integer()
     return f"`{json.dumps(int(key.default) if whole else key.default)}`"

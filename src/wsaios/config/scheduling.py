@@ -63,7 +63,8 @@ def policy_config(path: str, section: object) -> PolicyConfig:
     if table.name is not None:
         with _located(f"{path}.name"):
             named = ordering_of(Ordering(), table.name).policy
-        changed = convert(f"{path}.set", {**msgspec.structs.asdict(named), **table.set}, type(named))
+        preset = {key: value for key, value in msgspec.structs.asdict(named).items() if value is not msgspec.UNSET}
+        changed = convert(f"{path}.set", preset | table.set, type(named))
         with _located(f"{path}.set"):
             policy = ordering_of(Ordering(), changed).policy
     elif table.set:

@@ -52,6 +52,10 @@ def _policy(given: object) -> AnyPolicy:
         if isinstance(policy, Mlfq) and field.name == "quanta_ms":
             _quanta(value)
             continue
+        if field.name == "age_from":
+            if value not in (msgspec.UNSET, "accepted", "due"):
+                raise InvalidInput("policy.age_from", f"must be 'accepted' or 'due', not {value!r:.80}")
+            continue
         low = 0.001 if field.name in _POSITIVE else 0.0
         seconds(f"policy.{field.name}", value, low, 1e9, what="number")
     if policy.longest_wait_us() > _LONGEST_US:
@@ -102,7 +106,7 @@ def given(policy: str | None, values: list[str]) -> AnyPolicy | None:
             raise InvalidInput("set", f"policy {policy!r} has no setting {field!r}; valid settings: {there}{hint}")
         if field in changes:
             raise InvalidInput(f"set {field}", "is set twice; remove one of them")
-        changes[field] = _value(field, value)
+        changes[field] = value if field == "age_from" else _value(field, value)
     return _policy(msgspec.structs.replace(chosen, **changes))
 
 

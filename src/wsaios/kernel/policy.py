@@ -4,7 +4,7 @@ Smaller keys run first, and equal keys rank equally. Where possible, keys are in
 """
 
 from collections.abc import Callable
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Literal, NamedTuple, Protocol
 
 import msgspec
 
@@ -20,7 +20,7 @@ class Facts(NamedTuple):
     """What a policy knows about a task when it computes the sort key.
 
     Attributes:
-        enqueued_us: When the task was accepted, in µs UTC.
+        enqueued_us: When the task was accepted, in µs UTC. With ``age_from="due"``, its delay is added.
         deadline_us: Its deadline, in µs UTC.
         run_us: Recent run time of its handler, in µs; 0 if unknown.
         cost: Fraction of its lane's capacity that it needs, 0 to 1.
@@ -93,9 +93,11 @@ class Priority(msgspec.Struct, frozen=True, tag="priority", tag_field="policy"):
 
     Attributes:
         point_s: The waiting time that one priority point is worth.
+        age_from: When a delayed task begins to age: when it is ``accepted`` (the default), or when it is ``due``.
     """
 
     point_s: float = 600.0
+    age_from: Literal["accepted", "due"] | msgspec.UnsetType = msgspec.UNSET
 
     def key(self, facts: Facts) -> int:
         """Return the sort key, with the priority clamped to PRIORITY_MIN … PRIORITY_MAX."""

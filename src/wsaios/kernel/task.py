@@ -293,6 +293,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         worker_deaths: The workers of remote lanes that died while running it, alone or not, since an attempt ended.
         lineage: The work that started it. None if there is none, or if that follows from its batch or its `step`.
         hints: The classes and unset fields of the models in its arguments; see `wsaios.kernel.codec.hints`.
+        delay_us: How long after its acceptance it was asked to start.
     """
 
     accepted_us: int
@@ -324,6 +325,7 @@ class Body(msgspec.Struct, array_like=True, gc=False):
     durable: Durable | None = None
     lineage: Lineage | None = None
     hints: bytes = b""
+    delay_us: int = 0
 
 
 class Task(msgspec.Struct, array_like=True, gc=False):

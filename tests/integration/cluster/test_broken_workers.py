@@ -6,6 +6,7 @@ import pytest
 
 from tests.integration.cluster.helpers import joined
 from tests.integration.cluster.test_lanes import wsaios_command
+from tests.polling import eventually
 from wsaios.sdk.admin.health import examine
 
 pytestmark = pytest.mark.slow
@@ -16,6 +17,17 @@ def score(number: int) -> int:
     if os.environ.get("DEVICE_LOST"):
         raise RuntimeError("the device is lost")
     return number
+"""
+PROVIDER = """
+import os, time
+import httpx
+
+class Chat:
+    def generate(self, inputs):
+        if os.environ.get("KEY_REVOKED"):
+            httpx.Response(401, request=httpx.Request("POST", "http://127.0.0.1/v1")).raise_for_status()
+        time.sleep(0.1)
+        return ["yes"] * len(inputs)
 """
 
 
@@ -44,3 +56,17 @@ async def test_rows_avoid_a_broken_worker_and_the_operator_learns_of_it(cluster,
         assert listed.stdout.splitlines()[-1].startswith(f"{broken}: ")
     log = capfd.readouterr().err.splitlines()
     assert [broken in line for line in log if "where others succeed" in line] == [True]
+
+
+async def test_the_refused_key_of_one_worker_does_not_stop_a_batch(cluster):
+    (cluster.away / "provider.py").write_text(PROVIDER)
+    cluster.configure('handlers = ["model/chat"]\n[models.chat]\nbackend = "provider:Chat"\nbatch_size = 1\n')
+    cluster.worker("--handler", "model/chat", "--slots", 1)
+    cluster.worker("--handler", "model/chat", "--slots", 4, env={"KEY_REVOKED": "1"})
+    async with cluster.scheduler() as scheduler:
+        await joined(scheduler, 2)
+        rows = [{"prompt": f"row {number}"} for number in range(12)]
+        batch = await scheduler.submit_many("model/chat", rows, hold=True)
+        view = await eventually(batch.status, lambda view: view.stopped or sum(view.ended.values()) == 12)
+        assert (view.stopped, view.ended) == (None, {"succeeded": 12})
+        assert sum(worker.recent_failures > 0 for worker in (await scheduler.workers()).items) == 1

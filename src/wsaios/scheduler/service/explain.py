@@ -13,6 +13,7 @@ from wsaios.kernel.batch_definition import stop_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import TOO_MUCH, LimitBlock
 from wsaios.kernel.parked import Parked
+from wsaios.kernel.policy import Priority
 from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Flag, Shard, Task, keyed
@@ -23,7 +24,12 @@ from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 
 SortKey = tuple[int, int]
 NO_WORKER: Final = "no worker has this handler"
+AGED_IN_DELAY: Final = (
+    "tasks of a lower priority are ahead because they aged during their delay; "
+    'to count from their start, set age_from = "due" in [policy.set]'
+)
 _NAMED: Final = 3
+_COMPARED_TASKS: Final = 1000
 _QUEUED_STATES: Final = frozenset({None, Parked.FILLING_MICRO_BATCH, Parked.LIMIT, Parked.CONCURRENCY_KEY})
 _SCOPES: Final = {
     "lane": attrgetter("lane"),
@@ -120,6 +126,23 @@ def competitors(core: Core, lane: str) -> tuple[list[ShardWindow], list[tuple[So
         for window in windows.values()
         if window.lane == lane and window.parked in {None, Parked.FILLING_MICRO_BATCH}
     ], suspended
+
+
+def is_behind_delayed_tasks(core: Core, view: TaskView, task: Task, lane: str) -> bool:
+    """Return whether one of the lane's next tasks has a lower priority, and is ahead only through its delay."""
+    ordering = core.executor.ordering
+    if not isinstance(ordering.policy, Priority) or ordering.policy.age_from == "due":
+        return False
+    key_from_due = task.key + task.body.delay_us
+    return any(
+        other.body.priority < task.body.priority
+        and other.key < task.key
+        and other.key + other.body.delay_us > key_from_due
+        for window in core.executor.windows.values()
+        if window.lane == lane and window.parked in _QUEUED_STATES
+        if ordering.fair is None or window.shard.tenant == view.shard.tenant
+        for other in window.front(_COMPARED_TASKS)
+    )
 
 
 def by_batch_size(core: Core | None, *shards: Shard) -> dict[int, list[int]]:

@@ -274,6 +274,8 @@ class Inspector:
                 if kind == "slot" and ahead:
                     kind = "order"
                     detail = f"waits for its turn in {explain.describe_lane(core, lane, view.shard.priority_class)}"
+                if ahead and explain.is_behind_delayed_tasks(core, view, task, lane):
+                    detail += f"; {explain.AGED_IN_DELAY}"
         word = State.PENDING.word if kind == "seal" else State(task.state).word
         since = moment(task.body.history[-1][1])
         return Why(encode(task.id), word, kind, detail, since, ahead, wait_s, cause=cause, limit=limit)

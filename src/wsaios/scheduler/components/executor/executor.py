@@ -168,6 +168,7 @@ class Executor(ReadyIndex):
     def _choose(self, ordering: Ordering) -> None:
         self.ordering = ordering
         self._plain = plain(ordering)
+        self._ages_from_due = isinstance(ordering.policy, Priority) and ordering.policy.age_from == "due"
         self.timings.shares = ordering.fair is not None
         self.arbiter.waiting.share(None if ordering.fair is None else self._served)
         self.timings.uses = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
@@ -182,7 +183,7 @@ class Executor(ReadyIndex):
     def place(self, shard: Shard, body: Body, now_us: int) -> int:
         """Compute a task's sort key from the policy and the measured run times."""
         if self._plain is not None:
-            return self._plain(body.priority, body.accepted_us)
+            return self._plain(body.priority, body.accepted_us + (body.delay_us if self._ages_from_due else 0))
         timings = self.timings
         handler = shard.handler
         measured = timings.run_us(handler), timings.cost(handler), body.depth, timings.share(shard.tenant, now_us)

@@ -194,11 +194,11 @@ class Breakers:
             (breaker.fault for breaker in self.active.values() if breaker.probes and breaker.shard.batch == batch), None
         )
 
-    def failed(self, task: Task, fault: ProviderFault, *, alone: bool) -> bool:
+    def failed(self, task: Task, fault: ProviderFault, *, alone: bool, of_worker: bool = False) -> bool:
         """Record that a running task's call failed because of the provider.
 
         Return True if the failure should not use up an attempt. Return False if the row is blamed, or if its batch does
-        not have the `hold` option.
+        not have the `hold` option. With `of_worker`, other workers may still get answers, so the breaker stays closed.
         """
         if not self.watches(task):
             return False
@@ -217,6 +217,8 @@ class Breakers:
             row = breaker.rows[task.id] = _FailedRow(fault.cause, now_us)
         row.failures = row.failures + 1
         row.alone = alone
+        if of_worker:
+            return True
         if not breaker.failures:
             breaker.since_us = now_us
         breaker.fault = fault

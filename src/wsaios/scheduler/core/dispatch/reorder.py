@@ -10,7 +10,7 @@ from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import AttemptRef
 from wsaios.kernel.ports.events import Reorder
 from wsaios.kernel.ports.ledger import Answer, LiveAfter
-from wsaios.kernel.task import Batch
+from wsaios.kernel.task import Batch, Flag
 from wsaios.scheduler.components.executor.values import SUSPENDED
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -97,6 +97,9 @@ class Reordering:
         table = self._table
         for task in table.adopt(answer.tasks):
             shard = table.shards[task.shard]
+            if task.due_us is not None and not task.body.delay_us and not task.body.flags & Flag.STARTED:
+                # Release 0.7.0 and earlier did not store the delay.
+                task.body.delay_us = max(0, task.due_us - task.body.accepted_us)
             key = table.executor.place(shard, task.body, table.now_us)
             if key != task.key:
                 ref = (task.id, task.fence)

@@ -285,6 +285,8 @@ def make(table: TaskTable, new: NewTask, batch: int = 0, at_us: int | None = Non
     body.depth = depth or new.depth
     body.callback = new.callback
     body.hints = new.hints
+    if new.due_us is not None:
+        body.delay_us = max(0, new.due_us - arrived_us)
     if new.transient and not batch:
         body.flags = Flag.TRANSIENT
         table.listener.online_call_made(new)

@@ -320,7 +320,10 @@ class Reports:
             return False
         fault = ProviderFault(report.cause, failure, certain=report.budget_spent, no_route=report.no_route)
         alone = report.verdict != Verdict.FAILED_TOGETHER
-        if not self._breakers.failed(task, fault, alone=alone) or self._options(task).at_most_once:
+        if (
+            not self._breakers.failed(task, fault, alone=alone, of_worker=report.worker_avoided)
+            or self._options(task).at_most_once
+        ):
             return False
         self._move_to_back(task)
         return True
@@ -361,7 +364,8 @@ class Reports:
         It gets the sort key of a task that is submitted now, or its old key plus one if that is later.
         """
         table = self._table
-        new = table.executor.place(table.shards[task.shard], replace(task.body, accepted_us=table.now_us), table.now_us)
+        as_new = replace(task.body, accepted_us=table.now_us, delay_us=0)
+        new = table.executor.place(table.shards[task.shard], as_new, table.now_us)
         task.key = max(new, task.key + 1)
 
     def _refusal_counts(self, task: Task, report: Ended) -> bool:

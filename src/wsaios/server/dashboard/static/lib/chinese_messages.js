@@ -363,6 +363,10 @@ export const CHINESE_MESSAGES = {
   "{0} was killed by signal {#1}": "{0} 被信号 {1} 终止",
   "cannot start {0}: {!1}": "无法启动 {0}：{1}",
   "on worker {0}": "在工作节点 {0} 上",
+  "tasks of a lower priority are ahead because they aged during their delay":
+    "优先级较低的任务在延迟期间累计了等待时间，因此排在前面",
+  "to count from their start, set age_from = {0} in [policy.set]":
+    "若要从预定开始时间起算，请在 [policy.set] 中设置 age_from = {0}",
   "it could not be placed": "无法分配",
   "no worker of lane {0} has {1} and {!2}": "通道 {0} 中没有工作节点同时具备 {1} 和 {2}",
   "it resumes by itself when a large enough worker joins": "资源足够的工作节点加入后会自动恢复",
