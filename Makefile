@@ -226,8 +226,9 @@ bench: $(READY) ## measure speed against peers and baselines, RUNS times; ONLY=h
 soak: $(READY) ## run a steady load for MINUTES and report any resource that keeps growing; LEDGER=sqlite or postgres
 	$(PY) -m benchmarks.soak --minutes $(or $(MINUTES),30) --ledger $(or $(LEDGER),sqlite)
 
-growth: $(READY) ## measure the cost per task as the backlog, lanes, tenants and handlers grow; SIZES=10000,…
+growth: $(READY) ## measure the cost per task as the backlog, lanes, tenants, handlers and finished tasks grow; SIZES=10000,…
 	$(PY) -m benchmarks.growth --ledger $(or $(LEDGER),sqlite) $(addprefix --sizes ,$(SIZES))
+	$(PY) -m benchmarks.finished_tasks $(addprefix --ledger ,$(LEDGER)) $(addprefix --sizes ,$(FINISHED))
 
 docs: $(READY) ## generate docs/reference from the docstrings
 	$(PY) -m tools.reference

@@ -249,6 +249,8 @@ class SimReads:
         del rows
         tables, (low, high) = self._read(), where.bounds(cursor, None)
         ids = [r.id for r in tables.tasks() if low <= r.id <= high and where.matches(tables.shards[r.shard], r.state)]
+        period = range(where.ended_from_us, where.ended_before_us)
+        ids = [row for row in ids if row in tables.live or tables.outcomes[row].ended_us in period]
         ids.sort(reverse=where.newest_first)
         found = (_view(tables, tables.live.get(row), tables.outcomes.get(row)) for row in ids[:limit])
         return [view for view in found if view is not None], None

@@ -14,6 +14,7 @@ from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.lanes import chosen_slots, lanes_of
 from wsaios.bootstrap.ledgers import LazyReads, ledger_of
 from wsaios.bootstrap.log import StderrLog
+from wsaios.bootstrap.scheduler_reads import SchedulerReads
 from wsaios.bootstrap.settings import Settings, callback_keys, check_settings
 from wsaios.bootstrap.step_handlers import StepHandlers
 from wsaios.bootstrap.stored_failures import StoredFailures
@@ -58,7 +59,6 @@ from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.runtime.references import References
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.search.background import BackgroundSamplers
-from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
 from wsaios.scheduler.service.service import NO_IMPORTS, Importers, Service
 from wsaios.scheduler.service.submit import CheckParams
@@ -164,7 +164,7 @@ class Wiring:
         self.components = DefaultComponents(self.changes, self.state_watchers)
         self.reader = reader = CallThread("wsaios-reader")
         self._lazy_reads = LazyReads(self.ledger)
-        self.reads = AsyncReads(cast("Reads", self._lazy_reads), reader.call)
+        self.reads = SchedulerReads(url, cast("Reads", self._lazy_reads), reader.call)
         self.pruning = Pruning(self.loop, self.ledger, self.clock, self.log)
         self.service = Service(
             self.loop,
@@ -202,6 +202,7 @@ class Wiring:
         self.loop.recorders.add(StoredFailures(self.engine.failures, service.inspector.payloads))
         self.loop.references = References(service.blobs.get, self.settings.limits.bytes_for(MODEL))
         service.component_calls.components = self.components
+        service.inspector.ledger_problem = self.loop.ledger_problem
         service.rollouts.log = self.log
         service.goals.queue = self.components.goals
 
@@ -266,6 +267,7 @@ class Wiring:
         self._application = who.removeprefix(COPY_OF) if who.startswith(COPY_OF) else ""
         self._lazy_reads.renew()
         recovery = await self.lifecycle.start(who)
+        self.reads.start()
         if self.settings.serves and not self.settings.only_client:
             self.missing_handlers.start()
         TUNING.enter()
@@ -275,6 +277,8 @@ class Wiring:
     async def stop(self, closing: Callable[[], None] = lambda: None) -> None:
         """Shut down gracefully. `closing` is passed to `Lifecycle.stop`."""
         self.missing_handlers.stop()
+        # The owner's own connection must be the last to close, so that SQLite removes its write-ahead log.
+        await self.reads.stop()
         await self.lifecycle.stop(closing)
         if self._advisor is not None:
             self._advisor.stop()

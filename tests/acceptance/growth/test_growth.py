@@ -6,7 +6,7 @@ from xml.etree import ElementTree as ET
 import msgspec
 import pytest
 
-from benchmarks import growth
+from benchmarks import finished_tasks, growth
 
 pytestmark = pytest.mark.slow
 
@@ -35,3 +35,11 @@ def test_growth_from_end_to_end(tmp_path: Path, capsys: pytest.CaptureFixture[st
     assert len(picture.findall("{*}polyline")) == len(report.curves) == len(growth.METRICS)
     assert "lanes in use" in capsys.readouterr().out
     assert [path.name for path in tmp_path.iterdir() if path.is_dir()] == []
+
+
+@pytest.mark.slow
+def test_finished_tasks_from_end_to_end(capsys):
+    code = finished_tasks.main(["--sizes", "20", "--batches", "2", "--runs", "1", "--ledger", "sqlite"])
+    output = capsys.readouterr()
+    assert code == int("MISSED" in output.out), output.err
+    assert output.out.count("the target is") == len(finished_tasks.TARGETS)

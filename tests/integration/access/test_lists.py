@@ -1,4 +1,6 @@
+import threading
 from itertools import product
+from unittest import mock
 
 import pytest
 
@@ -46,6 +48,44 @@ async def test_every_combination_of_task_filters_pages_through_the_same_tasks_as
         # On PostgreSQL these stay in the intake.
         await client.submit("hold", tenant="a", delay_s=600)
         await _check_tasks(client, (await client.submit_many("hold", [{}] * 5, tenant="a", delay_s=600)).id)
+
+
+@pytest.mark.slow
+async def test_lists_of_failures_and_periods_skip_other_tasks_in_one_query(url, monkeypatch):
+    monkeypatch.setattr("wsaios.scheduler.service.inspect.SCAN_ROWS", 5)
+    async with started(url) as service:
+        scheduler = service.scheduler
+        early = await scheduler.submit("hold", delay_s=600)
+        await (await scheduler.submit_many("echo", [{}] * 40)).wait()
+        late = await scheduler.submit("echo")
+        await late.result()
+        await early.cancel()
+        waiting = await scheduler.submit("hold", delay_s=600)
+        since = (await late.status()).accepted_at
+        reads = scheduler._wiring.reads  # noqa: SLF001
+        for filters, expected in (
+            ({"states": ["cancelled"]}, [early.id]),
+            ({"states": ["pending"]}, [waiting.id]),
+            ({"since": since}, [early.id, late.id, waiting.id]),
+            ({"since": since, "states": ["succeeded"]}, [late.id]),
+            ({"handler": "absent"}, []),
+        ):
+            for newest_first in (False, True):
+                with mock.patch.object(reads, "task_scan", wraps=reads.task_scan) as scan:
+                    listed = await scheduler.tasks(newest_first=newest_first, **filters)
+                assert [task.id for task in listed] == sorted(expected, reverse=newest_first), filters
+                assert scan.call_count <= 1, filters
+
+
+async def test_the_bytes_of_a_tenant_are_measured_beside_other_queries(url):
+    async with started(url) as service:
+        await (await service.scheduler.submit("echo", tenant="a")).result()
+        wiring = service.scheduler._wiring  # noqa: SLF001
+        released = threading.Event()
+        other_query = wiring.reads.in_thread(released.wait, 60)
+        assert (await wiring.service.inspector.overview("a")).size_bytes > 0
+        released.set()
+        assert await other_query
 
 
 async def test_batches_and_runs_are_filtered_and_paged_newest_first(url):

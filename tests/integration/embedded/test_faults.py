@@ -7,7 +7,8 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 
 from tests.integration.embedded.conftest import Gate
-from wsaios import Context, Scheduler, errors
+from tests.polling import eventually
+from wsaios import AsyncClient, Context, Scheduler, errors
 from wsaios.kernel.ports.ledger import Commit, Committed, RecoveryState
 from wsaios.kernel.task import Delivery
 
@@ -300,6 +301,26 @@ async def test_a_pause_of_the_whole_and_goals_survive_a_rebuild(scheduler: Sched
     second = Scheduler(scheduler.url)
     async with second:
         assert second.state.get("kept") == 1
+
+
+async def test_a_client_that_waits_for_a_full_disk_says_so(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr("wsaios.transport.unix.connection._LATE_S", 0.01)
+    url = str(tmp_path / "ledger.db")
+    async with Scheduler(url) as scheduler, AsyncClient(url) as client:
+        waiting = await client.submit("absent")
+        ledger = scheduler._wiring.ledger  # noqa: SLF001
+
+        def refuse(*_):
+            raise errors.LedgerUnavailable(ledger.name, "the disk is full")
+
+        with monkeypatch.context() as full:
+            full.setattr(ledger, "prepare", lambda _: refuse)
+            full.setattr(ledger, "reopen", refuse)
+            submitting = asyncio.ensure_future(client.submit("absent"))
+            await eventually(lambda: "the disk is full" in caplog.text)
+            assert "the disk is full" in (await client.why(waiting.id)).detail
+        await submitting
+    assert caplog.text.count("waiting until the scheduler can write") == 1
 
 
 async def test_a_full_disk_is_waited_for_however_long_it_takes(

@@ -367,3 +367,11 @@ async def test_tasks_are_pruned_on_time_although_a_wrong_clock_has_raised_their_
     place.run(TODAY + 365, 1, ended_us=start_us(TODAY - 10))
     place.round(start_us(TODAY - 7))
     assert place.left() == []
+
+
+async def test_days_that_a_batch_keeps_do_not_prolong_a_round(place: Place) -> None:
+    place.ledger_owner.write(batches=[batch(50, rows=2, ended={6: 2}, keep=True)])
+    rows = place.run(TODAY, 1, of=2) + place.run(TODAY + 1, 1, of=2)
+    place.on(TODAY + 10)
+    assert place.prune(start_us(TODAY + 3)) == 0
+    assert place.left() == rows

@@ -1,7 +1,10 @@
 """A quota's estimate counts work once, however a measurement and a submission overlap."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from wsaios.kernel.errors import QuotaExceeded
 from wsaios.server.access.meter import BYTES, Meter
 
 
@@ -32,3 +35,22 @@ async def test_a_measurement_that_overlaps_a_submission_still_finds_other_change
     meter.added = 20
     await meter.keep_fresh(0)
     assert room(meter) == expected
+
+
+async def test_a_slow_measurement_is_repeated_in_the_background_while_there_is_room(monkeypatch):
+    clock = SimpleNamespace(now_s=0.0, monotonic=lambda: clock.now_s)
+    monkeypatch.setattr("wsaios.server.access.meter.time", clock)
+    sizes = [10, 100]
+
+    async def measure():
+        clock.now_s += 5
+        return sizes.pop(0), 1.0
+
+    meter = Meter("a", "stored_bytes", 100, measure)
+    await meter.reserve(0)
+    clock.now_s += 60
+    await meter.reserve(0)
+    assert sizes == [100]
+    await meter.keep_fresh(3600)
+    with pytest.raises(QuotaExceeded):
+        await meter.reserve(0)

@@ -1,22 +1,44 @@
 """Filters for the lists of tasks and batches. An empty or zero field matches any value."""
 
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
+from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, Shard
 
 ID_MAX: Final = (1 << 63) - 1
+OutcomeIndex = Literal["none", "unsuccessful", "id", "end"]
 
 
 class TaskFilter(msgspec.Struct, frozen=True):
-    """Selects tasks, and the order in which they are listed."""
+    """Selects tasks, and the order in which they are listed.
+
+    A finished task must have ended in `ended_from_us` ≤ time < `ended_before_us`. `matches` does not check that.
+    """
 
     states: tuple[int, ...] = ()
     tenant: str = ""
     batch: int = 0
     handler: str = ""
     newest_first: bool = False
+    ended_from_us: int = 0
+    ended_before_us: int = ID_MAX
+
+    @property
+    def selects_live(self) -> bool:
+        """Whether unfinished tasks can match."""
+        return not self.states or not ENDED.issuperset(self.states)
+
+    def outcome_indexes(self) -> tuple[OutcomeIndex, ...]:
+        """Return the indexes in which a ledger looks for finished tasks, in turn, until it has enough.
+
+        The index of ends is not in the list's order, so all of the period is read. A long period usually has enough
+        tasks among the next ids, which is why those come first.
+        """
+        if self.states and State.SUCCEEDED not in self.states:
+            return ("none",) if ENDED.isdisjoint(self.states) else ("unsuccessful",)
+        return ("id", "end") if self.ended_from_us or self.ended_before_us < ID_MAX else ("id",)
 
     def matches(self, shard: Shard, state: int) -> bool:
         """Return whether a task of this shard and in this state is selected."""

@@ -503,8 +503,8 @@ class Reads(Protocol):
     def task_scan(self, where: TaskFilter, cursor: int, limit: int, rows: int) -> tuple[list[TaskView], int | None]:
         """Return up to `limit` matching tasks after the id `cursor`, in the filter's order, and the next cursor.
 
-        The task tables have no index for these filters, so one call examines at most `rows` rows of each. The next
-        cursor is the last id examined, or None at the end.
+        Most filters have no index, so one call examines at most `rows` rows of each task table, and the outcomes of
+        the filter's period. The next cursor is the last id examined, or None at the end.
         """
 
     def ahead(self, shards: Sequence[int], key: int, task_id: int, limit: int) -> int:

@@ -189,11 +189,9 @@ async def _list(session: Session, states: Sequence[int], after: int, limit: int)
 async def _scan(
     session: Session, where: TaskFilter, cursor: int, limit: int, rows: int
 ) -> tuple[list[TaskView], int | None]:
-    order = "down" if where.newest_first else "up"
-    edge = await session.value(f"scan_edge_{order}", cursor=cursor, rows=rows - 1)
+    ids, edge = await _scan_ids(session, where, cursor, limit, rows)
     low, high = where.bounds(cursor, edge)
-    ids = await session.rows("scan_ids", low=low, high=high, limit=limit, **asdict(where))
-    answer = await PostgresLookups(session).answer(ById(tuple(task_id for (task_id,) in ids)))
+    answer = await PostgresLookups(session).answer(ById(tuple(ids))) if ids else Answer()
     views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in answer.tasks]
     views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in answer.outcomes]
     views = await _with_shards(session, views)
@@ -203,6 +201,25 @@ async def _scan(
         views = sorted(views, key=lambda view: view.row.id, reverse=where.newest_first)[:limit]
         after = page[-1].row.id
     return sorted(views, key=lambda view: view.row.id, reverse=where.newest_first), edge
+
+
+async def _scan_ids(
+    session: Session, where: TaskFilter, cursor: int, limit: int, rows: int
+) -> tuple[list[int], int | None]:
+    given = asdict(where) | {"cursor": cursor, "limit": limit, "rows": rows - 1, "live": where.selects_live}
+    if (where.tenant or where.handler) and not await session.value("scan_may_match", **given):
+        return [], None
+    ids: list[int] = []
+    edge = cursor
+    for index in where.outcome_indexes():
+        examined = edge
+        edge = await session.value("scan_edge_down" if where.newest_first else "scan_edge_up", index=index, **given)
+        if edge != examined:
+            low, high = where.bounds(cursor, edge)
+            ids = [task_id for (task_id,) in await session.rows("scan_ids", index=index, low=low, high=high, **given)]
+        if edge is None or len(ids) == limit:
+            break
+    return ids, edge
 
 
 async def _tenant_live(session: Session, tenant: str) -> Totals:
@@ -217,7 +234,7 @@ async def _tenant_totals(session: Session, tenant: str, sized: bool) -> Totals: 
 
 async def _totals(session: Session) -> Totals:
     live = dict(await session.rows("totals_live"))
-    ended = dict(await session.rows("totals_ended"))
+    ended = dict(await session.rows("totals_ended", live=sum(live.values())))
     left = await session.value("intake_total")
     if left:
         live[State.PENDING] = live.get(State.PENDING, 0) + left

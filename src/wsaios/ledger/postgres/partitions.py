@@ -149,13 +149,14 @@ class Partitions:
                     return 0
             shards = list(count.shards)
             counts = list(count.shards.values())
-            if await self._run_in_transaction(
+            dropped = await self._run_in_transaction(
                 epoch, "day_drop", day=day, before_us=count.before_us, shards=shards, counts=counts
-            ):
+            )
+            if dropped:
                 self._retry_us.pop(day, None)
                 return count.shards.total()
-            # The drop timed out on a lock, and so would the drop of the next day.
-            self.unfinished = incremental
+            # Unless a batch keeps the day, the drop timed out on a lock, and so would the drop of the next day.
+            self.unfinished = incremental and dropped is not None
         self._count = None
         self._retry_us[day] = before_us + _RETRY_US
         if start_us(day + 1) <= before_us - GRACE_US:
@@ -172,11 +173,11 @@ class Partitions:
             count.after = max(count.after, last)
         return bool(sum(tasks for _, tasks, _ in rows) == _STEP)
 
-    async def _run_in_transaction(self, epoch: int, name: str, **given: object) -> bool:
+    async def _run_in_transaction(self, epoch: int, name: str, **given: object) -> bool | None:
         await self._session.change("commit_begin", {})
         try:
             await check_epoch(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
-            done = bool(await self._session.value(name, **given))
+            done: bool | None = await self._session.value(name, **given)
             await self._session.change("commit_end", {})
         except BaseException:
             await rollback(self._session)

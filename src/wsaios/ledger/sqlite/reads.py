@@ -93,11 +93,7 @@ class SqliteReads:
     def task_scan(self, where: TaskFilter, cursor: int, limit: int, rows: int) -> tuple[list[TaskView], int | None]:
         """Return up to `limit` matching tasks among the next `rows` of each table, and the cursor after those rows."""
         with self._snapshot() as connection:
-            order = "down" if where.newest_first else "up"
-            edge = connection.execute(self._sql[f"scan_edge_{order}"], {"cursor": cursor, "rows": rows - 1}).get
-            low, high = where.bounds(cursor, edge)
-            parameters = asdict(where) | {"states": as_json(where.states), "low": low, "high": high, "limit": limit}
-            ids = _NUMBERS.decode(connection.execute(self._sql["scan_ids"], parameters).get)
+            ids, edge = self._scan_ids(connection, where, cursor, limit, rows)
             answer = self._lookups.answer(ById(tuple(ids)))
             views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in answer.tasks]
             views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in answer.outcomes]
@@ -210,6 +206,26 @@ class SqliteReads:
     def _one(self, name: str, parameters: Mapping[str, Any]) -> Any:
         with self._snapshot() as connection:
             return connection.execute(self._sql[name], parameters).get
+
+    def _scan_ids(
+        self, connection: apsw.Connection, where: TaskFilter, cursor: int, limit: int, rows: int
+    ) -> tuple[list[int], int | None]:
+        given = asdict(where) | {"cursor": cursor, "limit": limit, "rows": rows - 1, "live": where.selects_live}
+        given["states"] = as_json(where.states)
+        if (where.tenant or where.handler) and not connection.execute(self._sql["scan_may_match"], given).get:
+            return [], None
+        ids: list[int] = []
+        edge = cursor
+        for index in where.outcome_indexes():
+            given["index"] = index
+            examined = edge
+            edge = connection.execute(self._sql["scan_edge_down" if where.newest_first else "scan_edge_up"], given).get
+            if edge != examined:
+                low, high = where.bounds(cursor, edge)
+                ids = _NUMBERS.decode(connection.execute(self._sql["scan_ids"], given | {"low": low, "high": high}).get)
+            if edge is None or len(ids) == limit:
+                break
+        return ids, edge
 
     def _live(self, connection: apsw.Connection, states: Sequence[int], place: dict[str, int]) -> list[Task]:
         if not states:

@@ -56,10 +56,11 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=0):
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """The server's reply to a `Hello` that it accepts."""
+    """The server's reply to a `Hello` that it accepts. `problem` says why it cannot write to the ledger, if so."""
 
     protocol: int
     version: str
+    problem: str = ""
 
 
 class Refused(msgspec.Struct, frozen=True, array_like=True, tag=7):

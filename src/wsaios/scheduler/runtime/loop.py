@@ -215,6 +215,10 @@ class Loop:
         """Return whether the core has been discarded and a new one is being built."""
         return self.core is None and self.running()
 
+    def ledger_problem(self) -> str:
+        """Return why the ledger cannot be written now, such as a full disk, or "" if it can."""
+        return self._recovery.problem
+
     def running(self) -> bool:
         """Return whether the loop accepts events."""
         return self._driver is not None and not self._driver.done() and not self._stopping

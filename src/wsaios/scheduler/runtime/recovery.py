@@ -44,6 +44,8 @@ class Recovery:
         self._build = build
         self._log = log
         self._failures = 0
+        self.problem = ""
+        """Why the ledger has been unavailable since the last success, if it has."""
         self._settings: dict[tuple[type, str], Event] = {}
 
     def remember(self, events: Sequence[Event]) -> None:
@@ -64,6 +66,7 @@ class Recovery:
     def succeeded(self) -> None:
         """Reset the count of consecutive failures."""
         self._failures = 0
+        self.problem = ""
 
     async def rebuild(self, error: Exception, stopping: Callable[[], bool]) -> Core:
         """Count `error` as a failure, reopen the ledger and return a new core.
@@ -73,6 +76,7 @@ class Recovery:
                 unless the scheduler is `stopping`.
         """
         self._failures += 1
+        self.problem = error.reason if isinstance(error, LedgerUnavailable) else ""
         if self._failures > _MAX_FAILURES and (stopping() or not isinstance(error, LedgerUnavailable)):
             raise error
         return self._build(await self._reopen(stopping), died=False)
@@ -92,5 +96,6 @@ class Recovery:
                 if count % _LOG_EVERY == 0 or str(error) != str(last):
                     self._log.warning("cannot reopen the ledger yet; retrying", reason=str(error))
                 last = error
+                self.problem = error.reason
         assert last is not None
         raise last

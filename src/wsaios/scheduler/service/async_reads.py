@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import Any, Concatenate, ParamSpec, TypeVar, TypeVarTuple
 
-from wsaios.kernel.ports.ledger import Reads
+from wsaios.kernel.ports.ledger import Reads, Totals
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -38,6 +38,10 @@ class AsyncReads:
     def query(self, name: str, *arguments: object) -> Awaitable[Any]:
         """Run the query of this name. A subclass with an asynchronous connection overrides it."""
         return self._call_in_thread(getattr(self.blocking, name), *arguments)
+
+    async def sized_totals(self, tenant: str) -> Totals:
+        """Return a tenant's counts and size, which takes a scan of all tasks."""
+        return await self.tenant_totals(tenant, False)  # noqa: FBT003  # by position only
 
     task_view = _awaitable(Reads.task_view)
     task_list = _awaitable(Reads.task_list)

@@ -68,6 +68,8 @@ class Inspector:
         self._reads = reads
         self._core = core
         self._clock = clock
+        self.ledger_problem: Callable[[], str] = lambda: ""
+        """Returns why the scheduler of this process cannot write to the ledger, if so."""
         self._sealed: Batch | None = None
         self.blobs = BlobReader(reads)
         self.accounts = AccountReader(reads, core)
@@ -356,9 +358,12 @@ class Inspector:
             low = max(low, min(id_range.first for id_range in ranges))
             high = min(high, max(id_range.last for id_range in ranges))
         views: list[TaskView] = []
+        # Most lists are filled by their first rows.
+        rows = min(SCAN_ROWS, 4 * limit)
         while len(views) < limit and low <= high:
             cursor = high + 1 if where.newest_first else low - 1
-            scanned, edge = await self._reads.task_scan(where, cursor, limit - len(views), SCAN_ROWS)
+            scanned, edge = await self._reads.task_scan(where, cursor, limit - len(views), rows)
+            rows = SCAN_ROWS
             views += scanned
             if edge is None:
                 break
@@ -370,6 +375,8 @@ class Inspector:
 
         With `tenant`, return only its counts and, if `sized`, the size of its tasks' arguments and results.
         """
+        if tenant and sized and not live_only:
+            return self._counts(await self._reads.sized_totals(tenant))
         if tenant:
             return self._counts(await self._reads.tenant_totals(tenant, live_only, sized))
         totals = await self._reads.totals()
@@ -446,6 +453,8 @@ class Inspector:
 
     def _why_queued(self, view: TaskView, task: Task) -> Blocker:
         core = self._core()
+        if problem := self.ledger_problem():
+            return Blocker("pause", f"the scheduler cannot write to the ledger: {problem}")
         if core is None:
             return Blocker("slot", _UNOWNED, "no_scheduler")
         lane = self._lane(view)

@@ -1,10 +1,10 @@
-"""List tasks by their name and time. The ledger has no index for either, so its lists are read page by page."""
+"""List tasks by their name and time. The ledger selects neither names nor the times of unfinished tasks."""
 
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from wsaios.kernel.ports.filters import TaskFilter
+from wsaios.kernel.ports.filters import ID_MAX, TaskFilter
 from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.task_names import NAMED_IN_ARGUMENTS
 from wsaios.kernel.views import Status
@@ -32,6 +32,10 @@ async def search_tasks(
     """List tasks as `Inspector.tasks` does, but only those that `search` selects too."""
     if search == TaskSearch():
         return await inspector.tasks(where, after, limit)
+    if search.since_us is not None:
+        where = replace(where, ended_from_us=min(search.since_us, ID_MAX))
+    if search.until_us is not None:
+        where = replace(where, ended_before_us=min(search.until_us, ID_MAX))
     handlers = {search.name, *NAMED_IN_ARGUMENTS} if search.name and not where.handler else {where.handler}
     views = []
     for handler in handlers:
@@ -44,14 +48,16 @@ async def _first_matches(
     inspector: Inspector, where: TaskFilter, search: TaskSearch, after: int, limit: int
 ) -> list[TaskView]:
     matches: list[TaskView] = []
+    size = min(limit, _PAGE)
     while len(matches) < limit:
-        page = await inspector.task_views(where, after, _PAGE)
+        page = await inspector.task_views(where, after, size)
         views = list(filter(search.is_in_period, page))
         if search.name not in {"", where.handler}:
             names = await inspector.names(views)
             views = [view for view, name in zip(views, names, strict=True) if name == search.name]
         matches += views
-        if len(page) < _PAGE:
+        if len(page) < size:
             break
         after = page[-1].row.id
+        size = _PAGE
     return matches

@@ -16,6 +16,7 @@ RUNS: Final = "runs"
 _MAX_AGE_S: Final = 1.0
 _KNOWN_S: Final = 120.0
 """How long the scheduler relies on a measurement. Other servers may have accepted work since."""
+_SLOW_S: Final = 1.0
 _MAX_QUERY_SHARE: Final = 0.1
 """The share of the time that one meter may spend on queries, which scan a table."""
 
@@ -40,11 +41,15 @@ class Meter:
         self._measured = 0.0
         self._retry_after_s = 1.0
         self._stale_s = self._next_s = -math.inf
+        self._is_slow = False
         self._lock = asyncio.Lock()
 
     async def reserve(self, amount: int) -> None:
         """Add `amount` to `pending`, or raise `QuotaExceeded`. An amount of 0 needs the quota not to be used up."""
-        if self._due(amount):
+        if self._is_slow and self.has_room(max(1, amount)) and not self.exceeds(amount):
+            # `keep_fresh` measures meanwhile, so that the request does not wait for a long scan.
+            self.wanted = True
+        elif self._due(amount):
             async with self._lock:
                 if self._due(amount):
                     await self._refresh()
@@ -105,6 +110,7 @@ class Meter:
         self._measured = min(total, max(total - overlap, self._measured + added))
         self._next_s = began_s + (time.monotonic() - began_s) / _MAX_QUERY_SHARE
         self._stale_s = max(self._next_s, began_s + _MAX_AGE_S)
+        self._is_slow = self.name == "stored_bytes" and time.monotonic() - began_s > _SLOW_S
 
 
 class Reservation:

@@ -1,6 +1,7 @@
 """A client's socket connection to the owner, which multiplexes concurrent requests."""
 
 import asyncio
+import logging
 import math
 import time
 from itertools import count
@@ -68,6 +69,9 @@ class Connection(asyncio.Protocol):
         self._answers = msgspec.msgpack.Decoder(FromOwner)
         self._encode = msgspec.msgpack.Encoder().encode
         self._decoders: dict[type, msgspec.msgpack.Decoder[Any]] = {}
+        self.problem = ""
+        """Why the scheduler could not write to the ledger at the time of the handshake, if so."""
+        self._logged_problem = ""
         self._expected = 0
         self._received = False
         self._watchdog_task: asyncio.Task[None] | None = None
@@ -203,6 +207,14 @@ class Connection(asyncio.Protocol):
             return not await probe.send_hello(msgspec.structs.replace(self._hello, session=token_hex(8)))
         finally:
             probe.close()
+            self._log_problem(probe.problem)
+
+    def _log_problem(self, problem: str) -> None:
+        if problem and problem != self._logged_problem:
+            logging.getLogger("wsaios").warning(
+                "waiting until the scheduler can write to %s: %s", self._ledger, problem
+            )
+        self._logged_problem = problem
 
     async def _ask(self, request: Request[A]) -> A:
         request_id = next(self._request_ids)
@@ -253,6 +265,7 @@ class Connection(asyncio.Protocol):
         elif not is_compatible(greeting.protocol, greeting.version):
             self._welcome.set_exception(WrongVersion(package_version(greeting.version), __version__))
         else:
+            self.problem = greeting.problem
             self._welcome.set_result(None)
 
     def _on_frame(self, body: bytes) -> None:

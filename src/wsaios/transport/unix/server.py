@@ -45,6 +45,7 @@ class SocketServer:
     ) -> None:
         """Prepare the server. `ledger` is the SQLite file that this process owns. Each client gets a `dispatcher`."""
         self._ledger = ledger
+        self._ledger_problem = service.inspector.ledger_problem
         self._address = sockets.SocketAddress(ledger)
         self._host = SessionHost(lambda: dispatcher(service), self._admit, limits or SessionLimits(), log)
         self._server: asyncio.Server | None = None
@@ -81,4 +82,4 @@ class SocketServer:
         if hello.ledger != self._identity:
             reason = "its scheduler still uses another file that had this name before; restart that scheduler"
             raise LedgerUnavailable(str(self._ledger), reason)
-        return Welcome(PROTOCOL, HANDSHAKE_VERSION)
+        return Welcome(PROTOCOL, HANDSHAKE_VERSION, self._ledger_problem())

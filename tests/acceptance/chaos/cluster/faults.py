@@ -16,6 +16,7 @@ from tests.acceptance.chaos.cluster.network import ETCD, WORKERS, address
 from wsaios.engines.remote.capacity import ISOLATING_DEATHS
 
 FAULTS = {}
+_ROWS = 200
 
 
 def _fault(function):
@@ -34,6 +35,29 @@ async def kill_worker(hosts, load):
     hosts.kill(WORKERS[0])
     load.finish_half()
     await load.moved_from(WORKERS[0])
+    yield {WORKERS[0]}
+
+
+@_fault
+async def break_worker(hosts, load):
+    marker = hosts.folder / f"broken-{WORKERS[2]}"
+    marker.touch()
+    rows = await load.submit_rows(_ROWS)
+    await hosts.until("the rows to finish beside a broken worker", rows.done)
+    if (failing := await load.failing_hosts()) != [WORKERS[2]]:
+        raise Violation(f"the workers that are reported as failing are {failing}")
+    load.finish_half()
+    yield set()
+    marker.unlink()
+
+
+@_fault
+async def late_worker(hosts, load):
+    hosts.kill(WORKERS[0])
+    load.finish_half()
+    await load.moved_from(WORKERS[0])
+    # These rows wait until the round restarts their worker, and other tasks must run meanwhile.
+    await load.submit_rows(_ROWS, resources={f"host={WORKERS[0]}": 1})
     yield {WORKERS[0]}
 
 

@@ -153,7 +153,7 @@ class Hosts:
     def _command(self, host):
         wsaios, own = (sys.executable, "-m", "wsaios"), address(host)
         if host in WORKERS:
-            return [*wsaios, "worker", "start", "--slots", _SLOTS]
+            return [*wsaios, "worker", "start", "--slots", _SLOTS, "--label", f"host={host}"]
         if host in SCHEDULERS:
             return [*wsaios, "serve", "--ledger", LEDGER, "--host", own]
         if host in ETCD:

@@ -14,6 +14,8 @@ async def square(n: int, gate: str = "", *, deadly: bool = False):
     """Log the call in the working directory, and wait for the file `gate` if one is named."""
     if deadly:
         os.kill(os.getpid(), signal.SIGKILL)
+    if Path(f"broken-{os.environ['CHAOS_HOST']}").exists():
+        raise RuntimeError("the device is lost")
     call = {"n": n, "host": os.environ["CHAOS_HOST"], "call": os.urandom(8).hex()}
     log = Lines(Path("calls"))
     log.append(call)

@@ -58,6 +58,22 @@ class Load:
         """Submit a task that kills each worker that runs it."""
         return await self._client.submit(HANDLER, {"n": -1 - self._first, "deadly": True})
 
+    async def submit_rows(self, rows, **options):
+        """Submit a batch, whose rows are checked like the other tasks, and return a future for its end."""
+        batch = await self._client.submit_many(HANDLER, [{"n": next(self._numbers)} for _ in range(rows)], **options)
+
+        async def follow():
+            async for task in self._client.as_completed(batch):
+                result = await task.result()
+                self.tasks[result["n"]] = task
+                self._results[result["n"]] = result
+
+        return self._follow(follow())
+
+    async def failing_hosts(self):
+        """Return the hosts whose workers the scheduler reports as failing."""
+        return [worker.labels["host"] for worker in (await self._client.workers()).items if worker.failing]
+
     async def moved_from(self, host):
         """Wait until a worker's long calls have started on other workers."""
         if not any(call["host"] == host and call["n"] in self.held for call in self.calls()):
@@ -91,7 +107,10 @@ class Load:
             self.tasks[n] = await self._client.submit(HANDLER, {"n": n, **arguments})
             self._results[n] = await self.tasks[n].result()
 
-        following = self._group.create_task(follow())
+        return self._follow(follow())
+
+    def _follow(self, coroutine):
+        following = self._group.create_task(coroutine)
         self._unfinished.add(following)
         following.add_done_callback(self._unfinished.discard)
         return following

@@ -34,7 +34,7 @@ def run():
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_no_fault_loses_a_task_or_commits_a_result_twice(run, capfd):
-    sample = {"kill_worker", "kill_leader", "fail_over_broker", "partition_leader", "lose_etcd_quorum"}
+    sample = {"break_worker", "late_worker", "kill_leader", "fail_over_broker", "partition_leader", "lose_etcd_quorum"}
     names = [name for name in FAULTS if name in sample or runs_all()]
     status, output = run(names), capfd.readouterr()
     assert status == 0, output

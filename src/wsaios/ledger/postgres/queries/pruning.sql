@@ -101,9 +101,13 @@ DELETE FROM outcome WHERE id = ANY (:ids::bigint[])
     AND id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
 -- name: day_over
--- Check whether every task of a day finished before before_us.
+-- Check whether every task of a day finished before before_us, and no kept batch is known to have rows in it. A batch
+-- that was created on an earlier day is found only by day_drop.
 -- Parameters: day, before_us
-SELECT day_over(:day::integer, :before_us::bigint) AND NOT EXISTS (
+SELECT NOT EXISTS (
+    SELECT 1 FROM batch WHERE id >= day_start(:day::integer) AND id < day_start(:day::integer + 1)
+    AND keep AND state = 1 AND (ranges -> 0 ->> 0)::bigint < day_start(:day::integer + 1)
+) AND day_over(:day::integer, :before_us::bigint) AND NOT EXISTS (
     -- The rows of a kept batch may have got their ids on the day after the batch itself.
     SELECT 1 FROM record WHERE collection = 'durable.kept'::bytea
     AND key >= convert_to(lpad(day_start(greatest(:day::integer - 1, 0))::text, 19, '0'), 'UTF8')
@@ -120,13 +124,13 @@ WITH some_of_it AS MATERIALIZED (
 SELECT shard, count(*), max(id) FROM some_of_it GROUP BY shard;
 
 -- name: day_drop
--- Drop the partitions of an expired day, unless any of its tasks must be kept. Returns false if that is not possible
--- now.
+-- Drop the partitions of an expired day, unless any of its tasks must be kept. Returns NULL if a batch keeps some,
+-- and false if the drop is not possible now for another reason.
 -- Parameters: day, before_us, shards and counts (the day's tasks per shard)
 SELECT CASE WHEN EXISTS (
     SELECT 1 FROM shard JOIN batch ON batch.id = shard.batch
-    WHERE shard.id = ANY (:shards::bigint[]) AND batch.ended_us >= :before_us::bigint
-) THEN false ELSE day_drop(:day::integer, :before_us::bigint, :shards::bigint[], :counts::bigint[]) END;
+    WHERE shard.id = ANY (:shards::bigint[]) AND (batch.keep OR batch.unfinished OR batch.ended_us >= :before_us::bigint)
+) THEN NULL ELSE day_drop(:day::integer, :before_us::bigint, :shards::bigint[], :counts::bigint[]) END;
 
 -- name: day_fold
 -- Move a day's remaining rows, if there are few, to the default partitions. Returns false if that is not possible now.

@@ -40,32 +40,59 @@ WHERE state = :state::smallint AND state <> 2 AND id > :after::bigint ORDER BY i
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live
 WHERE state = 2 AND id > :after::bigint ORDER BY id LIMIT :limit::bigint;
 
+-- name: scan_may_match
+-- Check whether a shard matches a filter. More than `rows` shards are not searched, and count as a match.
+-- Parameters: tenant, handler, rows
+SELECT count(*) > :rows::bigint OR bool_or(:tenant::text IN ('', tenant) AND :handler::text IN ('', handler))
+FROM (SELECT tenant, handler FROM shard LIMIT :rows::bigint + 1) AS first_shards;
+
 -- name: scan_edge_up
 -- Select the id up to which neither task table has more than `rows` + 1 rows above the cursor; NULL if both end earlier.
--- Parameters: cursor, rows
+-- Parameters: cursor, rows, live (whether to read that table), index (an OutcomeIndex)
 SELECT least(
-    (SELECT id FROM live WHERE id > :cursor::bigint ORDER BY id LIMIT 1 OFFSET :rows::bigint),
-    (SELECT id FROM outcome WHERE id > :cursor::bigint ORDER BY id LIMIT 1 OFFSET :rows::bigint)
+    (SELECT id FROM live WHERE :live::boolean AND id > :cursor::bigint ORDER BY id LIMIT 1 OFFSET :rows::bigint),
+    (SELECT id FROM outcome WHERE :index::text = 'id' AND id > :cursor::bigint ORDER BY id LIMIT 1 OFFSET :rows::bigint),
+    (
+        SELECT id FROM outcome WHERE :index::text = 'unsuccessful' AND state <> 6
+        AND id > :cursor::bigint ORDER BY id LIMIT 1 OFFSET :rows::bigint
+    )
 );
 
 -- name: scan_edge_down
 -- Like scan_edge_up, for the rows below the cursor.
--- Parameters: cursor, rows
+-- Parameters: cursor, rows, live, index
 SELECT greatest(
-    (SELECT id FROM live WHERE id < :cursor::bigint ORDER BY id DESC LIMIT 1 OFFSET :rows::bigint),
-    (SELECT id FROM outcome WHERE id < :cursor::bigint ORDER BY id DESC LIMIT 1 OFFSET :rows::bigint)
+    (SELECT id FROM live WHERE :live::boolean AND id < :cursor::bigint ORDER BY id DESC LIMIT 1 OFFSET :rows::bigint),
+    (SELECT id FROM outcome WHERE :index::text = 'id' AND id < :cursor::bigint ORDER BY id DESC LIMIT 1 OFFSET :rows::bigint),
+    (
+        SELECT id FROM outcome WHERE :index::text = 'unsuccessful' AND state <> 6
+        AND id < :cursor::bigint ORDER BY id DESC LIMIT 1 OFFSET :rows::bigint
+    )
 );
 
 -- name: scan_ids
 -- Select the ids of the matching tasks in an id range. An empty filter, or batch 0, matches any value.
--- Parameters: low, high, states, tenant, handler, batch, newest_first, limit
+-- Adding 0 keeps the planner from a column's index. With a join, it would read the range once for each shard.
+-- OFFSET 0 keeps it from copying the shard's subquery into the scan of each partition.
+-- Parameters: low, high, live, index, states, tenant, handler, batch, ended_from_us, ended_before_us, newest_first, limit
 SELECT task.id FROM (
-    SELECT id, shard, state FROM live WHERE id BETWEEN :low::bigint AND :high::bigint
+    SELECT id, shard, state FROM live WHERE :live::boolean AND id BETWEEN :low::bigint AND :high::bigint
     UNION ALL
-    SELECT id, shard, state FROM outcome WHERE id BETWEEN :low::bigint AND :high::bigint
-) AS task JOIN shard ON shard.id = task.shard
+    SELECT id, shard, state FROM outcome WHERE :index::text = 'id' AND id BETWEEN :low::bigint AND :high::bigint
+        AND ended_us + 0 >= :ended_from_us::bigint AND ended_us + 0 < :ended_before_us::bigint
+    UNION ALL
+    SELECT id, shard, state FROM outcome WHERE :index::text = 'unsuccessful' AND state <> 6 AND id BETWEEN :low::bigint AND :high::bigint
+        AND ended_us + 0 >= :ended_from_us::bigint AND ended_us + 0 < :ended_before_us::bigint
+    UNION ALL
+    SELECT id, shard, state FROM outcome WHERE :index::text = 'end' AND id + 0 BETWEEN :low::bigint AND :high::bigint
+        AND ended_us >= :ended_from_us::bigint AND ended_us < :ended_before_us::bigint
+    OFFSET 0
+) AS task
 WHERE (cardinality(:states::smallint[]) = 0 OR task.state = ANY (:states::smallint[]))
-    AND :tenant::text IN ('', shard.tenant) AND :handler::text IN ('', shard.handler) AND :batch::bigint IN (0, shard.batch)
+    AND ((:tenant::text, :handler::text, :batch::bigint) = ('', '', 0) OR (
+        SELECT :tenant::text IN ('', tenant) AND :handler::text IN ('', handler) AND :batch::bigint IN (0, batch)
+        FROM shard WHERE shard.id = task.shard
+    ))
 ORDER BY CASE WHEN :newest_first::boolean THEN -task.id ELSE task.id END LIMIT :limit::bigint;
 
 -- name: ahead
@@ -112,8 +139,14 @@ SELECT id, state FROM outcome WHERE id >= :first::bigint AND id <= :last::bigint
 SELECT state, count(*) FROM live GROUP BY state ORDER BY state;
 
 -- name: totals_ended
--- Count outcomes by state.
-SELECT state, count(*) FROM outcome GROUP BY state ORDER BY state;
+-- Count outcomes by state, in the same way as tenant_ended.
+-- Parameters: live
+WITH others AS (SELECT state, count(*) AS tasks FROM outcome WHERE state <> 6 GROUP BY state)
+SELECT state, tasks FROM (
+    SELECT 6 AS state, (sum(tasks) - :live::bigint - (SELECT coalesce(sum(tasks), 0) FROM others))::bigint AS tasks FROM shard
+    UNION ALL
+    SELECT state, tasks FROM others
+) AS counted WHERE tasks > 0 ORDER BY state;
 
 -- name: totals_runs
 -- Count unfinished runs by state.
@@ -162,7 +195,7 @@ SELECT state, count(*) FROM run WHERE state < 6 AND tenant = :tenant::text GROUP
 
 -- name: tenant_bytes
 -- Select the bytes of one tenant's arguments, results, logs, steps and unread events, of its runs' data, and of its
--- workflows' definitions.
+-- workflows' definitions. It tests the shards as scan_ids does.
 -- Parameters: tenant
 SELECT (coalesce(sum(size::bigint + coalesce(octet_length(payload.data), 0) + CASE
     WHEN EXISTS (SELECT 1 FROM record WHERE collection = 'durable.functions'::bytea) THEN (
@@ -186,8 +219,10 @@ END), 0) + (
     SELECT id, shard, 0 AS size FROM live
     UNION ALL
     SELECT id, shard, coalesce(octet_length(result), 0) FROM outcome
+    OFFSET 0
 ) AS task LEFT JOIN payload ON payload.id = task.id
-WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant::text);
+WHERE (SELECT tenant = :tenant::text FROM shard WHERE shard.id = task.shard)
+    AND EXISTS (SELECT 1 FROM shard WHERE tenant = :tenant::text);
 
 -- name: size
 -- Select the size of all tables and their indexes, in bytes.

@@ -44,36 +44,63 @@ SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires
     SELECT * FROM live NOT INDEXED WHERE state = 2 AND id > :after ORDER BY id LIMIT :limit
 );
 
+-- name: scan_may_match
+-- Check whether a shard matches a filter. More than `rows` shards are not searched, and count as a match.
+-- Parameters: tenant, handler, rows
+SELECT count(*) > :rows OR max(:tenant IN ('', tenant) AND :handler IN ('', handler))
+FROM (SELECT tenant, handler FROM shard LIMIT :rows + 1);
+
 -- name: scan_edge_up
 -- Select the id up to which neither task table has more than `rows` + 1 rows above the cursor; NULL if both end earlier.
--- Parameters: cursor, rows
+-- Parameters: cursor, rows, live (whether to read that table), index (an OutcomeIndex)
 SELECT min(id) FROM (
-    SELECT (SELECT id FROM live WHERE id > :cursor ORDER BY id LIMIT 1 OFFSET :rows) AS id
+    SELECT (SELECT id FROM live WHERE id > :cursor ORDER BY id LIMIT 1 OFFSET :rows) AS id WHERE :live
     UNION ALL
-    SELECT (SELECT id FROM outcome WHERE id > :cursor ORDER BY id LIMIT 1 OFFSET :rows)
+    SELECT (SELECT id FROM outcome WHERE id > :cursor ORDER BY id LIMIT 1 OFFSET :rows) WHERE :index = 'id'
+    UNION ALL
+    SELECT (
+        SELECT id FROM outcome INDEXED BY outcome_unsuccessful
+        WHERE state <> 6 AND id > :cursor ORDER BY id LIMIT 1 OFFSET :rows
+    ) WHERE :index = 'unsuccessful'
 );
 
 -- name: scan_edge_down
 -- Like scan_edge_up, for the rows below the cursor.
--- Parameters: cursor, rows
+-- Parameters: cursor, rows, live, index
 SELECT max(id) FROM (
-    SELECT (SELECT id FROM live WHERE id < :cursor ORDER BY id DESC LIMIT 1 OFFSET :rows) AS id
+    SELECT (SELECT id FROM live WHERE id < :cursor ORDER BY id DESC LIMIT 1 OFFSET :rows) AS id WHERE :live
     UNION ALL
-    SELECT (SELECT id FROM outcome WHERE id < :cursor ORDER BY id DESC LIMIT 1 OFFSET :rows)
+    SELECT (SELECT id FROM outcome WHERE id < :cursor ORDER BY id DESC LIMIT 1 OFFSET :rows) WHERE :index = 'id'
+    UNION ALL
+    SELECT (
+        SELECT id FROM outcome INDEXED BY outcome_unsuccessful
+        WHERE state <> 6 AND id < :cursor ORDER BY id DESC LIMIT 1 OFFSET :rows
+    ) WHERE :index = 'unsuccessful'
 );
 
 -- name: scan_ids
 -- Select the ids of the matching tasks in an id range. An empty filter, or batch 0, matches any value.
 -- Returns: [id, …]
--- Parameters: low, high, states: [state, …], tenant, handler, batch, newest_first, limit
+-- Parameters: low, high, live, index, states: [state, …], tenant, handler, batch, ended_from_us, ended_before_us,
+--     newest_first, limit
 SELECT json_group_array(id) FROM (
     SELECT task.id FROM (
-        SELECT id, shard, state FROM live NOT INDEXED WHERE id BETWEEN :low AND :high
+        SELECT id, shard, state FROM live NOT INDEXED WHERE :live AND id BETWEEN :low AND :high
         UNION ALL
-        SELECT id, shard, state FROM outcome NOT INDEXED WHERE id BETWEEN :low AND :high
-    ) AS task CROSS JOIN shard ON shard.id = task.shard
+        SELECT id, shard, state FROM outcome NOT INDEXED WHERE :index = 'id'
+            AND id BETWEEN :low AND :high AND ended_us >= :ended_from_us AND ended_us < :ended_before_us
+        UNION ALL
+        SELECT id, shard, state FROM outcome INDEXED BY outcome_unsuccessful WHERE :index = 'unsuccessful' AND state <> 6
+            AND id BETWEEN :low AND :high AND ended_us >= :ended_from_us AND ended_us < :ended_before_us
+        UNION ALL
+        SELECT id, shard, iif(:states = '[]', 0, state) FROM outcome INDEXED BY outcome_by_end WHERE :index = 'end'
+            AND id BETWEEN :low AND :high AND ended_us >= :ended_from_us AND ended_us < :ended_before_us
+    ) AS task
     WHERE (:states = '[]' OR task.state IN (SELECT value FROM json_each(:states)))
-        AND :tenant IN ('', shard.tenant) AND :handler IN ('', shard.handler) AND :batch IN (0, shard.batch)
+        AND ((:tenant, :handler, :batch) = ('', '', 0) OR (
+            SELECT :tenant IN ('', tenant) AND :handler IN ('', handler) AND :batch IN (0, batch)
+            FROM shard WHERE shard.id = task.shard
+        ))
     ORDER BY iif(:newest_first, -task.id, task.id) LIMIT :limit
 );
 

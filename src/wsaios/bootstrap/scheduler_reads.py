@@ -1,0 +1,57 @@
+"""How a scheduler runs its read-only queries."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any, cast
+
+from wsaios.bootstrap.ledgers import LazyReads, ledger_of
+from wsaios.bootstrap.settings import Settings
+from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.kernel.ports.ledger import Ledger, Reads, Totals
+from wsaios.ledger.location import locate
+from wsaios.scheduler.runtime.call_thread import CallThread
+from wsaios.scheduler.service.async_reads import AsyncReads
+
+
+class SchedulerReads(AsyncReads):
+    """Measures a tenant's bytes on a second thread and connection, so that no other query waits for that scan.
+
+    Both are opened on first use, between `start` and `stop`.
+    """
+
+    def __init__(self, url: str, blocking: Reads, call_in_thread: Callable[..., Awaitable[Any]]) -> None:
+        super().__init__(blocking, call_in_thread)
+        self._url = url
+        self._thread = CallThread("wsaios-scanner")
+        self._may_connect = False
+        self._second: tuple[Ledger, Reads] | None = None
+
+    def start(self) -> None:
+        """Allow the second connection, unless the ledger is in memory."""
+        location = locate(self._url)
+        self._may_connect = location.remote or location.path is not None
+
+    async def stop(self) -> None:
+        """Close the second connection, after the scans that have been asked for."""
+        self._may_connect = False
+        if self._second is not None:
+            ledger, _ = self._second
+            self._second = None
+            closed = self._thread.call(ledger.close)
+            self._thread.stop()
+            await closed
+
+    async def sized_totals(self, tenant: str) -> Totals:
+        """Return a tenant's counts and size."""
+        if not self._may_connect:
+            return await super().sized_totals(tenant)
+        if self._second is None:
+            ledger = ledger_of(self._url, Settings(only_client=True))
+            self._second = ledger, cast("Reads", LazyReads(ledger))
+            self._thread.start()
+        _, reads = self._second
+        try:
+            await self._thread.call(reads.latest_us)
+        except LedgerUnavailable:
+            # The server may allow no further connection.
+            return await super().sized_totals(tenant)
+        return await self._thread.call(reads.tenant_totals, tenant, False)  # noqa: FBT003  # by position only
