@@ -64,7 +64,7 @@ class AddOptions(msgspec.Struct, frozen=True, kw_only=True):
     tenant: Annotated[str, typer.Option("--tenant", help="The tenant of the goal and its tasks.")] = "default"
     others: Annotated[
         list[str] | None,
-        typer.Option("--set", metavar="OPTION=VALUE", help="Another option, such as time_weight=0 or settle_s=30."),
+        typer.Option("--set", metavar="OPTION=VALUE", help="Another option, such as time_weight=0 or confirm=5."),
     ] = None
     ledger: LedgerOption = None
     as_json: JsonOption = False

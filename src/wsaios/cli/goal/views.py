@@ -79,10 +79,26 @@ def setting_lines(goal: GoalView, tried: TriedSettings) -> Iterator[str]:
         yield "Cycles that an outage or the budget has interrupted do not count as trials."
     if tried.changed_at is not None:
         yield f"A change was noticed at cycle {tried.changed_at}, so earlier cycles no longer count."
+    yield from _notes_on_best(goal, tried)
+
+
+def _notes_on_best(goal: GoalView, tried: TriedSettings) -> Iterator[str]:
     if (top := tried.outweighed) is not None:
         weight = goal["options"].get("cost_weight", GoalOptions().cost_weight)
         yield printable(f"{_name(top)} has the best score, {_number(top.score)}, but its cost outweighs that.")
         yield f"The goal's cost_weight is {weight:g}; with cost_weight=0, cost would not count."
+    if (slower := tried.slower) is not None:
+        weight = goal["options"].get("time_weight", GoalOptions().time_weight)
+        yield printable(f"The best setting won by its time: {_name(slower)} has a better score, but is slower.")
+        yield f"The goal's time_weight is {weight:g}; with time_weight=0, time would not count."
+    if tried.measured_once:
+        yield "The best setting was measured only once, so its score may be luck."
+        if goal["target"] is not None and not any(map(goal["options"].get, ("confirm", "cumulative"))):
+            yield "With confirm=N, the goal is reached only if N further trials meet the target on average."
+    if "confirmed" in goal:
+        yield f"Further trials have confirmed the best setting, with a mean score of {_number(goal['confirmed'])}."
+    if "best_excluded" in goal:
+        yield printable(f"A rule now excludes the best setting: {goal['best_excluded']}.")
 
 
 def _setting_row(setting: TriedSetting) -> tuple[object, ...]:

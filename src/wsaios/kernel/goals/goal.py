@@ -48,6 +48,7 @@ class GoalOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
         cost_weight: Subtracted from the reward per unit of cost.
         settle_s: How long to wait after the actions for a metric in the state to change.
         timeout_s: How long a cycle may take before it is cancelled. Defaults to an hour for a goal with a metric.
+        confirm: How many further trials of a setting must meet the target on average before the goal is reached.
     """
 
     metric: Annotated[str, Meta(min_length=1)] | None = None
@@ -65,6 +66,11 @@ class GoalOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     cost_weight: Amount = 1.0
     settle_s: Amount = 0.0
     timeout_s: Positive | None = None
+    confirm: Annotated[int, Meta(ge=0, le=100)] = 0
+
+    def is_met_by(self, value: float | None) -> bool:
+        """Return whether a value of the metric is at or past the target."""
+        return value is not None and self.target is not None and self.sign * (value - self.target) >= 0
 
     @property
     def sign(self) -> int:
@@ -141,6 +147,18 @@ class Best(TypedDict):
     trials: int
 
 
+class Confirmation(msgspec.Struct, frozen=True):
+    """A setting that has met the target once, with the `values` of its further trials.
+
+    `interrupted` counts the latest cycles in a row that an outage or the budget has ended.
+    """
+
+    strategy: str
+    params: dict[str, Any]
+    values: tuple[float, ...] = ()
+    interrupted: int = 0
+
+
 class Progress(msgspec.Struct, omit_defaults=True):
     """What the goal loop has measured for a goal.
 
@@ -152,6 +170,8 @@ class Progress(msgspec.Struct, omit_defaults=True):
         fired: The rules that fired in the last decision.
         proposed: The actions that rules have proposed so far; None if that has not been recorded.
         unmeasured: How many cycles in a row have run without an error, but left the metric without a value.
+        confirmation: The setting that is being confirmed, or has been.
+        excluded: Why the rules exclude the best setting; empty if they do not.
     """
 
     cycles: int = 0
@@ -168,13 +188,17 @@ class Progress(msgspec.Struct, omit_defaults=True):
     fired: list[str] = []
     proposed: list[str] | None = None
     unmeasured: int = 0
+    confirmation: Confirmation | None = None
+    excluded: str = ""
 
 
 class GoalView(TypedDict):
     """A goal with its progress.
 
     `options` has those that differ from their defaults. `metric_since` is the number of cycles that ran before its
-    metric was set; a scheduler of release 0.5.0 or earlier does not send it.
+    metric was set; a scheduler of release 0.5.0 or earlier does not send it. `best_excluded` is present while the
+    rules exclude the best setting, and says why. `confirmed` is present once the trials of `confirm` have met the
+    target, and is their mean.
     """
 
     id: str
@@ -195,6 +219,8 @@ class GoalView(TypedDict):
     best: Best | None
     options: dict[str, Any]
     metric_since: NotRequired[int]
+    best_excluded: NotRequired[str]
+    confirmed: NotRequired[float]
 
 
 def only_extends(options: Mapping[str, Any]) -> bool:

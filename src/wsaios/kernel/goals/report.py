@@ -1,8 +1,9 @@
 """Summarise a goal's cycles by setting, as its search sees them."""
 
 from collections.abc import Iterable, Sequence
+from itertools import takewhile
 from statistics import fmean
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -15,6 +16,11 @@ from wsaios.kernel.goals.space import setting_key
 
 REPORTED_CYCLES: Final = 1000
 """How many of the latest cycles to read for a report. That is more than the search uses, to reach past an outage."""
+
+
+class _Rated(NamedTuple):
+    setting: TriedSetting
+    reward: float
 
 
 def tried_settings(goal: GoalView, cycles: Iterable[Cycle]) -> TriedSettings:
@@ -36,8 +42,20 @@ def tried_settings(goal: GoalView, cycles: Iterable[Cycle]) -> TriedSettings:
             by_setting.setdefault(setting_key(cycle.strategy, cycle.params), []).append(cycle)
     cumulative = is_cumulative(window, options)
     settings = {key: _summary(goal, own, left_out, cumulative=cumulative) for key, own in by_setting.items()}
-    rated = [(settings[key], reward) for key, reward in rewards.items()]
-    return TriedSettings(list(settings.values()), changed_at, _outweighed(rated, options))
+    scored = [_Rated(settings[key], reward) for key, reward in rewards.items() if settings[key].score is not None]
+    best = next((rated for rated in scored if rated.setting.is_best), None)
+    # A confirmed setting is the best whatever its reward.
+    if best is None or "confirmed" in goal:
+        return TriedSettings(list(settings.values()), changed_at)
+    scored.sort(key=lambda rated: -options.sign * (rated.setting.score or 0.0))
+    better = list(takewhile(lambda rated: rated.setting.score != best.setting.score, scored))
+    return TriedSettings(
+        list(settings.values()),
+        changed_at,
+        outweighed=better[0].setting if better and _loses_by_cost(better[0], best, options) else None,
+        slower=next((rated.setting for rated in better if _loses_by_time(rated, best, options)), None),
+        measured_once=best.setting.trials - best.setting.failed == 1,
+    )
 
 
 def _summary(goal: GoalView, cycles: Sequence[Cycle], left_out: set[int], *, cumulative: bool) -> TriedSetting:
@@ -58,15 +76,22 @@ def _summary(goal: GoalView, cycles: Sequence[Cycle], left_out: set[int], *, cum
         score=fmean(scores) if scores else None,
         cost=fmean(cycle.cost for cycle in trials) if trials else None,
         is_best=best is not None and setting == (best["actions"], best["workflow"], best["params"]),
+        seconds=fmean(cycle.seconds for cycle in trials) if trials else None,
     )
 
 
-def _outweighed(rated: Sequence[tuple[TriedSetting, float]], options: GoalOptions) -> TriedSetting | None:
-    """Return the setting with the best score if, without costs, its reward would beat that of the best setting."""
-    scored = [(setting, reward) for setting, reward in rated if setting.score is not None]
-    best, best_reward = next(((setting, reward) for setting, reward in scored if setting.is_best), (None, 0.0))
-    if best is None:
-        return None
-    top, top_reward = max(scored, key=lambda pair: options.sign * (pair[0].score or 0.0))
-    extra_cost = options.cost_weight * ((top.cost or 0.0) - (best.cost or 0.0))
-    return top if top.score != best.score and 0 <= best_reward - top_reward < extra_cost else None
+def _loses_by_cost(other: _Rated, best: _Rated, options: GoalOptions) -> bool:
+    """Return whether a setting's reward would beat that of the best setting if cost did not count."""
+    return 0 <= best.reward - other.reward < _extra_cost(other, best, options)
+
+
+def _loses_by_time(other: _Rated, best: _Rated, options: GoalOptions) -> bool:
+    """Return whether time keeps a setting from being the best, by itself or where cost alone would not."""
+    lead = best.reward - other.reward
+    extra_time = options.time_weight * ((other.setting.seconds or 0.0) - (best.setting.seconds or 0.0))
+    extra_cost = _extra_cost(other, best, options)
+    return 0 <= lead < extra_time or 0 <= extra_cost <= lead < extra_time + extra_cost
+
+
+def _extra_cost(other: _Rated, best: _Rated, options: GoalOptions) -> float:
+    return options.cost_weight * ((other.setting.cost or 0.0) - (best.setting.cost or 0.0))

@@ -15,6 +15,7 @@ class TriedSetting(msgspec.Struct, frozen=True):
         score: The mean of the metric in the trials that succeeded, or of its change if the metric is cumulative.
         cost: The mean cost of a trial.
         is_best: Whether it is the goal's best setting.
+        seconds: The mean run time of a trial.
     """
 
     actions: list[str]
@@ -26,6 +27,7 @@ class TriedSetting(msgspec.Struct, frozen=True):
     score: float | None
     cost: float | None
     is_best: bool
+    seconds: float | None = None
 
 
 class TriedSettings(msgspec.Struct, frozen=True):
@@ -35,8 +37,12 @@ class TriedSettings(msgspec.Struct, frozen=True):
         settings: Ordered by estimated reward, the best first.
         changed_at: The cycle from which the rewards differed so much that earlier cycles no longer count, or None.
         outweighed: The setting with the best score, if only the weight of cost keeps it from being the best setting.
+        slower: A setting with a better score than the best setting, which has beaten it by its time.
+        measured_once: Whether the score of the best setting comes from a single trial.
     """
 
     settings: list[TriedSetting]
     changed_at: int | None = None
     outweighed: TriedSetting | None = None
+    slower: TriedSetting | None = None
+    measured_once: bool = False

@@ -93,7 +93,7 @@ class Rules(Protocol):
 
     @property
     def revision(self) -> int:
-        """A number that changes whenever the set of rules does."""
+        """A number that changes whenever the set of rules does. It is 0 until the first rule is added."""
 
     def advise(
         self,

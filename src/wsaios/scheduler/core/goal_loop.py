@@ -30,6 +30,8 @@ from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.runs import Runs
 
 _SAMPLER_RETRY_US: Final = 5_000_000
+_EXCLUSIONS_US: Final = 1_000_000
+"""After changes to the state, the best settings of all goals are checked against the rules only this often."""
 _UNMEASURED_CYCLES: Final = 3
 """A goal warns once its metric has had no value for this many cycles in a row."""
 Fact = tuple[str, str, Any]
@@ -70,6 +72,8 @@ class GoalLoop:
         self._readers: dict[str, list[str]] = {}
         self._timers: list[tuple[int, str]] = []
         self._changes_seen = -1
+        self._rules_seen = 0
+        self._exclusions_due_us: int | None = None
         self._options_changed = False
 
     def recover(self, facts: Sequence[Fact]) -> None:
@@ -111,8 +115,22 @@ class GoalLoop:
                 for goal in self._shares.admit(self._has_room):
                     self._decide(self._tracked[goal])
                     busy = True
+        self._check_exclusions(changes)
         self._table.active.goals = bool(self._tracked)
         return changes
+
+    def _check_exclusions(self, changes: Sequence[Fact]) -> None:
+        """Check the best settings when the rules or their inputs have changed, also those of goals that are idle."""
+        revision = self._components.component_set.rules.revision
+        now_us = self._table.now_us
+        due_us = self._exclusions_due_us
+        if revision != self._rules_seen or (due_us is not None and due_us <= now_us):
+            self._rules_seen = revision
+            self._exclusions_due_us = None
+            for tracked in self._tracked.values():
+                self._decisions.note_exclusion(tracked)
+        elif revision and changes and due_us is None:
+            self._exclusions_due_us = now_us + _EXCLUSIONS_US
 
     def budget_of(self, goal: str) -> tuple[Cap | None, Spend]:
         """Return a goal's cap and usage."""
@@ -142,7 +160,8 @@ class GoalLoop:
         timers = self._timers
         while timers and (timers[0][1] not in self._tracked or self._tracked[timers[0][1]].wake_us != timers[0][0]):
             heappop(timers)
-        return timers[0][0] if timers else None
+        times_us = (timers[0][0] if timers else None, self._exclusions_due_us)
+        return min((time_us for time_us in times_us if time_us is not None), default=None)
 
     def _take_changes(self) -> list[Fact]:
         """Move the components' changes into the commit, and note the goals that they concern."""
@@ -191,6 +210,7 @@ class GoalLoop:
             # The end of the cycle may have changed the goal's reason.
             tracked.goal = self._goals.find(key) or goal
             self._update_state(tracked)
+        self._decisions.note_exclusion(tracked)
         state = tracked.goal.state
         idle = key not in self._plans.of
         if idle and state != "active":

@@ -123,6 +123,17 @@ def test_the_report_blames_the_weight_of_cost_only_where_it_decides(best, option
     assert (outweighed and outweighed.params) == ({"model": "large"} if blames_cost else None)
 
 
+@pytest.mark.parametrize(
+    "best, time_weight, cost_weight, blames_time",
+    [("small", 1, 0, True), ("small", 1, 1, True), ("small", 0.001, 1, False), ("large", 0.001, 0, False)],
+)
+def test_the_report_blames_time_only_where_it_decides(best, time_weight, cost_weight, blames_time):
+    cycles = cycles_of(("small", 0.7), ("large", 0.9), costs={"small": 0.02, "large": 0.25})
+    cycles[1].seconds = 1.0
+    slower = report(cycles, best, time_weight=time_weight, cost_weight=cost_weight).slower
+    assert (slower and slower.params) == ({"model": "large"} if blames_time else None)
+
+
 FIRST = {"metric": "result", "strategies": [{"actions": ["ask"]}], "budget": {"tokens": 100, "cost": 1.0}}
 LATER = "2100-01-01T00:00:00Z"
 

@@ -31,6 +31,8 @@ def options_of(given: Mapping[str, Any], expressions: Expressions | None) -> Goa
     options = msgspec.convert(plain, GoalOptions)
     if options.target is not None and options.metric is None:
         raise InvalidInput("goal target", "needs a metric")
+    if options.confirm and (options.target is None or options.cumulative):
+        raise InvalidInput("goal confirm", "needs a target, and a metric that is a score and not cumulative")
     if len(options.strategies) > MAX_STRATEGIES:
         raise InvalidInput("goal strategies", f"may be at most {MAX_STRATEGIES}; use parameters for their variants")
     for number, strategy in enumerate(options.strategies, start=1):
@@ -62,6 +64,7 @@ def _plain(name: str, value: object) -> object:
 
 
 _HINTS: Final = {
+    "confirm": "a number of trials, up to 100",
     "direction": "up or down",
     "sampler": "ga, tpe, bandit or random",
     "budget": "a mapping with seconds, tokens or cost",

@@ -10,6 +10,7 @@ import msgspec
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownGoal
 from wsaios.kernel.expression import Expressions
+from wsaios.kernel.goals.confirmation import confirmed_value
 from wsaios.kernel.goals.goal import (
     DEFAULT_PRIORITY,
     Goal,
@@ -90,6 +91,7 @@ class GoalQueue:
 
         - `metric`: a state key, or a CEL expression over `state`, `result`, `results`, `usage` and `params`.
         - `direction` (``"up"`` or ``"down"``) and `target`: the goal is reached while the metric is at or past it.
+        - `confirm`: for a noisy score, how many further trials of a setting must meet the target on average.
         - `strategies`: a list of ``{"actions": […], "params": {…}}`` or ``{"workflow": NAME, "params": {…}}``.
         - `deadline`, and `budget` with `seconds`, `tokens` or `cost`: when the goal expires.
         - `weight`, `time_weight`, `token_weight`, `cost_weight`, `cumulative`: how the reward is computed.
@@ -281,7 +283,7 @@ class GoalQueue:
 def _view(goal: Goal, progress: Progress) -> GoalView:
     options = goal.options
     current = progress if progress.metric == options.metric else Progress()
-    return {
+    view: GoalView = {
         "id": goal.id,
         "desc": goal.desc,
         "priority": goal.priority,
@@ -301,6 +303,11 @@ def _view(goal: Goal, progress: Progress) -> GoalView:
         "options": msgspec.to_builtins(options),
         "metric_since": progress.since if current is progress else progress.cycles,
     }
+    if current.excluded:
+        view["best_excluded"] = current.excluded
+    if (confirmed := confirmed_value(current.confirmation, options)) is not None:
+        view["confirmed"] = confirmed
+    return view
 
 
 def _rank(goal: Goal) -> tuple[int, int, str]:

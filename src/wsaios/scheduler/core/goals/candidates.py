@@ -7,6 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals.goal import Best
 from wsaios.kernel.goals.space import Choices, Dimension, Strategy, strategy_of
 from wsaios.kernel.ports.rules import Narrowing, Verdict
 from wsaios.kernel.task import HandlerSpec
@@ -93,10 +94,7 @@ class Candidates:
         return self._lacking(strategy) if own else ""
 
     def _obstacle(self, strategy: Strategy) -> str:
-        for name in strategy.actions or [strategy.workflow]:
-            if name in self.verdict.forbidden:
-                return f"rule {self.verdict.forbidden[name]} forbids {name}"
-        return self._lacking(strategy)
+        return _prohibition(strategy.actions or [strategy.workflow], self.verdict) or self._lacking(strategy)
 
     def _lacking(self, strategy: Strategy) -> str:
         for place, action in enumerate(strategy.actions):
@@ -134,6 +132,21 @@ def has_ranges(template: Mapping[str, Any]) -> bool:
     params = template.get("params")
     values = params.values() if isinstance(params, dict) else ()
     return any(isinstance(param, dict) and (param.keys() >= {"low", "high"} or "choices" in param) for param in values)
+
+
+def exclusion(setting: Best, verdict: Verdict) -> str:
+    """Return why the rules exclude a setting, or an empty string if they allow it."""
+    for name, value in setting["params"].items():
+        if name in verdict.narrowed and _narrowed(Choices([value]), verdict.narrowed[name]) is None:
+            return f"the rules narrow {name} to other values"
+    return _prohibition(setting["actions"] or [setting["workflow"]], verdict)
+
+
+def _prohibition(names: Sequence[str], verdict: Verdict) -> str:
+    for name in names:
+        if name in verdict.forbidden:
+            return f"rule {verdict.forbidden[name]} forbids {name}"
+    return ""
 
 
 def _narrowed(dimension: Dimension, by: Narrowing) -> Dimension | None:

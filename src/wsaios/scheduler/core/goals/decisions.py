@@ -7,8 +7,9 @@ from wsaios.kernel.goals.cycle import Cycle, Evidence
 from wsaios.kernel.goals.space import Strategy
 from wsaios.kernel.ports.components import CoreComponents
 from wsaios.kernel.ports.events import Emit
+from wsaios.kernel.ports.rules import Verdict
 from wsaios.kernel.ports.search import Question, Suggestion
-from wsaios.scheduler.core.goals.candidates import Candidates, has_ranges
+from wsaios.scheduler.core.goals.candidates import Candidates, exclusion, has_ranges
 from wsaios.scheduler.core.goals.plans import GoalPlan, Plans
 from wsaios.scheduler.core.goals.tracked import TrackedGoal
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -60,6 +61,8 @@ class Decisions:
         first = candidates.feasible[0]
         if not searches:
             self._start(tracked, candidates, *self._template(tracked, feasible, templates))
+        elif (repeated := _confirmation_trial(tracked, feasible)) is not None:
+            self._start(tracked, candidates, *repeated)
         elif len(feasible) == 1 and all(dimension.count == 1 for dimension in first.space.values()):
             self._start(tracked, candidates, first, _constants(first), "it is the only feasible setting")
         elif suggestion and suggestion.strategy in feasible and feasible[suggestion.strategy].holds(suggestion.params):
@@ -78,11 +81,23 @@ class Decisions:
             self._samplers.ask(tracked.goal.id, tracked.question)
         return ""
 
-    def _candidates(self, tracked: TrackedGoal, *, searches: bool) -> tuple[Candidates, dict[str, Mapping[str, Any]]]:
+    def note_exclusion(self, tracked: TrackedGoal) -> None:
+        """Store whether the rules now exclude a goal's best setting. The ledger does not hold the rules themselves."""
+        best = tracked.progress.best
+        reason = exclusion(best, self._verdict(tracked)) if best is not None and self._components.rules.revision else ""
+        if reason != tracked.progress.excluded:
+            tracked.progress.excluded = reason
+            tracked.store(self._table.commit)
+
+    def _verdict(self, tracked: TrackedGoal) -> Verdict:
         parts = self._components
-        verdict = parts.rules.advise(
+        return parts.rules.advise(
             tracked.facts(), tracked.outcomes(), parts.state, parts.relations, fired_before=tracked.progress.fired
         )
+
+    def _candidates(self, tracked: TrackedGoal, *, searches: bool) -> tuple[Candidates, dict[str, Mapping[str, Any]]]:
+        parts = self._components
+        verdict = self._verdict(tracked)
         binder = self._plans.binder(own=bool(tracked.strategies))
         candidates = Candidates(self._table.executor.handlers, self._plans.workflows, binder, verdict)
         for strategy in tracked.strategies:
@@ -167,6 +182,19 @@ class Decisions:
         if verdict.fired != tracked.progress.fired:
             tracked.progress.fired = verdict.fired
             tracked.store(self._table.commit)
+
+
+def _confirmation_trial(
+    tracked: TrackedGoal, feasible: Mapping[str, Strategy]
+) -> tuple[Strategy, dict[str, Any], str] | None:
+    """Return the setting that is being confirmed and the reason to run it, unless it is no longer feasible."""
+    confirmation = tracked.progress.confirmation
+    if confirmation is None:
+        return None
+    strategy = feasible.get(confirmation.strategy)
+    if strategy is None or not strategy.holds(confirmation.params):
+        return None
+    return strategy, confirmation.params, "it has met the target, and is repeated to confirm that"
 
 
 def _constants(strategy: Strategy) -> dict[str, Any]:

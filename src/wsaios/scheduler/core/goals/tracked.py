@@ -6,6 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals.confirmation import after_cycle, confirmed_value, is_about, unless_refuted
 from wsaios.kernel.goals.cycle import CYCLES, CYCLES_KEPT, Cycle, cycle_key, recent
 from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.goal import Best, Goal, GoalState, Progress
@@ -56,8 +57,14 @@ class TrackedGoal:
             progress.since = progress.cycles
             progress.inputs = {}
             progress.unmeasured = 0
-            progress.baseline = progress.value = progress.best = None
+            progress.baseline = progress.value = progress.best = progress.confirmation = None
             self.cycles.clear()
+        progress.confirmation = unless_refuted(progress.confirmation, goal.options)
+
+    @property
+    def confirmed(self) -> float | None:
+        """The mean of the trials that have confirmed a setting, or None."""
+        return confirmed_value(self.progress.confirmation, self.goal.options)
 
     @property
     def interval_us(self) -> int:
@@ -83,6 +90,11 @@ class TrackedGoal:
             progress.value = metric.read(progress.inputs)[0]
             if progress.baseline is None:
                 progress.baseline = progress.value
+            if progress.confirmation is not None and self.confirmed is not None:
+                # The last trial may have missed the target, so only a later change counts as falling back.
+                has_changed = progress.value != progress.confirmation.values[-1]
+                if has_changed and not self.goal.options.is_met_by(progress.value):
+                    progress.confirmation = None
 
     def state(self, now_us: int, *, in_cycle: bool) -> tuple[GoalState, str]:
         """Return the state that an open goal should have now, and the reason.
@@ -91,8 +103,7 @@ class TrackedGoal:
         """
         goal = self.goal
         options = self.goal.options
-        value = self.progress.value
-        if value is not None and options.target is not None and options.sign * (value - options.target) >= 0:
+        if options.is_met_by(self.confirmed if options.confirm else self.progress.value):
             return ("paused", "") if goal.state == "paused" else ("reached", "")
         if self.deadline_us is not None and now_us >= self.deadline_us:
             return "expired", "its deadline has passed"
@@ -111,6 +122,9 @@ class TrackedGoal:
         if cycle.value is not None:
             progress.value = cycle.value
             progress.baseline = cycle.value if progress.baseline is None else progress.baseline
+        progress.confirmation = after_cycle(progress.confirmation, cycle, self.goal.options)
+        if self.confirmed is not None and not self.metric.paths:
+            progress.value = self.confirmed
         self.cycles = recent([*self.cycles, cycle])
         self.estimate(optimizer)
         commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number), msgspec.json.encode(cycle)))
@@ -125,7 +139,9 @@ class TrackedGoal:
         self.estimates = optimizer.estimate(self.cycles, self.goal.options, self.progress.baseline)
         succeeded = {cycle.number: cycle for cycle in self.cycles if not cycle.error}
         offered = self.strategies or self._templates(optimizer)
-        for estimate in self.estimates:
+        confirmation = None if self.confirmed is None else self.progress.confirmation
+        confirmed = [estimate for estimate in self.estimates if confirmation and is_about(confirmation, estimate)]
+        for estimate in (*confirmed, *self.estimates):
             if cycle := next((succeeded[number] for number in estimate.trials if number in succeeded), None):
                 setting: Best = {
                     "actions": cycle.actions,
@@ -138,6 +154,8 @@ class TrackedGoal:
                 if self._is_offered(setting, offered):
                     self.progress.best = setting
                     return
+                if estimate in confirmed:
+                    self.progress.confirmation = None
         if self.progress.best is not None and not self._is_offered(self.progress.best, offered):
             self.progress.best = None
 

@@ -398,6 +398,7 @@ export const CHINESE_MESSAGES = {
   "the maximum was lowered": "上限已调低",
 
   // Goals.
+  "it has met the target, and is repeated to confirm that": "该配置曾达到目标值，现重复试验以确认",
   "it is the only feasible setting": "这是唯一可行的配置",
   "it has failed before, and gets another try": "它此前失败过，现在再试一次",
   "it is the first untried or the fittest template": "这是第一个未尝试的模板，或表现最好的模板",

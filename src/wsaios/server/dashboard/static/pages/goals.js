@@ -31,7 +31,7 @@ export const goalList = (page) =>
 
 const SHOWN_SETTINGS = 25;
 
-function settingsCard(goal, { settings, changed_at, outweighed }) {
+function settingsCard(goal, { settings, changed_at, outweighed, slower, measured_once }) {
   if (settings.length === 0) return null;
   return card(
     t("Settings tried"),
@@ -55,6 +55,18 @@ function settingsCard(goal, { settings, changed_at, outweighed }) {
           goal.options.cost_weight ?? 1,
         ),
       ),
+    slower &&
+      note(
+        t(
+          "The best setting won by its time: {0} has a better score, but is slower. The goal's time_weight is {1}.",
+          setting(slower),
+          String(goal.options.time_weight ?? 0.001),
+        ),
+      ),
+    measured_once && note(t("The best setting was measured only once, so its score may be luck.")),
+    goal.confirmed !== undefined &&
+      note(t("Further trials have confirmed the best setting, with a mean score of {0}.", number(goal.confirmed, 4))),
+    goal.best_excluded && note(t("A rule now excludes the best setting: {0}.", goal.best_excluded)),
   );
 }
 
