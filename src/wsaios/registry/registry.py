@@ -37,6 +37,7 @@ from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import MAX_BATCH_SIZE, MAX_PAYLOAD_BYTES, MODEL, HandlerSpec, LaneSpec, ModelSpec
+from wsaios.registry.imported_files import ImportedFiles
 from wsaios.registry.model_specs import ModelSpecs
 from wsaios.scheduler.api.records import Records
 
@@ -73,6 +74,7 @@ class Registry:
 
     Attributes:
         handlers: The functions, for an engine.
+        files: Their source files.
         specs: Their descriptions, for the core. A scheduler adds those of handlers that only workers have.
         schemas: The JSON Schemas that were given for handlers' arguments.
         from_plugins: The functions that `add_from_plugin` can register.
@@ -92,6 +94,7 @@ class Registry:
         self.routes = routes_of(config.lanes) if routes is None else routes
         self.traces = traces
         self.handlers = Handlers()
+        self.files = ImportedFiles()
         self.specs: dict[str, HandlerSpec] = {}
         self.schemas: dict[str, dict[str, Any] | None] = {}
         self.from_plugins = Registrations().functions
@@ -164,6 +167,7 @@ class Registry:
             raise
         spec = spec_of(handler, kind, batch_size or 1, max_wait_s, tries, calls)
         self.schemas[name] = schema
+        self.files.note(name, function)
         model = _model_spec(handler, on_workers=spec.lane in self.remote)
         spec = replace(spec, preemptible=preemptible, limit=limit, implicit=implicit, model=model)
         self.publish(replace(spec, fingerprints=self._fingerprints(handler)))

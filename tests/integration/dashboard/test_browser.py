@@ -208,6 +208,7 @@ def test_a_goal_shows_its_curve(served, page, key):
     expect(page.locator(".legend").first).to_have_text("Latest7")
     tried = page.locator(".card", has_text="Settings tried").locator("tbody td")
     expect(tried).to_contain_text(["score (best)", "1", "0", "0", "7", "0"])
+    expect(page.get_by_text("The best setting was measured only once")).to_be_visible()
     press(page, "Pause")
     shows_state(page, "paused")
 

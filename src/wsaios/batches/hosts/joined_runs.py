@@ -1,12 +1,14 @@
 """The clients of a command that owns its ledger: other commands that join it, and those that control work."""
 
 import asyncio
+import os
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, Protocol
 
 import msgspec
 
 from wsaios.batches.hosts.blockers import describe_limits, refuse_paused
+from wsaios.batches.hosts.parents import with_own_parents
 from wsaios.batches.hosts.run_needs import HandlerNeed, Needs
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import LedgerOwned, ModelUnavailable, WsaiosError
@@ -113,6 +115,9 @@ class JoinedRuns:
         await self._wiring.service.control.flush()
         core = self._wiring.loop.core
         changed = [] if core is None else core.table.commands.changed_models(encode(request.run, "run"))
+        if request.variables is not None:
+            variables = {os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()}
+            self._wiring.step_handlers.variables[request.run] = with_own_parents(variables)
         self.follow(run, Scope("run", request.run))
         return changed
 
@@ -138,6 +143,15 @@ class JoinedRuns:
         self._handlers.pop(run, None)
         if self._followed.pop(run, None) is not None and self._wiring.loop.running():
             self.restrict()
+            self._forget_variables()
+
+    def _forget_variables(self) -> None:
+        """Drop the variables of finished runs. Others keep theirs, because a step may be starting just now."""
+        core = self._wiring.loop.core
+        variables = self._wiring.step_handlers.variables
+        for run_id in variables.keys() - {scope.number for scope in self.followed()}:
+            if core is not None and not core.runs.is_unfinished(run_id):
+                del variables[run_id]
 
     def restrict(self) -> None:
         """Tell the scheduler which work is followed."""

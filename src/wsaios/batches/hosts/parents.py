@@ -30,6 +30,11 @@ def as_parent() -> Iterator[None]:
             os.environ.pop(_VARIABLE, None)
 
 
+def with_own_parents(variables: dict[str, str]) -> dict[str, str]:
+    """Return another command's variables for the programs that this process starts in its place."""
+    return variables | {_VARIABLE: os.environ.get(_VARIABLE, "")}
+
+
 def is_parent(holder: Holder) -> bool:
     """Return whether the ledger's owner is a command that has started this process, or is this process."""
     return str(holder.pid) in _parents() and holder.host == socket.gethostname()

@@ -43,6 +43,20 @@ class HandlerNeed(msgspec.Struct, frozen=True):
     batch_size: int
 
 
+class VariableNeed(msgspec.Struct, frozen=True):
+    """The environment variables that a workflow's Python steps expect.
+
+    Attributes:
+        digests: A digest of each value, by name.
+        files: The paths of the steps' source files, in the file system's encoding.
+        is_strict: Whether the owner must also agree in the variables that those files do not name.
+    """
+
+    digests: dict[str, str]
+    files: list[bytes]
+    is_strict: bool = False
+
+
 class Needs(msgspec.Struct, frozen=True):
     """What a command needs.
 
@@ -51,6 +65,7 @@ class Needs(msgspec.Struct, frozen=True):
         setup: For a workflow that does more than call models' servers, a digest of each aspect of its process.
         on_workers: Whether its handlers run on workers, so that it cannot join at all.
         is_trial: Whether it runs only a sample, which goes ahead of other rows.
+        variables: Set for a workflow with Python steps.
     """
 
     salt: str
@@ -59,6 +74,11 @@ class Needs(msgspec.Struct, frozen=True):
     setup: dict[str, str] = {}
     on_workers: bool = False
     is_trial: bool = False
+    variables: VariableNeed | None = None
+
+    def strict(self) -> "Needs":
+        """Return these needs with `VariableNeed.is_strict`."""
+        return self if self.variables is None else replace(self, variables=replace(self.variables, is_strict=True))
 
 
 def needs_of(plan: BatchPlan) -> Needs:

@@ -1,23 +1,48 @@
-"""What a command says when it continues a run whose Python steps have been edited."""
+"""What a command says about the code that its steps run, and about Python steps that have been edited."""
 
+import asyncio
 from collections import defaultdict
 from contextlib import suppress
 from typing import Final
 
+from wsaios.batches.hosts.sharing import is_batch_command
 from wsaios.cli.terminal.output import printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.definitions.workflow.definition import handlers_of
 from wsaios.definitions.workflow.plan import plan_of
 from wsaios.engines.invoke.handler_import import is_import_path
-from wsaios.kernel.errors import CallerError, LedgerUnavailable
+from wsaios.kernel.errors import CallerError, LedgerUnavailable, WsaiosError
 from wsaios.kernel.views import RunView, StepView
 from wsaios.registry.working_dir import ledger_flag
+from wsaios.scheduler.api.requests import EditedFilesOf
 from wsaios.sdk.operations import Operations
-from wsaios.sdk.workflow_command.step_sources import StepSources
+from wsaios.sdk.workflow_command.host import WorkflowCommand, WorkflowHost
+from wsaios.sdk.workflow_command.step_sources import StepSources, functions_of
+from wsaios.sdk.workflow_command.stored_plans import plans_of_children
 from wsaios.system import shell
 
 _RESTART: Final = "a running scheduler keeps the code that it has imported, so restart it after an edit"
 _MAX_NAMED: Final = 5
+_ANSWER_S: Final = 5.0
+
+
+async def name_scheduler(host: WorkflowHost, command: WorkflowCommand) -> None:
+    """Say so if the steps will get the variables and the code of a running scheduler, and name its outdated files."""
+    holder = await host.running_scheduler()
+    if holder is None or is_batch_command(holder):
+        return
+    edited: list[str] = []
+    # The scheduler may be of an earlier release, or the caller may not read the definitions.
+    with suppress(WsaiosError, TimeoutError):
+        if not (plans := await asyncio.to_thread(command.plans)):
+            return
+        children = await asyncio.to_thread(plans_of_children, host.url, plans)
+        if functions := functions_of([*plans, *children]):
+            edited = await asyncio.wait_for(host.ask(EditedFilesOf(functions)), _ANSWER_S)
+    note = f"the running scheduler {holder.who!r} executes the steps, with its own environment variables and code"
+    if edited:
+        note += f"; restart it to load what was edited since its import: {', '.join(edited)}"
+    print_stderr(printable(note))
 
 
 async def name_edited_steps(operations: Operations, run: RunView, sources: StepSources, ledger: str | None) -> None:

@@ -16,7 +16,7 @@ from wsaios.cli.errors import reporting_errors
 from wsaios.cli.exit_codes import OK, SOME_FAILED, TRY_AGAIN
 from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.cli.workflow.edited_steps import restart_advice
+from wsaios.cli.workflow.edited_steps import name_scheduler, restart_advice
 from wsaios.cli.workflow.files.run_files import RunFiles
 from wsaios.cli.workflow.notes import model_notes
 from wsaios.cli.workflow.views import (
@@ -163,6 +163,7 @@ async def _on_host(
     quiet: bool,
 ) -> Report:
     host.start()
+    await name_scheduler(host, command)
     run_id = await begin(host)
     if command.detach:
         view = await host.run_status(run_id)

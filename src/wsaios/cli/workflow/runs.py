@@ -78,7 +78,7 @@ def _run(request: RunOptions) -> None:
     from wsaios.cli.workflow.files.run_files import RunFiles
     from wsaios.cli.workflow.follow import run_and_follow
     from wsaios.cli.workflow.repeat import continue_run
-    from wsaios.sdk.workflow_command.earlier_runs import plans_of_run
+    from wsaios.sdk.workflow_command.stored_plans import plans_of_run
 
     needs = Needs(
         role="workflow",
@@ -239,7 +239,7 @@ def retry(
     from wsaios.cli.workflow.follow import run_and_follow
     from wsaios.cli.workflow.repeat import retry_run
     from wsaios.cli.workflow.views import kept_line
-    from wsaios.sdk.workflow_command.earlier_runs import plans_of_run
+    from wsaios.sdk.workflow_command.stored_plans import plans_of_run
 
     with reporting_errors(as_json=as_json):
         files = RunFiles(FileOptions(out=out, overwrite=overwrite), ledger, detach=detach)
@@ -336,9 +336,10 @@ def _starter(request: RunOptions, files: "RunFiles") -> "tuple[WorkflowCommand, 
     from wsaios.cli.workflow.repeat import RunRequest, continue_or_start
     from wsaios.registry.registry import look_up
     from wsaios.registry.working_dir import ledger_from
-    from wsaios.sdk.workflow_command.earlier_runs import has_unfinished_run, plans_of_name, require_models
+    from wsaios.sdk.workflow_command.earlier_runs import require_models
     from wsaios.sdk.workflow_command.host import WorkflowCommand
     from wsaios.sdk.workflow_command.step_sources import StepSources
+    from wsaios.sdk.workflow_command.stored_plans import has_unfinished_run, plans_of_name
     from wsaios.sdk.workflow_loader import name_in
     from wsaios.sdk.workflows import read_plan
 

@@ -52,6 +52,7 @@ from wsaios.scheduler.api.requests import (
     CallComponent,
     DeclareTrigger,
     DrainWorker,
+    EditedFilesOf,
     EmitEvent,
     Flush,
     FollowBatch,
@@ -228,6 +229,7 @@ class Dispatcher:
             ),
             RunSteps: lambda request: service.workflows.steps(request.run),
             RunDefinition: self._definition,
+            EditedFilesOf: lambda request: service.workflows.edited_files(request.handlers),
             ListRuns: self._runs,
             SignalOn: lambda request: service.workflows.signal(
                 request.event,

@@ -255,6 +255,13 @@ class HandlerOf(Request[HandlerInfo], frozen=True, tag="handler_of"):
     name: str
 
 
+class EditedFilesOf(Request[list[str]], frozen=True, tag="edited_files"):
+    """Return the names of these handlers' files that have changed since the running scheduler imported them."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+    handlers: list[str]
+
+
 class JoinRun(Request[str], frozen=True, tag="run_join"):
     """Ask the command or `map` that owns the ledger to run another run's handlers, which `needs` describes.
 
@@ -276,9 +283,14 @@ class FollowBatch(Write[list[str]], frozen=True, tag="batch_follow"):
 
 
 class FollowRun(Write[list[str]], frozen=True, tag="run_follow"):
-    """Let a workflow run start on the scheduler of a command, and return the handlers whose models have changed."""
+    """Let a workflow run start on the scheduler of a command, and return the handlers whose models have changed.
+
+    `variables` are the environment of its `command` steps, in the file system's encoding. Send them only over a local
+    socket, because PostgreSQL would store the request.
+    """
 
     run: Number
+    variables: dict[bytes, bytes] | None = None
 
 
 class IsRunFollowed(Write[bool], frozen=True, tag="run_followed"):

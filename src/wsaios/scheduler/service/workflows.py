@@ -102,6 +102,7 @@ class WorkflowService:
         self._prepare = prepare
         self._accounts = accounts
         self._specs = specs
+        self.find_edited: Callable[[Sequence[str]], list[str]] = lambda _: []
         self._step_reader = StepReader(self._tasks)
 
     async def start(
@@ -229,6 +230,10 @@ class WorkflowService:
             ):
                 return known.latest.version
         raise UnknownWorkflow(run.name, "publish the corrected definition, and then retry the run")
+
+    async def edited_files(self, handlers: Sequence[str]) -> list[str]:
+        """Return the names of these handlers' files that have changed since this process imported them."""
+        return await asyncio.to_thread(self.find_edited, handlers)
 
     def check(self, content: bytes) -> WorkflowPlan:
         """Validate a definition sent by a client and return its plan. A very large one can take seconds.

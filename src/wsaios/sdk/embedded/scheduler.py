@@ -192,6 +192,7 @@ class Scheduler(
         registry = self._registry
         wiring = self._wiring
         registry.connect(wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
+        wiring.service.workflows.find_edited = registry.files.edited
         connect_provider_batches(wiring, registry.handlers, registry.models.served)
         if registry.traces is not None:
             trace_loop(wiring.loop, registry.traces)

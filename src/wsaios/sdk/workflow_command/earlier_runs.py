@@ -1,7 +1,7 @@
 """Find the earlier runs of a ``workflow run`` command, and check that this process can continue a stored run."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -12,14 +12,13 @@ from wsaios.definitions.workflow.inputs import bind_input
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.registry import is_served
-from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable, UnknownRun, UnknownWorkflow
+from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable
 from wsaios.kernel.ids import decode
 from wsaios.kernel.stored_text import StoredText
 from wsaios.kernel.task import DEFAULT_TENANT, MODEL
 from wsaios.kernel.views import RunView
 from wsaios.scheduler.api.requests import RunStepItems, StoredTextsOf
 from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
-from wsaios.sdk.remote.client import Client
 from wsaios.sdk.workflow_command.host import WorkflowHost
 from wsaios.sdk.workflow_command.input_documents import FileInput, Rows
 from wsaios.sdk.workflow_command.step_sources import StepSources
@@ -309,46 +308,6 @@ def _rows_of(values: Mapping[str, object]) -> set[tuple[str, bytes]]:
     """Return the elements of the inputs that are lists, each as JSON with the name of its input."""
     lists = {name: value for name, value in values.items() if isinstance(value, list)}
     return {(name, msgspec.json.encode(row, order="sorted")) for name, rows in lists.items() for row in rows}
-
-
-def plans_of_run(
-    ledger: str | None, run_id: str, *, retrying: bool = False, latest: bool = False
-) -> list[WorkflowPlan]:
-    """Return the plan with which a stored run goes on; none if it has nothing left to do."""
-    # The command reports an unknown run when it asks for it.
-    with suppress(UnknownRun, UnknownWorkflow), _unless_missing(), Client(ledger) as client:
-        view = client.run_status(run_id)
-        if retrying or not view.ended:
-            version = client.published(view.workflow).latest.version if latest else view.version
-            return [plan_of(client.run_definition(version))]
-    return []
-
-
-def plans_of_name(ledger: str | None, name: str) -> list[WorkflowPlan]:
-    """Return the plans of the versions of a published workflow that get new runs; none if it is not known."""
-    with suppress(UnknownWorkflow), _unless_missing(), Client(ledger) as client:
-        published = client.published(name)
-        versions = (known.version for known in published.versions if known.number in published.route)
-        return [plan_of(client.run_definition(version)) for version in versions]
-    return []
-
-
-def has_unfinished_run(ledger: str, name: str) -> bool:
-    """Return whether the workflow of this name has a run that has yet to finish."""
-    unfinished: list[RunView] = []
-    with _unless_missing(), Client(ledger) as client:
-        unfinished = client.runs(("running", "paused"), limit=1, workflow=name)
-    return bool(unfinished)
-
-
-@contextmanager
-def _unless_missing() -> Iterator[None]:
-    """End the block without an error if the ledger does not exist yet."""
-    try:
-        yield
-    except LedgerUnavailable as error:
-        if not error.unmade:
-            raise
 
 
 def require_models(plans: Iterable[WorkflowPlan], declared: Collection[str]) -> None:

@@ -1,6 +1,7 @@
 """The scheduler on which ``workflow run`` and ``workflow retry`` follow a run."""
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -21,6 +22,7 @@ from wsaios.kernel.errors import Forbidden, LedgerOwned, LedgerUnavailable, NotP
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import CALLBACK_HANDLER
+from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder
 from wsaios.scheduler.api.requests import (
     A,
@@ -30,6 +32,7 @@ from wsaios.scheduler.api.requests import (
     FollowRun,
     InterruptWork,
     IsRunFollowed,
+    JoinRun,
     Request,
     ResultOf,
     RunStatus,
@@ -42,6 +45,7 @@ from wsaios.sdk.remote.owner_lookup import refuse_other_provider
 from wsaios.sdk.workflow_command.needs import calls_model, workflow_needs
 from wsaios.sdk.workflow_command.scheduler import CommandScheduler
 from wsaios.sdk.workflow_command.step_sources import StepSources
+from wsaios.sdk.workflow_command.stored_plans import plans_of_children
 
 if TYPE_CHECKING:
     from wsaios.batches.hosts.joined import JoinedHost
@@ -108,6 +112,7 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         self._described: Needs | None = None
         self._followed = 0
         self._only_watches = False
+        self._has_given_up = False
         self._is_idle = command.is_idle
         self._scheduler: CommandScheduler | None = None
         self._promised_by: Holder | None = None
@@ -151,10 +156,12 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
 
     async def continues_killed_runs(self) -> bool:
         """Return whether the ledger has a scheduler that is no command's, such as a service."""
-        if await self.is_of_command():
-            return False
-        holder = await self._holder()
+        holder = await self.running_scheduler()
         return holder is not None and not _is_other_command(holder)
+
+    async def running_scheduler(self) -> Holder | None:
+        """Return the ledger's owner if this command is only its client."""
+        return None if await self.is_of_command() else await self._holder()
 
     async def pause_abandoned(self, run_id: str) -> bool:
         """Pause a run that no command follows, as Ctrl-C would have. Return whether it is paused now."""
@@ -218,7 +225,14 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
     async def ask(self, request: Request[A], /) -> A:
         """Return the answer to a request."""
         attempts = chain([request], repeat(request.resent()))
-        return await self._repeated(lambda host: host.ask(next(attempts)))
+
+        async def ask_on(host: Reached) -> A:
+            if isinstance(request, ActOn) and request.verb == "replay" and (variables := self._variables_for(host)):
+                # The steps of a retry start at once.
+                await host.ask(FollowRun(request.scope.number, variables))
+            return await host.ask(next(attempts))
+
+        return await self._repeated(ask_on)
 
     async def result(self, task_id: str | Handle, *, timeout_s: float | None = None) -> Any:
         """Wait for a task and return its result."""
@@ -248,11 +262,26 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         run_id = self._command.run
         is_held = self._presence.is_held_by_other
         if run_id is None or is_parent(holder) or not (await is_held(run_id) and await is_held(RETURNING)):
-            return await super()._join(holder)
+            joined = await super()._join(holder)
+            if joined is not None:
+                await self._warn_of_variables(joined)
+            return joined
         # This owner would execute the run with its own keys.
         self._say(f"waiting for the 'workflow run' that follows {run_id}, which has given up the ledger", self._note)
         await asyncio.sleep(_POLL_S)
         return None
+
+    async def _warn_of_variables(self, joined: "JoinedHost") -> None:
+        needs = await self._needs()
+        if needs.variables is not None and (reason := await joined.ask(JoinRun(msgspec.json.encode(needs.strict())))):
+            advice = "if they depend on that, use another --ledger"
+            self._note(f"warning: Python steps run in that command's process, and {reason}; {advice}")
+
+    def _variables_for(self, host: Reached) -> dict[bytes, bytes] | None:
+        """Return this process's variables if another command starts the run's programs, and is reached by a socket."""
+        if host is self._scheduler or self._only_watches or not _is_of_command(host) or locate(self._address()).remote:
+            return None
+        return {os.fsencode(name): os.fsencode(value) for name, value in os.environ.items()}
 
     async def _cannot_join(self, holder: Holder, owned: LedgerOwned, reason: str) -> None:
         has_callback_left = False
@@ -302,6 +331,7 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
     def _give_up(self) -> None:
         if not self._stopping:
             self._note("no task is running, so another `workflow run` gets the ledger; events still reach this run")
+            self._has_given_up = True
             self._choose_again()
 
     async def _announce_run(self) -> None:
@@ -332,8 +362,11 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
             command = self._command
             plans = await asyncio.to_thread(command.plans)
             config = read_config(command.config, command.origin)
-            self._described = workflow_needs(plans, config, command.origin, has_callback=command.has_callback)
-        return self._described
+            children = await asyncio.to_thread(plans_of_children, self._address(), plans)
+            self._described = workflow_needs(
+                plans, config, command.origin, has_callback=command.has_callback, children=children
+            )
+        return self._described.strict() if self._has_given_up else self._described
 
     async def _open(self, holder: Holder | None) -> Reached:
         command = self._command
@@ -360,7 +393,7 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         if host.is_joined and not self._only_watches:
             # Its owner may give up the ledger at any time.
             await self._presence.hold(encode(self._followed, "run"))
-        changed_models = await host.ask(FollowRun(self._followed))
+        changed_models = await host.ask(FollowRun(self._followed, self._variables_for(host)))
         if self._only_watches:
             return changed_models
         # Until now, another command may have taken the run for that of a killed one.

@@ -1,10 +1,20 @@
 """What a workflow needs from the command that owns its ledger, and how ``workflow run`` provides for others."""
 
-from collections.abc import Collection, Iterable
+import os
+from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from secrets import token_hex
 
-from wsaios.batches.hosts.run_needs import HandlerNeed, Needs, environment, need_of, plugins_of, salted, take_on
+from wsaios.batches.hosts.run_needs import (
+    HandlerNeed,
+    Needs,
+    VariableNeed,
+    environment,
+    need_of,
+    plugins_of,
+    salted,
+    take_on,
+)
 from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.log import StderrLog
@@ -17,10 +27,21 @@ from wsaios.inference.serving.identity import source_revision
 from wsaios.kernel.task import MODEL
 from wsaios.registry.registry import Registry
 from wsaios.sdk.plugin_handlers import plugin_handlers
+from wsaios.sdk.workflow_command.step_sources import StepSources, functions_of
+from wsaios.sdk.workflow_command.variables import conflicting_variables, variable_digests
 
 
-def workflow_needs(plans: Iterable[WorkflowPlan], config: Config, origin: Path, *, has_callback: bool) -> Needs:
+def workflow_needs(
+    plans: Sequence[WorkflowPlan],
+    config: Config,
+    origin: Path,
+    *,
+    has_callback: bool,
+    children: Sequence[WorkflowPlan] = (),
+) -> Needs:
     """Describe a run of one of these plans, as a command in the folder `origin` would run it by itself.
+
+    `children` are the workflows that its steps may start.
 
     Raises:
         ModelUnavailable: this process lacks the key of a model.
@@ -43,7 +64,11 @@ def workflow_needs(plans: Iterable[WorkflowPlan], config: Config, origin: Path, 
     # Any other step may use whatever its process has, or needs a scheduler that takes events.
     calls_only_servers = len(handlers) == len(names) and all(need.model is not None for need in handlers)
     is_plain = calls_only_servers and not has_callback and not any(step.lane or step.wait_for for step in steps)
-    return Needs(salt, handlers, plugins_of(config), {} if is_plain else _setup_of(config, origin, salt))
+    variables = None
+    if functions := list(filter(registry.runs_locally, functions_of([*plans, *children]))):
+        variables = VariableNeed(variable_digests(salt), list(map(os.fsencode, StepSources(origin).files(functions))))
+    setup = {} if is_plain else _setup_of(config, origin, salt)
+    return Needs(salt, handlers, plugins_of(config), setup, variables=variables)
 
 
 def calls_model(plans: Iterable[WorkflowPlan]) -> bool:
@@ -75,7 +100,10 @@ class WorkflowHandlers:
             return "it has other plugins"
         own = _setup_of(self._config, self._origin, needs.salt)
         differing = [aspect for aspect, digest in needs.setup.items() if own.get(aspect) != digest]
-        return f"it differs in its {' and '.join(differing)}" if differing else ""
+        if differing:
+            return f"it differs in its {' and '.join(differing)}"
+        names = [] if needs.variables is None else conflicting_variables(needs.variables, needs.salt)
+        return f"its environment differs in {', '.join(names)}" if names else ""
 
     async def provide(self, need: HandlerNeed, salt: str, in_use: Collection[str]) -> str:  # noqa: ARG002  # it replaces none
         """Get a handler ready. Return why that is not possible, or else an empty text."""

@@ -11,6 +11,7 @@ from pathlib import Path
 from wsaios.definitions.workflow.definition import Step, handlers_of
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.engines.invoke.handler_import import is_import_path
+from wsaios.kernel.task import API_HANDLER, COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER
 from wsaios.kernel.views import RunView
 
 
@@ -31,6 +32,11 @@ class StepSources:
             handler: {module: digest for module in _modules_of(handler) if (digest := self._digest(module))}
             for handler in filter(is_import_path, handlers)
         }
+
+    def files(self, handlers: Iterable[str]) -> list[str]:
+        """Return the files of those handlers that are named as ``MODULE:FUNCTION``."""
+        modules = {module for handler in filter(is_import_path, handlers) for module in _modules_of(handler)}
+        return sorted(filter(None, map(self._file, modules)))
 
     def edited(self, run: RunView, step: Step) -> list[str]:
         """Return the step's files that differ from the run's record. One that is unknown counts as unchanged."""
@@ -57,6 +63,14 @@ class StepSources:
             folders = list(spec.submodule_search_locations or ())
             file = spec.origin
         return file
+
+
+def functions_of(plans: Iterable[WorkflowPlan]) -> list[str]:
+    """Return the handlers that these plans call, other than models and those of the built-in kinds of steps."""
+    names = {name for plan in plans for step in plan.steps for name in handlers_of(step)}
+    return sorted(
+        name for name in names - {"", API_HANDLER, COMMAND_HANDLER, WORKFLOW_HANDLER} if not name.startswith(MODEL)
+    )
 
 
 def _modules_of(handler: str) -> list[str]:

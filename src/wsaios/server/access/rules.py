@@ -246,6 +246,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.RunStepItems: Rule(Role.VIEWER, owned("run")),
     requests.RunSteps: Rule(Role.VIEWER, owned("run")),
     requests.RunDefinition: Rule(Role.VIEWER, workflows.definition_of),
+    requests.EditedFilesOf: Rule(Role.SUBMITTER, lambda caller, request: caller.forward(request)),
     requests.ListRuns: Rule(Role.VIEWER, workflows.runs),
     requests.SignalOn: Rule(Role.SUBMITTER, _signal_runs, audits_itself=True),
     requests.PublishOn: Rule(Role.OPERATOR, workflows.publish, lambda request: ("publish", workflows.name_in(request))),

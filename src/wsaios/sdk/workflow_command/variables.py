@@ -1,0 +1,52 @@
+"""Compare the environment variables of two commands whose Python steps would share a process."""
+
+import os
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from wsaios.batches.hosts.run_needs import VariableNeed, salted
+
+_READ_BY_LIBRARIES: Final = ("PG", "AWS_")
+_NEVER_COMPARED: Final = frozenset({"_", "WSAIOS_PARENTS"})
+_OF_SESSION: Final = re.compile(
+    # Shells and terminals.
+    r"SHELL|SHLVL|PWD|OLDPWD|PS[1-4]|PROMPT|PROMPT_COMMAND|LINES|COLUMNS|TERM|TERMCAP|TERMINFO|COLORTERM|COLORFGBG"
+    r"|LS_COLORS|LSCOLORS|GPG_TTY|STY|WINDOW|WINDOWID|DISPLAY|WAYLAND_DISPLAY|XAUTHORITY|TMUX|SESSIONNAME"
+    r"|SSH_(CLIENT|CONNECTION|TTY|AUTH_SOCK|AGENT_PID)"
+    r"|(TERM|TMUX|ITERM|KITTY|ALACRITTY|WEZTERM|KONSOLE|GNOME_TERMINAL|VTE|VSCODE|WT|DBUS|XDG_SESSION)_\w+"
+    # Service managers.
+    r"|INVOCATION_ID|JOURNAL_STREAM|NOTIFY_SOCKET|MAINPID|MANAGERPID|XDG_RUNTIME_DIR|LISTEN_(PID|FDS|FDNAMES)"
+    r"|WATCHDOG_(PID|USEC)|TRIGGER_UNIT|(SYSTEMD|MEMORY_PRESSURE|TRIGGER_TIMER|SUPERVISOR|XPC)_\w+"
+)
+_WORD: Final = re.compile(r"\w+")
+_QUOTED_WORD: Final = re.compile(r"""(?:["']|\$\{?)(\w+)""")
+
+
+def variable_digests(salt: str) -> dict[str, str]:
+    """Return a salted digest of each variable of this process, by name."""
+    names = os.environ.keys() - _NEVER_COMPARED
+    return salted({name.encode(errors="backslashreplace").decode(): os.environ.get(name) for name in names}, salt)
+
+
+def conflicting_variables(need: VariableNeed, salt: str) -> list[str]:
+    """Return the names of the variables that keep another command's functions from running in this process."""
+    differing = {name for name, _ in variable_digests(salt).items() ^ need.digests.items()}
+    source = _source_of(need.files) if differing else ""
+    of_session = set(filter(_OF_SESSION.fullmatch, differing))
+    conflicting = differing - of_session
+    if not need.is_strict:
+        words = set(_WORD.findall(source))
+        conflicting = {name for name in conflicting if name in words or name.startswith(_READ_BY_LIBRARIES)}
+    # Outside a string, a word such as COLUMNS or PROMPT is usually the program's own constant.
+    return sorted(conflicting | of_session.intersection(_QUOTED_WORD.findall(source)))
+
+
+def _source_of(files: Sequence[bytes]) -> str:
+    texts = []
+    for file in files:
+        with suppress(OSError):
+            texts.append(Path(os.fsdecode(file)).read_text("utf-8", "replace"))
+    return "\n".join(texts)

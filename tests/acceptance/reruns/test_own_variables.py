@@ -1,0 +1,98 @@
+"""The environment variables and the code that the steps of a ``workflow run`` get beside another process."""
+
+import json
+import sys
+from copy import copy
+
+import pytest
+
+from tests.acceptance.reruns.terminals import two_terminals
+from tests.polling import until
+
+pytestmark = pytest.mark.slow
+SHOW = {"id": "show", "command": ["sh", "-c", 'echo "$PGDATABASE,$DRY_RUN" >> seen; echo $PGPASSWORD; exit 1']}
+CALL = {"id": "call", "handler": "jobs:stage"}
+PASSWORD = "made-up-51c0de77"  # noqa: S105
+
+
+@pytest.fixture
+def terminal(tmp_path):
+    (tmp_path / "settings.py").write_text("import os\nVALUE = os.environ.get('STAGE')\n")
+    (tmp_path / "jobs.py").write_text("import settings\ndef stage():\n    return settings.VALUE\n")
+    with two_terminals(tmp_path) as (left, _):
+        yield left
+
+
+def having(terminal, **variables):
+    other = copy(terminal)
+    other.environment = terminal.environment | variables
+    return other
+
+
+def define(terminal, name, *steps):
+    (terminal.folder / f"{name}.json").write_text(json.dumps({"name": name, "steps": steps}))
+    return f"{name}.json"
+
+
+def start_waiting(terminal, name):
+    begin = {"id": "begin", "command": ["touch", name]}
+    file = define(terminal, name, begin, CALL | {"wait_for": {"event": name}})
+    command = terminal.start("workflow", "run", file, "--json")
+    until((terminal.folder / name).exists)
+    return command
+
+
+def approve(terminal, name, command):
+    with terminal.client() as client:
+        client.signal(name)
+    return command.end().json["result"]["call"]
+
+
+def test_a_joined_run_its_children_and_its_retry_give_commands_their_own_variables(terminal):
+    show = SHOW | {"max_attempts": 1, "on_failure": "continue"}
+    terminal.run("workflow", "publish", define(terminal, "child", show))
+    nested = {"id": "nested", "command": [sys.executable, "-m", "wsaios", "workflow", "run", "child.json"]}
+    file = define(terminal, "trial", show, {"id": "child", "workflow": "child"}, nested)
+    start_waiting(having(terminal, PGDATABASE="live", DRY_RUN="1"), "release")
+    second = having(terminal, PGDATABASE="test", PGPASSWORD=PASSWORD, LATIN="\udce9")
+    joined = second.run("workflow", "run", file, "--json")
+    assert "joined" in joined.err
+    having(terminal, PGDATABASE="again").run("workflow", "retry", joined.json["run"]["id"], "--from", "show")
+    assert (terminal.folder / "seen").read_text().split() == ["test,"] * 3 + ["again,"]
+    assert not [
+        path for path in terminal.folder.rglob("*") if path.is_file() and PASSWORD.encode() in path.read_bytes()
+    ]
+
+
+def test_python_steps_join_with_a_warning_or_take_turns(terminal):
+    file = define(terminal, "child", CALL)
+    terminal.run("workflow", "publish", file)
+    first = start_waiting(having(terminal, STAGE="live"), "release")
+    joined = having(terminal, STAGE="live", BUILD="2", TMUX_PANE="%9").run("workflow", "run", file)
+    assert "its environment differs in BUILD;" in joined.err
+    parent = define(terminal, "parent", {"id": "child", "workflow": "child"})
+    alone = having(terminal, STAGE="test", AWS_PROFILE="test").run("workflow", "run", parent, "--json")
+    assert alone.json["result"] == {"child": {"call": "test"}}
+    assert approve(terminal, "release", first) == "live"
+
+
+def test_a_run_that_gave_up_the_ledger_keeps_variables_that_its_file_does_not_name(terminal):
+    first = start_waiting(having(terminal, STAGE="live"), "release")
+    (terminal.folder / "other.py").write_text("import os\ndef stage():\n    return os.environ['STAGE']\n")
+    file = define(terminal, "trial", {"id": "call", "handler": "other:stage", "wait_for": {"event": "trial"}})
+    second = having(terminal, STAGE="test").start("workflow", "run", file, "--json")
+    first.wait_for("because its environment differs in STAGE")
+    with terminal.client() as client:
+        until(lambda: client.runs(workflow="trial"))
+    assert approve(terminal, "release", first) == "live"
+    assert approve(terminal, "trial", second) == "test"
+
+
+def test_a_command_names_the_running_scheduler_and_the_files_that_it_has_not_reloaded(terminal):
+    file = define(terminal, "night", CALL)
+    with terminal.serving():
+        first = terminal.run("workflow", "run", file, "--json")
+        assert first.err.endswith("with its own environment variables and code\n")
+        (terminal.folder / "jobs.py").write_text("def stage():\n    return 2\n")
+        for words in (("run", file), ("retry", first.json["run"]["id"], "--from", "call")):
+            assert "edited since its import: jobs.py\n" in terminal.run("workflow", *words).err
