@@ -163,6 +163,15 @@ def test_a_comparison_asks_again_only_with_reread(provider, monkeypatch):
     assert provider.prompts == ["About new a", "new a"]
 
 
+def test_a_batch_with_a_cheap_model_keeps_its_texts_beside_a_new_file(provider, monkeypatch):
+    provider.script = lambda _: chat("fine")
+    options = {"cheap_model": "small", "cheap_price": "1,1"}
+    ask(**options)
+    swap_pdf_reader(monkeypatch, "new")
+    write_pdfs("d")
+    assert texts_of(ask(**options)) == [*OLD, "new d"]
+
+
 def interrupt_workflow(command, release):
     first = {"id": "first", "handler": f"{logged.__module__}:logged", "args": {"text": "started"}}
     step = {"id": "ask", "depends_on": ["first"], "model": "chat", "foreach": "input.rows", "prompt": "{text}"}

@@ -20,6 +20,7 @@ from wsaios.batches.plan.planner import LOCAL_DATES, BatchPlan
 from wsaios.batches.plan.stored_texts import UNKNOWN_TEXT
 from wsaios.batches.results.reader import SUCCEEDED, Ask
 from wsaios.batches.rows.reader import entries
+from wsaios.batches.trial.trial import SAMPLE
 from wsaios.kernel.errors import InvalidInput, WrongVersion
 from wsaios.kernel.message import option
 from wsaios.kernel.states import State
@@ -192,6 +193,9 @@ def is_same_command(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
 
     A key also covers which documents are attached as scans, and whether a workbook's East Asian dates were read.
     """
+    # A round of a comparison has the shared key of a whole sample, but only some of its rows.
+    if list(meta.get(SAMPLE, ())) != list(plan.table.only or ()):
+        return False
     keys = [(plan.key, plan.shared_key)]
     if plan.keys_with is not None and meta.get("digest") == plan.checked.digest:
         if plan.request.attach_scans:

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from wsaios.batches.plan.own_loop import on_own_loop
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.errors import MissingExtra, WrongVersion, WsaiosError
+from wsaios.kernel.errors import WrongVersion, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.stored_text import TEXT_BYTES_PER_REQUEST, TEXTS_PER_REQUEST, StoredText
 from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES
@@ -170,13 +170,12 @@ def _in_input(table: DocumentTable, run: str, input_name: str) -> Iterator[Store
 def _given_to_batch(table: DocumentTable, numbers: Sequence[int], batch: str) -> Iterator[StoredText]:
     column = _text_column(table)
     for row, number in enumerate(numbers, 1):
-        if number - 1 not in table.texts.digests:
+        if number - 1 not in table.texts.digests or number in table.findings.failed_rows:
             continue
-        with suppress(MissingExtra):  # the row has failed for that
-            document = replace(table.reading_of(number), text=table.document_of(number).text)
-            if document != UNKNOWN_TEXT:
-                is_in_row = table.needs_text and _fits_cell(table, document)
-                yield _stored(key_in_work(batch, table, number), document, row if is_in_row else 0, column)
+        document = replace(table.reading_of(number), text=table.document_of(number).text)
+        if document != UNKNOWN_TEXT:
+            is_in_row = table.needs_text and _fits_cell(table, document)
+            yield _stored(key_in_work(batch, table, number), document, row if is_in_row else 0, column)
 
 
 def _fits_cell(table: DocumentTable, document: Document) -> bool:
