@@ -1,32 +1,35 @@
 """PDF readers that give other texts, as after an upgrade."""
 
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from wsaios.batches.plan import planner, stored_texts
-from wsaios.tables.documents.document import Document
+from wsaios.tables.documents.document import Document, ReadingOptions
 from wsaios.tables.documents.pdf import text as pdf_text
 from wsaios.tables.files import reader_pool, texts
 
 SIGNATURE = "%PDF-1.4 "
 
 
-def write_pdfs(*words, **by_name):
+def write_pdfs(*words: str, **by_name: str) -> None:
     """Write files for a swapped reader into the folder ``in``. Each has one word, by default its name."""
     Path("in").mkdir(exist_ok=True)
     for name, word in ({word: word for word in words} | by_name).items():
         Path("in", f"{name}.pdf").write_text(SIGNATURE + word)
 
 
-def swap_pdf_reader(patch, version, *, as_released=None, **documents):
+def swap_pdf_reader(
+    patch: pytest.MonkeyPatch, version: str, *, as_released: str | None = None, **documents: Document
+) -> None:
     """Read each PDF as `version` and its word, or as the document that is given for that word.
 
     With `as_released`, the reader can still give that version's text as an earlier release's.
     """
 
-    def read_pdf(data, _name, options):
+    def read_pdf(data: bytes, _name: str, options: ReadingOptions) -> Document:
         word = data.decode().removeprefix(SIGNATURE)
         if options.release and as_released:
             return Document(f"{as_released} {word}")
@@ -39,7 +42,7 @@ def swap_pdf_reader(patch, version, *, as_released=None, **documents):
 
 
 @contextmanager
-def storing_as(release):
+def storing_as(release: str) -> Iterator[None]:
     """Store only what a release did. 0.7.0 had no digests with its work, and 0.6.0 no version of the readers."""
     with pytest.MonkeyPatch.context() as patch:
         if release != "today":

@@ -8,6 +8,7 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import chat
+from tests.acceptance.two_models import with_logprobs
 from tests.doubles.readers import storing_as, swap_pdf_reader, write_pdfs
 from tests.integration.front_ends.test_documents import logged
 from tests.integration.front_ends.test_many_files import write
@@ -164,7 +165,7 @@ def test_a_comparison_asks_again_only_with_reread(provider, monkeypatch):
 
 
 def test_a_batch_with_a_cheap_model_keeps_its_texts_beside_a_new_file(provider, monkeypatch):
-    provider.script = lambda _: chat("fine")
+    provider.script = lambda request: with_logprobs(request, chat("fine"), -0.1)
     options = {"cheap_model": "small", "cheap_price": "1,1"}
     ask(**options)
     swap_pdf_reader(monkeypatch, "new")

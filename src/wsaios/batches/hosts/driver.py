@@ -11,9 +11,9 @@ from typing import Any, Final, Literal, Protocol
 from msgspec.structs import replace
 
 from wsaios.batches.costs.changes import describe_change, describe_cost, is_moved, may_continue
+from wsaios.batches.costs.earlier_texts.rule import EarlierTexts, is_same_command
 from wsaios.batches.costs.repricing import describe_repricing
 from wsaios.batches.costs.reusable_rows import answered_rows_on
-from wsaios.batches.earlier_texts.rule import EarlierTexts, is_same_command
 from wsaios.batches.hosts.cascade_progress import CascadeProgress
 from wsaios.batches.hosts.provider_progress import ProviderProgress
 from wsaios.batches.hosts.rate_limit_warning import RateLimitWarning

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from wsaios.batches.earlier_texts.notes import kept_note
+from wsaios.batches.costs.earlier_texts.notes import kept_note
 from wsaios.cli.flags import flag_spelling
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.edited_steps import name_edited_steps

@@ -6,8 +6,8 @@ from collections.abc import Callable, Collection, Mapping
 from functools import cached_property
 from typing import Any, Generic
 
-from wsaios.batches.earlier_texts.files import OLD_READERS, FileTexts
-from wsaios.batches.earlier_texts.history import Text
+from wsaios.batches.costs.earlier_texts.files import OLD_READERS, FileTexts
+from wsaios.batches.costs.earlier_texts.history import Text
 from wsaios.batches.plan.stored_texts import AskForTexts, key_of_input, stored_documents
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.views import RunView

@@ -7,7 +7,7 @@ from functools import cached_property
 from itertools import combinations, islice
 from typing import Final
 
-from wsaios.batches.earlier_texts.history import Candidates, columns_in, rows_of
+from wsaios.batches.costs.earlier_texts.history import Candidates, columns_in, rows_of
 from wsaios.batches.plan.planner import EARLIER_TEXTS, LOCAL_DATES, BatchPlan
 from wsaios.batches.results.reader import Ask
 from wsaios.batches.trial.trial import SAMPLE

@@ -3,9 +3,9 @@
 import asyncio
 from functools import partial
 
+from wsaios.batches.costs.earlier_texts.history import sealed_batches
+from wsaios.batches.costs.earlier_texts.rule import Answered, EarlierTexts, is_same_command
 from wsaios.batches.costs.reusable_rows import answered_rows
-from wsaios.batches.earlier_texts.history import sealed_batches
-from wsaios.batches.earlier_texts.rule import Answered, EarlierTexts, is_same_command
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.reader import Ask
 from wsaios.kernel.errors import InvalidInput, WsaiosError

@@ -8,8 +8,8 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.batches.costs.changes import ROW_CONTENT, differences
-from wsaios.batches.earlier_texts.files import OLD_READERS, FileTexts, NumberedDocuments, OldReader
-from wsaios.batches.earlier_texts.history import Candidates, columns_in, rows_of
+from wsaios.batches.costs.earlier_texts.files import OLD_READERS, FileTexts, NumberedDocuments, OldReader
+from wsaios.batches.costs.earlier_texts.history import Candidates, columns_in, rows_of
 from wsaios.batches.plan.planner import EARLIER_TEXTS, READERS, TEXTS, BatchPlan
 from wsaios.batches.plan.stored_texts import UNKNOWN_TEXT
 from wsaios.batches.results.reader import Ask

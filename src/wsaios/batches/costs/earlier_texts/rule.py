@@ -11,10 +11,10 @@ from collections.abc import Awaitable, Callable, Mapping
 from itertools import islice
 from typing import Any
 
-from wsaios.batches.earlier_texts.cells import DateHistory, FloatHistory
-from wsaios.batches.earlier_texts.documents import DocumentHistory
-from wsaios.batches.earlier_texts.history import History, rows_of, sealed_batches
-from wsaios.batches.earlier_texts.notes import kept_note, paths_of, reread_note
+from wsaios.batches.costs.earlier_texts.cells import DateHistory, FloatHistory
+from wsaios.batches.costs.earlier_texts.documents import DocumentHistory
+from wsaios.batches.costs.earlier_texts.history import History, rows_of, sealed_batches
+from wsaios.batches.costs.earlier_texts.notes import kept_note, paths_of, reread_note
 from wsaios.batches.plan.identity import SHARED_KEY
 from wsaios.batches.plan.planner import LOCAL_DATES, BatchPlan
 from wsaios.batches.plan.stored_texts import UNKNOWN_TEXT
