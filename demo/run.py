@@ -1,4 +1,4 @@
-"""Label docstrings of this Python's standard library by topic, grade the labels, repeat that, and search them.
+"""Label docstrings of this Python's standard library by topic, without and with examples, and search them.
 
 A second run reuses the finished batches. A run that was killed resumes where it stopped.
 """
@@ -15,7 +15,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from topics import MODULES
+from topics import EXAMPLES_OF_A_TOPIC, MODULES
 
 PR_SET_PDEATHSIG = 1
 HERE = Path(__file__).resolve().parent
@@ -32,7 +32,7 @@ def steps() -> Iterator[list[str]]:
     """Yield Python's arguments for each step, after saying what the step does."""
     if not (WORK / "functions.csv").exists():
         yield [str(HERE / "collect.py"), "functions.csv"]
-    yield [str(HERE / "topics.py"), "functions.csv", "topics.csv"]
+    yield [str(HERE / "topics.py"), "functions.csv", "topics.csv", "examples.csv"]
     batch = ["wsaios", "batch", "run", "topics.csv", "--model", "all-MiniLM-L6-v2", "--id", "name"]
     question = ["--prompt", "{function}: {text}", "--labels", ",".join(MODULES)]
     graded = ["--expect", "topic", "--keep-columns", "--out", "labelled.xlsx"]
@@ -41,7 +41,12 @@ def steps() -> Iterator[list[str]]:
     yield ["-m", *batch, *question, *graded]
     say("\n2. Ask for the same labels again. Nothing is computed.")
     yield ["-m", *batch, *question, "--out", "again.csv"]
-    say("\n3. Without --labels, the model gives vectors. Search the docstrings with them.")
+    examples = ["--examples", "examples.csv", "--examples-column", "topic"]
+    learned = ["--expect", "topic", "--keep-columns", "--out", "learned.xlsx"]
+    say(f"\n3. Label the same rows again, with {EXAMPLES_OF_A_TOPIC} other docstrings of each topic as examples.")
+    say("$ " + " \\\n    ".join(map(shlex.join, (batch, question[:2], examples, learned))))
+    yield ["-m", *batch, *question[:2], *examples, *learned]
+    say("\n4. Without --labels, the model gives vectors. Search the docstrings with them.")
     yield ["-m", *batch, "--map", "text=text", "--out", "vectors.jsonl", "--quiet"]
     yield [str(HERE / "ask.py"), "topics.csv", "vectors.jsonl"]
 

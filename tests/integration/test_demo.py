@@ -95,9 +95,10 @@ def test_the_demo_grades_labels_and_its_repeat_runs_nothing(functions: Path, tmp
     shutil.copytree(DEMO, tmp_path / "demo", ignore=shutil.ignore_patterns("work", "__pycache__"))
     work = tmp_path / "demo" / "work" / platform.python_version()
     names = {"gzip.compress", "math.sqrt", "time.strptime", "json.loads"}
+    names |= {"bz2.compress", "math.cos", "time.strftime"}  # one of each topic becomes an example
     write(work / "functions.csv", [(row["name"], row["text"]) for row in rows_of(functions) if row["name"] in names])
     printed = subprocess.check_output([sys.executable, tmp_path / "demo" / "run.py"], text=True)
-    assert "3 of the 3 rows with an expected answer" in printed
+    assert printed.count("3 of the 3 rows with an expected answer") == 2
     assert "nothing was run" in printed
     assert QUESTIONS[-1] in printed
     assert (work / "labelled.xlsx").exists()
