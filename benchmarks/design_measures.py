@@ -8,6 +8,7 @@ def design_measures(*, quick: bool) -> list[Measure]:
     n = 32 if quick else 1_280
     return [
         *(_batching(callers, n, batched=batched) for callers in (32, 4) for batched in (False, True)),
+        _labelling(n),
         *(_preemption(3 if quick else 300, on=on) for on in (False, True)),
     ]
 
@@ -21,10 +22,22 @@ def _batching(callers: int, n: int, *, batched: bool) -> Measure:
     figures = (
         Figure("per_s", label, "/s", single("per_s")),
         Figure("p50_ms", f"{label}, p50", "ms", single("p50_ms")),
+        Figure("cpu_ms", f"{label}, CPU time of a request", "ms", single("cpu_ms")),
         Figure("rows", "mean rows in a call", "", detail=True),
     )
     size: dict[str, int | str] = {"n": n, "callers": callers, "batch_size": 32 if batched else 1}
     return Measure(f"batching.{callers}.{'on' if batched else 'off'}", "batching", figures, size)
+
+
+def _labelling(n: int) -> Measure:
+    label = "all-MiniLM-L6-v2, labels per CPU second"
+    figures = (
+        Figure("packed_per_cpu_s", label, "/s", Baseline("sentence-transformers", key="peer_per_cpu_s")),
+        Figure("packed_per_cpu_s", f"{label}, packed", "/s", Baseline("row by row", key="alone_per_cpu_s")),
+        Figure("alone_per_cpu_s", "row by row, as for vectors", "/s", detail=True),
+        Figure("peer_per_cpu_s", "sentence-transformers", "/s", detail=True),
+    )
+    return Measure("labelling", "labelling", figures, {"n": n}, durable=False)
 
 
 def _preemption(n: int, *, on: bool) -> Measure:
