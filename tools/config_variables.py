@@ -13,7 +13,7 @@ VARIABLES = {
     "WSAIOS_ETCD_CERT WSAIOS_ETCD_KEY": "The PEM files of a client certificate for etcd, and of its unencrypted key.",
     "WSAIOS_ETCD_CACERT": "The authority that etcd's certificate is verified against.",
     "WSAIOS_LOG_FORMAT": "With `json`, commands that keep running write one JSON object for each line of their log.",
-    "WSAIOS_MODELS": "A folder in which to look for `all-MiniLM-L6-v2` before the Hugging Face cache.",
+    "WSAIOS_MODELS": "A folder in which to look for the built-in models before the Hugging Face cache.",
     "WSAIOS_PARENTS": "Set by commands for the programs that they start, so that those never wait for them.",
     "WSAIOS_FAILPOINT WSAIOS_FAILPOINT_TRACE": "For crash tests only: where the process exits on purpose.",
     "OPENAI_API_KEY OPENAI_BASE_URL": "The default key and server of models with the backend `openai`.",

@@ -33,7 +33,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from tests.acceptance.docs.documents import ENGLISH, ROOT, Block, blocks
+from tests.acceptance.docs.documents import CHINESE, ENGLISH, ROOT, Block, blocks, first_example
 from tests.acceptance.docs.following import difference, follow
 from tests.acceptance.model_service import model_service
 from tests.servers.redis import MISSING, served_redis
@@ -196,13 +196,16 @@ def check_core(installation: Installation) -> None:
 
 
 def check_readme(installation: Installation, wheel: Path) -> None:
-    """Install what the README says. Run its first example without a key, and then the others."""
+    """Install what the README says. Run each README's first example without a key, and then the others."""
     extras = re.findall(r'\$ pip install "\.(\[.+\])"', ENGLISH.read_text(encoding="utf-8"))[0]
     installation.uv_pip("install", f"{wheel}{extras}", *APPLICATION)
     readme = blocks(ENGLISH)
     first = next(index for index, block in enumerate(readme) if "runnable" in block.marks)
     without_key = {name: value for name, value in installation.environment.items() if not name.startswith("OPENAI_")}
     check_examples(installation, readme[: first + 1], without_key)
+    # This model is large, so all installations share one download.
+    shared_models = {"HF_HUB_CACHE": str(installation.shared / "models")}
+    check_examples(installation, first_example(CHINESE), without_key | shared_models)
     check_examples(installation, readme[first + 1 :], installation.environment)
 
 

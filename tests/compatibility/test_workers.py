@@ -122,3 +122,20 @@ async def test_a_worker_that_would_return_vectors_gets_no_labels(cluster, servic
         await eventually(is_explained)
         cluster.worker("--handler", "model/embed", env=service.environment)
         assert await task.result() == "tea"
+
+
+@pytest.mark.parametrize("previous", ["0.7.0"], indirect=True)
+async def test_a_worker_that_would_ignore_examples_gets_none(cluster, service, previous):
+    cluster.configure(f'handlers = ["model/embed"]\n[models.embed]\nbase_url = "{service.url}"\n')
+    cluster.worker("--handler", "model/embed", env=service.environment | previous)
+    async with cluster.scheduler() as scheduler:
+        await joined(scheduler)
+        examples = [("tea", "coffee"), ("coffee", "tea")]
+        (task,) = await scheduler.submit_many("model/embed", [{"text": "tea"}], examples=examples)
+
+        async def is_explained():
+            return "upgrade the workers of release 0.7.0" in (await scheduler.why(task)).detail
+
+        await eventually(is_explained)
+        cluster.worker("--handler", "model/embed", env=service.environment)
+        assert await task.result() == "coffee"

@@ -64,6 +64,13 @@ def _block(document: Path, line: int, info: str, lines: list[str]) -> Block:
     return Block(document, line, language, rest, files[0] if files else "", "".join(f"{each}\n" for each in lines))
 
 
+def first_example(readme: Path) -> list[Block]:
+    """The first runnable block, after the file that it reads. Each README has them in its own language."""
+    every_block = blocks(readme)
+    first = next(index for index, block in enumerate(every_block) if "runnable" in block.marks)
+    return every_block[first - 1 : first + 1]
+
+
 def headings(document: Path) -> list[tuple[int, str]]:
     """Levels and texts."""
     found = (_HEADING.match(line) for line in _prose(document))

@@ -14,6 +14,7 @@ from tests.acceptance.docs.documents import (
     anchors,
     blocks,
     documents,
+    first_example,
     headings,
     links,
     name,
@@ -24,6 +25,7 @@ from tests.acceptance.model_service import model_service
 from tests.integration.weights import required_weights
 from tests.servers.gpt_service import enforce_rules
 from tests.servers.transformers_serve import SMOL, required_model
+from wsaios.inference.weights import MULTILINGUAL
 
 WITH_RUNNABLE = [
     # Each page starts several processes.
@@ -55,6 +57,13 @@ def test_following_a_document_prints_what_it_says(
             assert not difference(outcome), f"{outcome.place} printed something else:\n{difference(outcome)}"
             followed += 1
     assert followed
+
+
+@pytest.mark.slow
+def test_the_first_example_of_the_chinese_readme_prints_what_it_says(tmp_path: Path) -> None:
+    required_weights(MULTILINGUAL)
+    outcomes = follow(first_example(CHINESE), tmp_path)
+    assert [(outcome.status, difference(outcome)) for outcome in outcomes] == [(0, "")]
 
 
 def test_the_folder_example_of_the_readme_grades_each_field(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -114,7 +123,10 @@ def test_every_document_can_be_reached_from_the_readme() -> None:
 
 def test_both_readmes_have_the_same_sections_code_and_links() -> None:
     assert [level for level, _ in headings(CHINESE)] == [level for level, _ in headings(ENGLISH)]
-    assert [block.text for block in blocks(CHINESE)] == [block.text for block in blocks(ENGLISH)]
+    chinese, english = (
+        [block.text for block in blocks(readme) if block not in first_example(readme)] for readme in (CHINESE, ENGLISH)
+    )
+    assert chinese == english
     other = {"README.md": "README.zh-CN.md"}
     assert [other.get(link, link) for link in links(ENGLISH)] == [other.get(link, link) for link in links(CHINESE)]
 

@@ -53,9 +53,9 @@ def arguments_of(attempt: Attempt, handler: Handler) -> dict[str, Any]:
     raise InvalidInput("arguments", f"codec {attempt.codec} cannot carry keyword arguments; use JSON or msgpack")
 
 
-def row_of(attempt: Attempt, run: Execution) -> dict[str, Any]:
+def row_of(attempt: Attempt, run: Execution) -> Any:
     """Return `arguments_of` one attempt of a batched call, with the call's examples in place of their digest."""
-    row = arguments_of(attempt, run.handler)
+    row: Any = arguments_of(attempt, run.handler)  # a previous result can be any value
     examples = run.work.examples
     if examples and isinstance(row, dict) and (digest := str(row.get(EXAMPLES))) in examples:
         row[EXAMPLES] = examples[digest]

@@ -575,7 +575,8 @@ class Scheduler(
           all rows. `schema` is a JSON Schema, a pydantic class or a dataclass.
         - `fields`: in place of `schema`, a list of texts such as ``"total number: with tax"``.
         - `labels`: makes each result exactly one of these. It is a list, a dict of descriptions, a `Literal` or an
-          `Enum`. With `multi_label`, each result is a list of any number of them.
+          `Enum`. With `multi_label`, each result is a list of any number of them. `examples` are pairs of a prompt
+          and its label, from which the model learns.
         - `then_prompt`: a template for each model in `then`. It can also use the previous stage's ``{result}``.
         - `id_column`: the column that identifies each row.
         - `store_columns`: store all columns of the rows, so that exports include them. The prompt options above and

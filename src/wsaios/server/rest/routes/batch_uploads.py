@@ -96,7 +96,8 @@ class BatchOptions(_Options, kw_only=True):
     For a model, `prompt` is a template that each row fills in, and `system`, `schema` and `params` apply to all rows.
     `fields` takes the place of `schema`, and is a list of texts of the form `NAME [TYPE][: DESCRIPTION]`.
     `labels` is a list, or an object with a description for each label. Each result is then exactly one of them,
-    or with `multi_label` a list of any number of them.
+    or with `multi_label` a list of any number of them. `examples` are pairs of a prompt and its label, from which the
+    model learns.
     `then_prompt` has a template for each model in `then`, which also sees the previous `{result}`. `id_column` names
     the column that identifies each row. With any of these, or with `store_columns`, the download can add all columns.
     With `reuse`, a row takes the answer that another batch of the tenant has for the same request to the same model.
