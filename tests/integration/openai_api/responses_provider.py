@@ -1,7 +1,8 @@
 """A server whose dialect depends on the model's name, and which does what the last message says.
 
 ``native`` has the Responses API and stores responses. ``llama``, ``vllm`` and ``ollama`` have the route but store
-nothing, and ``ollama`` repeats its ids. The others have only chat. ``strict`` refuses ``stream_options``.
+nothing, and ``ollama`` repeats its ids. So does ``proxy``, which does not say whether it stores responses.
+The others have only chat. ``strict`` refuses ``stream_options``.
 """
 
 import json
@@ -28,6 +29,7 @@ _RESPONSE_FIELDS = {
     "native": {"store": True},
     "llama": {},
     "vllm": {},
+    "proxy": {"store": None, "previous_response_id": None},
     "ollama": {"store": False, "previous_response_id": None},
 }
 _OWNERS = {"llama": "llamacpp", "vllm": "vllm", "ollama": "library"}
@@ -95,13 +97,16 @@ class _Request(BaseHTTPRequestHandler):
         self._stream(_SHARED | {"object": "chat.completion.chunk"} | each for each in chunks)
 
     def _respond(self, body):
-        unique = "1" if body["model"] == "ollama" else uuid4().hex
+        unique = "1" if body["model"] in ("ollama", "proxy") else uuid4().hex
         text = KEY if body["input"] == "leak" else "native"
         part = {"type": "output_text", "text": text, "annotations": []}
         item = {"id": f"msg_{unique}", "type": "message", "role": "assistant", "status": "completed", "content": [part]}
         begun = {"id": f"resp_{unique}", "object": "response", "created_at": 1, "model": "theirs", "output": []}
         begun |= {"parallel_tool_calls": True, "tool_choice": "auto", "tools": []} | _RESPONSE_FIELDS[body["model"]]
         response = begun | {"status": "completed", "output": [item], "usage": USAGE}
+        if body["model"] == "vllm" and body.get("tools") == [{"type": "web_search"}]:
+            search = {"id": f"ws_{unique}", "type": "web_search_call", "status": "completed"}
+            response["output"].append(search | {"action": {"type": "search", "query": "cats"}})
         if not body.get("stream"):
             self._whole(200, response)
             return

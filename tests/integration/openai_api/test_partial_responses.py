@@ -11,7 +11,7 @@ from tests.servers.wsaios_serve import Served
 
 CHAT = "/v1/chat/completions"
 MODELS = {
-    **dict.fromkeys(("native", "llama", "ollama", "vllm", "chat"), ""),
+    **dict.fromkeys(("native", "llama", "ollama", "vllm", "proxy", "chat"), ""),
     "llama_passed_on": 'model = "llama"\nresponses_api = true',
     "llama_unlisted": 'model = "llama"',
     "vllm_unlisted": 'model = "vllm"',
@@ -142,6 +142,32 @@ def test_item_references_are_resolved_only_for_their_tenant(server, client, prov
         refused(400, respond, other, model, [*references_to(first), AGAIN])
         refused(400, respond, other, model, "again", previous_response_id=first.id)
     assert not provider.requests
+
+
+@both_ways
+def test_a_server_that_ran_a_hosted_tool_continues_the_response_itself(client, provider, stream):
+    previous = respond(client, "vllm", "one", tools=[{"type": "web_search"}], stream=stream)
+    respond(client, "vllm", [*references_to(previous), AGAIN])
+    assert provider.requests[-1][1]["input"] == [*references_to(previous), AGAIN]
+    for _ in range(2):
+        response = respond(client, "vllm", "again", previous_response_id=previous.id)
+        assert provider.requests[-1][1] == {"model": "vllm", "input": "again", "previous_response_id": previous.id}
+        previous = response
+
+
+def test_an_id_that_a_proxy_gave_to_several_conversations_is_left_to_it(client, provider):
+    first = respond(client, "proxy", "one")
+    respond(client, "proxy", "other")
+    respond(client, "proxy", "a third")
+    respond(client, "proxy", "again", previous_response_id=first.id)
+    assert provider.requests[-1][1] == {"model": "proxy", "input": "again", "previous_response_id": first.id}
+
+
+def test_a_response_that_a_proxy_repeats_from_its_cache_stays_in_memory(client, provider):
+    respond(client, "proxy", "one")
+    cached = respond(client, "proxy", "one")
+    respond(client, "proxy", "again", previous_response_id=cached.id)
+    assert last_texts(provider) == ["one", "native", "again"]
 
 
 def test_references_cannot_exceed_the_size_of_a_request(client):

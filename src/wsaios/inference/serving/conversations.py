@@ -22,6 +22,8 @@ from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 _MAX_REFERENCED_BYTES: Final = 32 << 20
 """The size of the largest request. Without a limit, a short one could repeat a long item until the memory is full."""
+_PORTABLE_ITEMS: Final = ("message", "reasoning", "function_call", "custom_tool_call")
+"""The output items that can be sent back. That of a hosted tool may lack the tool's result, and vLLM refuses it."""
 
 
 class Conversations:
@@ -91,19 +93,23 @@ class Conversations:
         return output
 
     def keep(self, row: object, tenant: str, response: Any, *, online: bool) -> None:
-        """Remember the response that a row's caller got and wants stored, unless its server says that it does that."""
+        """Remember the response that a row's caller got and wants stored, unless its server has to continue it."""
         body = _responses_body(row)
         if not (body and isinstance(response, dict) and self._should_store(body, online=online)):
             return
-        if response.get("store") is True and not _is_translated(response):
+        server_may_store = response.get("store") is not False and not _is_translated(response)
+        is_portable = all(item.get("type") in _PORTABLE_ITEMS for item in response["output"])
+        if server_may_store and (response.get("store") is True or not is_portable):
             return
         caller = Caller(tenant, self._memory, self._ttl_s)
         turn = {"previous": body.get("previous_response_id"), "items": _items(body) + response["output"]}
+        entries = {item_key(item["id"]): item for item in response["output"] if item.get("id")}
         if response_id := response.get("id"):
-            caller.remember(response_key(response_id), turn)
-        for item in response["output"]:
-            if item_id := item.get("id"):
-                caller.remember(item_key(item_id), item)
+            entries[response_key(response_id)] = turn
+        for key, value in entries.items():
+            # An empty entry leaves a repeated id to its server, so that no turn gets another conversation from here.
+            is_ambiguous = server_may_store and caller.recall(key) not in (None, value)
+            caller.remember(key, {} if is_ambiguous else value)
 
     def _should_store(self, body: dict[str, Any], *, online: bool) -> bool:
         # The many responses of a batch would displace those of agents, so they are kept only if the request says so.
@@ -116,7 +122,7 @@ def _history(caller: Caller, response_id: str) -> list[Any] | None:
     while response_id:
         turn = caller.recall(response_key(response_id))
         # A server that repeats an id can make a turn its own predecessor.
-        if turn is None or response_id in turns:
+        if not turn or response_id in turns:
             return None
         turns[response_id] = turn["items"]
         response_id = turn["previous"]
@@ -129,7 +135,7 @@ def _resolve_references(caller: Caller, items: list[Any], *, remote: bool) -> li
     for at, item_id in enumerate(map(referenced_id, items)):
         if not isinstance(item_id, str):
             continue
-        if (item := caller.recall(item_key(item_id))) is not None:
+        if item := caller.recall(item_key(item_id)):
             resolved[at] = item
             size_bytes += len(msgspec.json.encode(item))
         elif not remote:
