@@ -242,7 +242,7 @@ class Core:
             self._apply_answers(answer)
         if table.active.workflows:
             self.runs.matcher.run()
-        learn_limits(table, events)
+        learn_limits(table, events, self.cycle.breakers)
         for event in events:
             token = getattr(event, "token", None)
             if token is not None:

@@ -7,13 +7,13 @@ import msgspec
 
 from wsaios.kernel.batch_definition import OPENAI_JOB, Stop, definition_of
 from wsaios.kernel.cascade import cascade_of
-from wsaios.kernel.limit import MANY
 from wsaios.kernel.online_failures import response_in
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.retry import wait_us
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure, Shard, Task
 from wsaios.scheduler.core.dispatch.probes import Probes, ProviderCheck
+from wsaios.scheduler.core.dispatch.screening import Screening
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
@@ -86,7 +86,10 @@ class _Breaker(msgspec.Struct):
         no_route_us: When a proxy began to answer every call with status 404, or 0.
         check: Whether another request works. It is asked for just before a stop.
         check_until_us: When the batch stops without the outcome of that check.
-        model_works: For a job, the outcome of the latest check; None if there was none since a row succeeded.
+        repeats_line: Whether a job's check repeats an answered line, in place of a small request.
+        was_checked: Whether a job's model has been checked since a line succeeded.
+        screening: Set from when a job's model passes a check, until a line succeeds or a check fails.
+        passed_check: Whether a job's model has passed its latest check.
     """
 
     shard: Shard
@@ -106,7 +109,10 @@ class _Breaker(msgspec.Struct):
     no_route_us: int = 0
     check: ProviderCheck | None = None
     check_until_us: int = 0
-    model_works: bool | None = None
+    repeats_line: bool = False
+    was_checked: bool = False
+    screening: Screening | None = None
+    passed_check: bool = False
 
     def close(self) -> None:
         """Let calls start again, and end the series of failures."""
@@ -139,7 +145,7 @@ class Breakers:
     again. Only the stop of a batch is stored.
 
     A job of the OpenAI API has no option for outages. If its model is known to work, it waits until its window ends.
-    In place of each stop its model is checked, and an answer blames the rows that have failed or met an overload.
+    In place of each stop its model is checked, and an answer starts a `Screening` of its lines.
 
     Attributes:
         answered_us: By handler, when its model last gave an answer.
@@ -172,12 +178,10 @@ class Breakers:
             return False
         return shard.handler in self.answered_us or bool(batch.ended.get(State.SUCCEEDED))
 
-    def is_bad_line(self, task: Task) -> bool:
-        """Return whether a task is a row of a job that kept failing, although its model has passed a check."""
-        breaker = self.active.get(task.shard)
-        if breaker is None or not breaker.model_works:
-            return False
-        return (task.shard, task.id) in self._blamed.get(breaker.shard.batch, {})
+    def is_screening(self, shard: Shard) -> bool:
+        """Return whether a shard is of a job whose lines keep failing, although its model has passed a check."""
+        breaker = self.active.get(shard.id)
+        return breaker is not None and breaker.screening is not None
 
     def note_rate_limit(self, task: Task, message: str | None) -> None:
         """Record the message of the rate limit that a task has met, or None if it has failed in another way."""
@@ -219,6 +223,10 @@ class Breakers:
         row.alone = alone
         if of_worker:
             return True
+        if breaker.screening is not None and fault.cause == Cause.OUTAGE and fault.failure.kind not in _NOT_SENT:
+            breaker.screening.failed(task, fault.failure, _began_us(task))
+            return True
+        breaker.screening = None
         if not breaker.failures:
             breaker.since_us = now_us
         breaker.fault = fault
@@ -250,9 +258,7 @@ class Breakers:
 
     def answered(self, task: Task, *, succeeded: bool, overload: Failure | None = None) -> None:
         """Record that a running task's call ended with neither an outage nor an account error."""
-        if overload is not None and self.is_bad_line(task):
-            self._count_earlier_failures(task)
-        elif overload is not None and self.watches(task):
+        if overload is not None and self.watches(task):
             self._overloaded(task, ProviderFault(Cause.OVERLOAD, overload))
         breaker = self.active.get(task.shard)
         if breaker is None:
@@ -261,7 +267,8 @@ class Breakers:
             breaker.end_overload()
         breaker.rows.pop(task.id, None)
         if succeeded:
-            self._forget_check(breaker)
+            breaker.screening = None
+            breaker.was_checked = False
             breaker.success_us = breaker.since_us = self._table.now_us
             breaker.success_began_us = max(breaker.success_began_us, _began_us(task))
         # A call that began before the breaker opened says nothing about new calls.
@@ -270,6 +277,9 @@ class Breakers:
 
     def _overloaded(self, task: Task, fault: ProviderFault) -> None:
         breaker = self.active.setdefault(task.shard, _Breaker(self._table.shards[task.shard], fault))
+        if breaker.screening is not None:
+            breaker.screening.failed(task, fault.failure, _began_us(task))
+            return
         breaker.failed_us = self._table.now_us
         if not breaker.overloads:
             breaker.overloaded_us = self._table.now_us
@@ -281,6 +291,9 @@ class Breakers:
     def rows_allowed(self, shard: int, most: int) -> int:
         """Return how many of `most` rows of a shard may start now: all, one as a probe, or none."""
         breaker = self.active.get(shard)
+        if breaker is not None and breaker.screening is not None and breaker.check is None:
+            job = self._table.batches.get(breaker.shard.batch)
+            return 0 if job is not None and breaker.screening.needs_check(job) else most
         if breaker is None or not breaker.opened_us:
             return most
         if breaker.rejected or self._table.now_us < breaker.probe_us:
@@ -292,7 +305,7 @@ class Breakers:
         self.again_us = None
         for breaker in list(self.active.values()):
             batch = self._table.batches.get(breaker.shard.batch)
-            needed = breaker.failures or breaker.overloads or breaker.rows or breaker.model_works
+            needed = breaker.failures or breaker.overloads or breaker.rows or breaker.passed_check
             if batch is None or not needed or not self._check(batch, breaker):
                 self.active.pop(breaker.shard.id, None)
         if not self.active:
@@ -349,54 +362,56 @@ class Breakers:
     def _decide_for_job(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
         """Check the model of a job that waits out outages when that is due, and return whether the job has to stop."""
         if breaker.check is None and self._is_job_check_due(batch, breaker, timeout_us):
-            self._start_job_check(batch, breaker)
+            self._start_job_check(batch, breaker, timeout_us)
         works = None if breaker.check is None else breaker.check.works
         if works is None:
             return False
-        if works:
-            self._blame_lines(breaker)
+        breaker.was_checked = True
+        breaker.passed_check = works
+        if works and breaker.repeats_line:
+            self._blame(breaker)
+        elif works:
+            self._screen_lines(breaker)
         elif self._outage_has_lasted(breaker, timeout_us) and self._answers_others(breaker):
             return True
         else:
-            self._forget_check(breaker)
             breaker.check = None
+            breaker.screening = None
             breaker.since_us = breaker.overloaded_us = self._table.now_us
-        breaker.model_works = works
         return False
 
-    def _blame_lines(self, breaker: _Breaker) -> None:
-        """Blame the rows of a job that have failed or met an overload, now that its model has passed a check."""
-        for task_id in breaker.overloaded_rows:
-            breaker.rows.setdefault(task_id, _FailedRow(Cause.OVERLOAD, breaker.overloaded_us))
+    def _screen_lines(self, breaker: _Breaker) -> None:
+        """Start or continue the screening of a job, whose model has just passed a check."""
+        if breaker.screening is None:
+            breaker.screening = Screening(self._table, (*breaker.rows, *breaker.overloaded_rows))
+        else:
+            breaker.screening.fail_bad_lines()
+        breaker.rows.clear()
         breaker.end_overload()
-        if breaker.model_works:
-            # They have failed between two checks that passed, so their next failure is final.
-            for row in breaker.rows.values():
-                row.failures = MANY
-        self._blame(breaker)
+        breaker.close()
 
     def _is_job_check_due(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
+        if breaker.screening is not None:
+            # A line that is still running may succeed, and show that the server was only busy.
+            return breaker.screening.needs_check(batch) and not self._running(breaker.shard.id)
         if breaker.fault.cause == Cause.ACCOUNT:
             return False
-        if breaker.model_works is None and breaker.failures and self._suspects_last_rows(batch, breaker, timeout_us):
+        if not breaker.was_checked and breaker.failures and self._suspects_last_rows(batch, breaker, timeout_us):
             return True
-        # One timeout tries only some rows of a large job. If those were at fault, the next ones do not wait again.
-        duration_us = 0 if breaker.model_works else timeout_us
+        # The bad lines behind a good one do not wait for another whole timeout.
+        duration_us = min(LAST_ROWS_WAIT_US, timeout_us) if breaker.passed_check else timeout_us
         return self._outage_has_lasted(breaker, duration_us) or self._overload_has_lasted(breaker, duration_us)
 
-    def _start_job_check(self, batch: Batch, breaker: _Breaker) -> None:
-        task = self._failed_task(breaker)
-        if task is not None and batch.ended.get(State.SUCCEEDED) and self._only_failed_rows_remain(batch):
+    def _start_job_check(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> None:
+        # A proxy may have an answered line in its cache, so that line is no evidence before the timeout.
+        may_repeat = batch.ended.get(State.SUCCEEDED) and self._outage_has_lasted(breaker, timeout_us)
+        task = self._failed_task(breaker) if may_repeat and self._only_failed_rows_remain(batch) else None
+        breaker.repeats_line = task is not None
+        if task is not None:
             breaker.check = self._probes.check(task)
         else:
             breaker.check = self._probes.check_with_small_request(breaker.shard)
         breaker.probe_us = self._table.now_us
-
-    def _forget_check(self, breaker: _Breaker) -> None:
-        """Withdraw the blame that a job's check has given, since it may have passed just as a real outage ended."""
-        if breaker.model_works:
-            self._blamed.pop(breaker.shard.batch, None)
-        breaker.model_works = None
 
     def _answers_others(self, breaker: _Breaker) -> bool:
         """Return whether the model has answered other calls just before its server failed a row again."""

@@ -369,8 +369,6 @@ class Reports:
         task.key = max(new, task.key + 1)
 
     def _refusal_counts(self, task: Task, report: Ended) -> bool:
-        if report.cause == Cause.OVERLOAD and self._breakers.is_bad_line(task):
-            return True
         if report.cause == Cause.OVERLOAD and not report.retry_after_s and not self._breakers.watches(task):
             return task.fence % OVERLOADS_AN_ATTEMPT == 0
         return refusal_counts(task.fence) and not self._breakers.waits_out(self._table.shards[task.shard])

@@ -7,8 +7,11 @@ import pytest
 from tests.unit.scheduler.core.dispatch.test_breakers import MODEL, Job
 from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, INPUT_FIELDS, check_request
 from wsaios.kernel.batch_definition import OPENAI_JOB
+from wsaios.kernel.limit import Learn, Limit
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
+from wsaios.kernel.ports.events import SetLimits
 from wsaios.kernel.task import Batch, BatchState, Failure, ModelSpec
+from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.dispatch.small_request import small_request
 
 SMALL = -1
@@ -30,6 +33,7 @@ class ApiJob(Job):
         self.core.table.batches[self.batch].meta[OPENAI_JOB] = CHAT
         self.core.cycle.breakers.answered_us[MODEL] = self.now_us
         self.last_call_s = 0
+        self.ask(lambda token: SetLimits(token, [Limit(f"handler:{MODEL}", learn=Learn())]))
 
     def call(self, work, answer):
         (attempt,) = work.attempts
@@ -61,24 +65,48 @@ def test_a_job_of_bad_lines_ends_once_the_model_has_answered_a_small_request(sta
     assert 600 < job.last_call_s < 750
 
 
-def test_a_large_job_of_bad_lines_waits_only_once():
+@pytest.mark.parametrize("status", [500, 503])
+def test_a_large_job_of_bad_lines_waits_only_once(status):
     job = ApiJob(400)
-    job.run(lambda line: 200 if line == SMALL else 500)
+    job.run(lambda line: 200 if line == SMALL else status)
     assert job.ended == {"failed": 400}
     assert job.last_call_s < 700
     assert job.calls[300] == 2
+    assert job.calls[SMALL] < 25
+    assert {outcome.failure.message for outcome in job.ledger.tables.outcomes.values()} == {str(status)}
 
 
-def test_good_lines_behind_many_bad_ones_are_answered():
-    job = ApiJob(220)
-    job.run(lambda line: 500 if 0 <= line < 200 else 200)
-    assert job.ended == {"succeeded": 20, "failed": 200}
+@pytest.mark.parametrize("status", [500, 503])
+def test_good_lines_among_many_bad_ones_are_answered_without_another_wait(status):
+    job = ApiJob(400)
+    job.run(lambda line: 200 if line in {SMALL, 200, 300, 399} else status)
+    assert job.ended == {"succeeded": 3, "failed": 397}
+    assert job.last_call_s < 800
+
+
+@pytest.mark.parametrize("status", [500, 503, 504])
+@pytest.mark.parametrize("lines", [2, 80])
+def test_a_server_that_is_up_only_for_one_check_fails_no_line(status, lines):
+    job = ApiJob(lines)
+
+    def answer(line):
+        is_first_check = line == SMALL and job.calls[SMALL] == 1
+        return 200 if is_first_check or job.seconds > 900 else status
+
+    job.run(answer)
+    assert job.ended == {"succeeded": lines}
+
+
+def test_the_last_line_waits_for_a_server_whose_proxy_has_cached_the_other_lines():
+    job = ApiJob(20)
+    job.run(lambda line: 504 if line in {SMALL, 19} and job.seconds < 300 else 200)
+    assert job.ended == {"succeeded": 20}
 
 
 def test_an_answered_line_is_repeated_if_the_model_refuses_the_small_request():
     job = ApiJob(20)
     job.run(lambda line: {SMALL: 400, 3: 503}.get(line, 200))
-    assert (job.ended, job.calls[0]) == ({"succeeded": 19, "failed": 1}, 2)
+    assert (job.ended, job.calls[0]) == ({"succeeded": 19, "failed": 1}, 3)
 
 
 @pytest.mark.parametrize("status", [500, 503, 504])
@@ -122,3 +150,11 @@ def test_a_lasting_404_stops_a_job_after_ten_minutes_or_at_once_without_an_answe
 def test_the_small_request_is_valid_for_the_jobs_endpoint(recorded, embeds, url):
     job = Batch(1, BatchState.SEALED, MODEL, "default", 0, meta={OPENAI_JOB: recorded})
     assert check_request(**json.loads(small_request(job, ModelSpec(embeds), 1))).url == url
+
+
+def test_bad_lines_that_are_no_longer_in_memory_fail_without_another_call(monkeypatch):
+    monkeypatch.setattr(Executor, "room", lambda _: 8)
+    job = ApiJob(300)
+    job.run(lambda line: 200 if line == SMALL else 500)
+    assert job.ended == {"failed": 300}
+    assert {job.calls[line] for line in range(200)} == {2}
