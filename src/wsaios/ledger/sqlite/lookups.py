@@ -72,7 +72,7 @@ def in_parts(read: Callable[[Sequence[int]], T], ids: Sequence[int]) -> list[T]:
 def runs_of(rows: Iterable[Sequence[Any]]) -> list[Run]:
     """Return the runs that rows with the columns of `runs_by_id` hold."""
     values = [(*columns, failure and _FAILURE.decode(failure), callback) for *columns, failure, callback in rows]
-    return [Run(*fields) for fields in values]
+    return msgspec.convert(values, list[Run])
 
 
 class SqliteLookups:
