@@ -59,5 +59,5 @@ SheetOption = Annotated[
 ]
 RereadOption = Annotated[
     bool,
-    typer.Option("--reread", help="Ask again about the files that keep an earlier text, and pay only for those."),
+    typer.Option("--reread", help="Ask again about the files that keep an earlier text. Functions run for all rows."),
 ]

@@ -219,3 +219,55 @@ def test_reread_is_refused_where_it_cannot_apply(command):
     with pytest.raises(InvalidInput, match="cannot be combined with reuse=False"):
         ask(reread=True, reuse=False)
     assert "applies only to --input-file" in command("workflow", "run", "flow.json", "--reread", status=2)
+
+
+def define(name, step, inputs=None):
+    inputs = inputs or {"rows": {"type": "array"}}
+    write(
+        {f"{name}.json": json.dumps({"name": name, "reuse": True, "input": inputs, "steps": [{"id": "ask", **step}]})}
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["today", "0.7.0"])
+def test_a_workflow_keeps_its_texts_after_many_runs_on_other_files(command, provider, monkeypatch, release):
+    define("flow", {"model": "chat", "foreach": "input.rows", "prompt": "{text}"})
+    with storing_as(release):
+        command(*FLOW)
+    swap_pdf_reader(monkeypatch, "new", as_released=None if release == "today" else "old")
+    for _ in range(16):
+        command("workflow", "run", "flow.json", "--input-file", "rows=in/a.pdf")
+    assert "keeps its earlier texts for 3 documents" in command(*FLOW)
+    assert provider.prompts == OLD
+
+
+@pytest.mark.slow
+def test_a_child_workflow_keeps_the_texts_that_it_was_given(command, provider, monkeypatch):
+    define("child", {"model": "chat", "args": {"prompt": "${input.text}"}}, {"text": {"type": "string"}})
+    define("flow", {"workflow": "child", "foreach": "input.rows", "args": {"text": "${item.text}"}})
+    command("workflow", "publish", "child.json")
+    command(*FLOW)
+    swap_pdf_reader(monkeypatch, "new")
+    write_pdfs("d")
+    command(*FLOW)
+    assert provider.prompts == ["new d", *OLD]
+
+
+@pytest.mark.slow
+def test_a_function_keeps_its_texts_after_many_batches_of_other_files(monkeypatch):
+    wsaios.map("in", handler=logged, quiet=True)
+    for number in range(10):
+        write_pdfs(d=str(number))
+        wsaios.map("in/d.pdf", handler=logged, quiet=True)
+    swap_pdf_reader(monkeypatch, "new")
+    assert texts_of(wsaios.map("in", handler=logged, quiet=True)) == [*OLD, "old 9"]
+
+
+def test_reread_with_a_cheap_model_asks_only_about_changed_texts(provider, monkeypatch):
+    provider.script = lambda request: with_logprobs(request, chat("fine"), -0.1)
+    options = {"cheap_model": "small", "cheap_price": "1,1"}
+    ask(**options)
+    swap_pdf_reader(monkeypatch, "new", b=Document("old b"), c=Document("old c"))
+    provider.requests.clear()
+    ask(reread=True, **options)
+    assert set(provider.prompts) == {"new a"}

@@ -170,7 +170,8 @@ def _announce(reusable: Reusable, ledger: str | None) -> None:
 def _announce_texts(files: Sequence[FileInput[Any]]) -> None:
     for file in files:
         if file.kept:
-            note = kept_note("the run keeps its earlier texts", file.table, file.kept, "starts one with today's texts")
+            effect = "starts one with today's texts, in which all functions run again"
+            note = kept_note("the run keeps its earlier texts", file.table, file.kept, effect)
             print_stderr(spell(note, flag_spelling))
 
 

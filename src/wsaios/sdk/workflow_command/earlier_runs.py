@@ -12,12 +12,12 @@ from wsaios.definitions.workflow.inputs import bind_input
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.registry import is_served
-from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable
+from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable, UnknownRun
 from wsaios.kernel.ids import decode
 from wsaios.kernel.stored_text import StoredText
 from wsaios.kernel.task import DEFAULT_TENANT, MODEL
 from wsaios.kernel.views import RunView
-from wsaios.scheduler.api.requests import RunStepItems, StoredTextsOf
+from wsaios.scheduler.api.requests import ListRuns, RunStepItems, StoredTextsOf
 from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
 from wsaios.sdk.workflow_command.host import WorkflowHost
 from wsaios.sdk.workflow_command.input_documents import FileInput, Rows
@@ -26,7 +26,7 @@ from wsaios.sdk.workflow_command.step_sources import StepSources
 _MAX_UNFINISHED: Final = 1000
 _MAX_REUSED: Final = 100
 _MAX_PAGE: Final = 32
-_MAX_COMPARED: Final = 15
+_MAX_SEARCHED: Final = 1000
 _PAGE_ITEMS: Final = 1000
 _QUESTION_OPTIONS: Final = ("prompt", "system", "labels", "multi_label", "examples", "fields", "schema")
 _FAILED: Final = frozenset({"failed", "lost", "expired"})
@@ -117,37 +117,55 @@ class EarlierRuns:
 
     async def keep_answered_texts(self, reusable: Reusable) -> None:
         """Give each file the newest earlier text whose answer a new run would take, unless today's is newer."""
-        undecided = {file: set(file.numbers) for file in self._files}
-        if self._reread or not any(undecided.values()):
+        files = [file for file in self._files if file.numbers]
+        if self._reread or not files:
             return
         of_any_run, of_reused_runs = await self._questions()
         if not of_any_run and not reusable.runs:
             return
-        kept: dict[FileInput[Any], dict[int, Any]] = {file: {} for file in self._files}
-        async for view in self._newest((), _MAX_COMPARED):
-            questions = of_reused_runs if view.id in reusable.runs else of_any_run
-            for file, numbers in undecided.items():
-                if numbers and (rows := await self._answered_rows(view, file, questions)):
-                    texts = await file.texts_in(view, rows, numbers, self._ask_for_texts)
-                    numbers.difference_update(texts)
-                    kept[file] |= {number: text for number, text in texts.items() if text is not None}
-            if not any(undecided.values()):
+        for file in files:
+            file.use(await self._answered_texts(file, of_any_run, dict.fromkeys(reusable.runs, of_reused_runs)))
+
+    async def _answered_texts(
+        self, file: FileInput[Any], of_any_run: list[object], by_run: Mapping[str, list[object]]
+    ) -> dict[int, Any]:
+        """Return a file's newest earlier texts with an answer to a run's questions, which default to `of_any_run`."""
+        undecided = set(file.numbers)
+        kept: dict[int, Any] = {}
+        compared = 0
+        async for listed in self._newest((), _MAX_SEARCHED, with_input=False):
+            questions = by_run.get(listed.id, of_any_run)
+            steps = (await self._plan(listed.version)).definition.steps
+            asks_same = any(_question(step) in questions for step in steps)
+            if not asks_same or not await file.may_be_in(listed.id, undecided, self._ask_for_texts):
+                continue
+            with suppress(UnknownRun):  # it has just been pruned
+                view = await self._host.run_status(listed.id)
+                if rows := await self._answered_rows(view, file, questions):
+                    texts = await file.texts_in(view, rows, undecided, self._ask_for_texts)
+                    undecided.difference_update(texts)
+                    kept |= {number: text for number, text in texts.items() if text is not None}
+            compared += 1
+            if not undecided or compared == file.max_compared_runs:
                 break
-        for file, texts in kept.items():
-            file.use(texts)
+        return kept
 
     async def _questions(self) -> tuple[list[object], list[object]]:
         """Return the questions whose answers a new run takes from any run, and from those that it reuses.
 
-        A workflow without a model keeps the texts that its functions were given.
+        A workflow without a model keeps the texts that its functions and child workflows were given. Beside a model,
+        only a child workflow with `foreach` does.
         """
         definitions = [(await self._plan(version)).definition for version in await self._versions()]
-        steps = [(definition, step) for definition in definitions for step in definition.steps if step.model]
-        if not steps:
-            calls = [_question(step) for definition in definitions for step in definition.steps if step.handler]
+        steps = [(definition, step) for definition in definitions for step in definition.steps]
+        model_steps = [(definition, step) for definition, step in steps if step.model]
+        if not model_steps:
+            calls = [_question(step) for _, step in steps if step.handler or step.workflow]
             return calls, calls
-        of_any_run = [_question(step) for definition, step in steps if asks_for_reuse(definition, step)]
-        return of_any_run, [_question(step) for _, step in steps if step.reuse is not False]
+        children = [_question(step) for _, step in steps if step.workflow and step.foreach]
+        of_any_run = [_question(step) for definition, step in model_steps if asks_for_reuse(definition, step)]
+        of_reused_runs = [_question(step) for _, step in model_steps if step.reuse is not False]
+        return of_any_run + children, of_reused_runs + children
 
     async def _answered_rows(self, view: RunView, file: FileInput[Any], questions: list[object]) -> Rows:
         """Return the rows of a run's input about which it may have an answer to one of these questions."""
@@ -230,29 +248,29 @@ class EarlierRuns:
                 return True
         return False
 
-    async def _newest(self, states: tuple[str, ...], most: int) -> AsyncIterator[RunView]:
+    async def _newest(self, states: tuple[str, ...], most: int, *, with_input: bool = True) -> AsyncIterator[RunView]:
         """Yield runs that no other work has started. The first pages are small, because a run's input may be large."""
-        before = None
+        before = 0
         size = 1
-        while most > 0 and (page := await self._page(states, before, size)):
+        while most > 0 and (page := await self._page(states, before, size, with_input=with_input)):
             for view in page:
                 if view.parent is None:
                     yield view
-            before = page[-1].id
+            before = decode(page[-1].id, "run")
             most -= len(page)
             size = min(2 * size, _MAX_PAGE)
 
-    async def _page(self, states: tuple[str, ...], before: str | None, size: int) -> list[RunView]:
+    async def _page(self, states: tuple[str, ...], before: int, size: int, *, with_input: bool) -> list[RunView]:
         name = self._of.name if isinstance(self._of, WorkflowPlan) else self._of
         tenant = DEFAULT_TENANT if self._tenant is None else self._tenant
         try:
-            return await self._host.runs(states, before=before, limit=size, tenant=tenant, workflow=name)
+            return await self._host.ask(ListRuns(list(states), before, size, tenant, name, with_input))
         except Forbidden:
             if self._tenant is not None:
                 raise
             # On a service, the key has a tenant of its own.
             self._tenant = ""
-            return await self._page(states, before, size)
+            return await self._page(states, before, size, with_input=with_input)
         except LedgerUnavailable as error:
             if not error.unmade:
                 raise
@@ -301,7 +319,8 @@ class EarlierRuns:
 
 def _question(step: Step) -> object:
     """Return what a step asks, without the options that only say how it runs."""
-    return step.model, step.handler, step.args, [step.batch_options.get(name) for name in _QUESTION_OPTIONS]
+    options = [step.batch_options.get(name) for name in _QUESTION_OPTIONS]
+    return step.model, step.handler, step.workflow, step.args, options
 
 
 def _rows_of(values: Mapping[str, object]) -> set[tuple[str, bytes]]:

@@ -4,7 +4,7 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping
 from functools import cached_property
-from typing import Any, Generic
+from typing import Any, ClassVar, Generic
 
 from wsaios.batches.costs.earlier_texts.files import OLD_READERS, FileTexts
 from wsaios.batches.costs.earlier_texts.history import Text
@@ -25,8 +25,10 @@ class FileInput(ABC, Generic[Text]):
     Attributes:
         numbers: The rows that may have had another text.
         kept: The earlier texts that the table has now.
+        max_compared_runs: The most runs whose whole input is read to find earlier texts.
     """
 
+    max_compared_runs: ClassVar[int]
     numbers: Collection[int]
 
     def __init__(self, name: str, table: InputTable, read_rows: Callable[[], Rows]) -> None:
@@ -49,6 +51,10 @@ class FileInput(ABC, Generic[Text]):
     ) -> Mapping[int, Text | None]:
         """Return the texts that some `rows` of a run have for the same bytes, with None for today's."""
 
+    async def may_be_in(self, run: str, numbers: Collection[int], ask: AskForTexts) -> bool:  # noqa: ARG002
+        """Return whether the run with this id may have a text for one of these rows."""
+        return True
+
     def rows_with(self, texts: Mapping[int, Text]) -> Rows | None:
         """Return the input's value with these texts, or None if they do not fit its declaration."""
         kept = self.kept
@@ -69,6 +75,7 @@ class FileInput(ABC, Generic[Text]):
 class DocumentInput(FileInput[SpooledDocument]):
     """A folder of documents."""
 
+    max_compared_runs = 100
     table: DocumentTable
 
     def __init__(self, name: str, table: DocumentTable, read_rows: Callable[[], Rows]) -> None:
@@ -101,6 +108,18 @@ class DocumentInput(FileInput[SpooledDocument]):
         given = {_cell(row, TEXT_COLUMN) for row in rows} - {""}
         return await self._find(view, numbers, lambda _, text: text in given, ask) if given else {}
 
+    async def may_be_in(self, run: str, numbers: Collection[int], ask: AskForTexts) -> bool:
+        """Return whether a run has a text for one of these files, or has stored no digests that could tell."""
+        if not await self._has_digests(run, ask):
+            return True
+        async for _, document in FileTexts(self.table, ask).given_to(run, numbers):
+            if document.text:
+                return True
+        return False
+
+    async def _has_digests(self, run: str, ask: AskForTexts) -> bool:
+        return bool([mark async for mark in stored_documents(ask, [key_of_input(run, self.name)])])
+
     async def _find(
         self, view: RunView, numbers: Collection[int], is_in_run: Callable[[int, str], bool], ask: AskForTexts
     ) -> dict[int, SpooledDocument | None]:
@@ -113,8 +132,7 @@ class DocumentInput(FileInput[SpooledDocument]):
             return texts
         files = FileTexts(self.table, ask)
         sources = [files.given_to(view.id, undecided)]
-        has_digests = [mark async for mark in stored_documents(ask, [key_of_input(view.id, self.name)])]
-        if not has_digests:  # such a run does not tell which release has started it
+        if not await self._has_digests(view.id, ask):  # such a run does not tell which release has started it
             readers = (*OLD_READERS["0.7.0"], *OLD_READERS["0.6.0"])
             sources += (files.parsed_by(reader, undecided) for reader in readers)
         for source in sources:
@@ -127,6 +145,8 @@ class DocumentInput(FileInput[SpooledDocument]):
 
 class DateInput(FileInput[Cells]):
     """A workbook whose dates release 0.6.0 read as numbers. It is unchanged if all its rows are."""
+
+    max_compared_runs = 15  # each comparison reads the workbook again
 
     def __init__(self, name: str, table: InputTable, read_rows: Callable[[], Rows]) -> None:
         super().__init__(name, table, read_rows)

@@ -21,7 +21,7 @@ from wsaios.tables.documents.document import Document
 from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable
 from wsaios.tables.files.spool import SpooledDocument
 
-_BATCHES_PER_VERSION: Final = 10
+_BATCHES_PER_VERSION: Final = 100
 """How many batches are searched for each version of the readers, beside the texts stored under that version."""
 _UNREADABLE: Final = Document(failure="the file could not be read when the batch started")
 
@@ -66,9 +66,11 @@ class DocumentHistory:
         """Yield the texts that these batches may have, newest first."""
         if not self._table.texts.digests:
             return
+        tried: set[tuple[int, int]] = set()
         for batch, is_newest in self._searched(batches):
             is_certain = self._is_certain(batch)
-            yield Candidates(await self._compared(self._files.given_to(batch.id, undecided)), is_certain)
+            stored = self._files.given_to(batch.id, undecided)
+            yield Candidates(await self._compared(stored if is_certain else _untried(stored, tried)), is_certain)
             if is_certain and EARLIER_TEXTS not in batch.meta:
                 hashes = {hash(columns_in(row).get(TEXT_COLUMN)) async for row in rows_of(self._ask, batch)}
                 for source in (self._todays(undecided), *self._sources(batch, undecided)):
@@ -183,6 +185,15 @@ class DocumentHistory:
             async for number, document in documents
             if not document.failure or (document.is_scan and self._table.attaches_files)
         }
+
+
+async def _untried(documents: NumberedDocuments, tried: set[tuple[int, int]]) -> NumberedDocuments:
+    """Yield each text of a row only once, because looking up its answer takes a pass through all rows."""
+    async for number, document in documents:
+        key = (number, hash((document.text, document.is_scan)))
+        if key not in tried:
+            tried.add(key)
+            yield number, document
 
 
 def _old_readers(batch: BatchView) -> tuple[OldReader, ...]:

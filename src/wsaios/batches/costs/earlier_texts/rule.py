@@ -116,6 +116,8 @@ class EarlierTexts:
                     option("reread"), f"{reason}; to ask all rows again, use " + option("fresh", value=True)
                 )
         self._notes = [reread_note(self._plan.table, differing, batch.id)]
+        if self._runs_function:
+            self._notes.append("this starts a new batch, which runs functions again for all rows")
         if not batch.finished and (request.max_cost is not None or request.token_budget is not None):
             self._notes.append(f"this starts a new batch; what {batch.id} has used does not count against its cap")
 
