@@ -108,9 +108,11 @@ def _by_name(
         signature = inspect.signature(function)
     except (ValueError, TypeError):  # some functions that are written in C have none
         signature = inspect.signature(lambda **_: None)
-    parameters = [parameter for parameter in signature.parameters.values() if parameter.name != handler.context]
+    if handler.context is not None:
+        parameters = [parameter for parameter in signature.parameters.values() if parameter.name != handler.context]
+        signature = signature.replace(parameters=parameters)
     try:
-        bound = signature.replace(parameters=parameters).bind(*args, **kwargs)
+        bound = signature.bind(*args, **kwargs)
     except TypeError as error:
         raise InvalidInput("arguments", f"they do not fit {handler.name}: {error}") from None
     named: dict[str, object] = {}

@@ -45,7 +45,7 @@ async def awaited_work(owner: Owner, attempts: Sequence[Attempt], request: Reque
     """Return the status of the work that a request waits for; none if the call's scheduler does not show it all."""
     try:
         answers = [asyncio.wrap_future(owner.ask(attempts, question)) for question in _status_requests(request)]
-        return await asyncio.gather(*answers)
+        return list(await asyncio.gather(*answers))
     except WsaiosError:
         return []
 

@@ -12,6 +12,8 @@ from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.codec.library_values import from_builtin, is_pydantic_model, is_secret, to_builtin
 from wsaios.kernel.codec.records import field_names
 
+_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+_CHECKED_WITHOUT_HINTS: Final = (bytes, set, frozenset)
 _MAX_WARNINGS: Final = 1000
 _warned: Final[set[tuple[str, str]]] = set()
 _encode: Final = msgspec.json.Encoder(enc_hook=to_builtin).encode
@@ -20,9 +22,11 @@ _encode: Final = msgspec.json.Encoder(enc_hook=to_builtin).encode
 def warn_of_changes(handler: str, convert: Conversion | None, arguments: Mapping[str, object]) -> None:
     """Log each field that would arrive changed, once in this process and without its value. This never raises."""
     for name, value in arguments.items():
+        if type(value) in _SCALARS:
+            continue
         try:
             hints = encode_hints({name: value})
-            if hints or isinstance(value, bytes | set | frozenset):
+            if hints or isinstance(value, _CHECKED_WITHOUT_HINTS):
                 for change in _changes(name, value, convert, hints):
                     _warn(handler, name, change)
         except Exception:  # noqa: BLE001, S112  # this runs the user's code; the submission reports what is invalid

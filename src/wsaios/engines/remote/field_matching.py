@@ -11,7 +11,7 @@ from wsaios.kernel.codec.records import ROOT
 from wsaios.kernel.ports.engine import Work
 
 Schema = dict[str, Any]
-_JSON_TYPES: Final = {dict: "object", list: "array"}
+_JSON_TYPES: Final[dict[type, str]] = {dict: "object", list: "array"}
 
 
 def worse_versions(work: Work, workers: Sequence[Capacity]) -> frozenset[str]:

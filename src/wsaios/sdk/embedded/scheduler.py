@@ -676,7 +676,8 @@ class Scheduler(
             UnknownTask: there is no such task.
         """
         number = task_number(task_id)
-        with releasing_slot(to_models=await keeps_slot_for(ResultOf(number))):
+        keeps_slot = CALL.get() is not None and await keeps_slot_for(ResultOf(number))
+        with releasing_slot(to_models=keeps_slot):
             return await self._service.waits.result(number, timeout_s)
 
     @on_scheduler_loop
