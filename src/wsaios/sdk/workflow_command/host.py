@@ -274,7 +274,7 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
     async def _warn_of_variables(self, joined: "JoinedHost") -> None:
         needs = await self._needs()
         if needs.variables is not None and (reason := await joined.ask(JoinRun(msgspec.json.encode(needs.strict())))):
-            advice = "if they depend on that, use another --ledger"
+            advice = "if they depend on that, use another ledger"
             self._note(f"warning: Python steps run in that command's process, and {reason}; {advice}")
 
     def _variables_for(self, host: Reached) -> dict[bytes, bytes] | None:
