@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -51,9 +52,19 @@ class BuiltInHandler:
 
     def __init__(self, model: MiniLm) -> None:
         self.model = model
+        self._lock = threading.Lock()
+        self._is_loaded = False
+
+    def load(self) -> None:
+        """Load the model, once for all threads. Raises `ModelUnavailable`."""
+        with self._lock:
+            if not self._is_loaded:
+                self.model.load()
+                self._is_loaded = True
 
     def __call__(self, rows: list[dict[str, object]]) -> list[Any]:
         """Return the vector or the label of each row."""
+        self.load()
         return [Metered(output.value, label_notes(output)) for output in self.model.answer(rows)]
 
 
@@ -78,7 +89,7 @@ class ModelCatalog:
 
 def resolve(name: str) -> ModelHandler:
     """Load a built-in model and return its handler. Raises the same errors as `ModelCatalog.resolve`."""
-    return ModelCatalog({model: partial(_loaded, model) for model in BUILT_IN}).resolve(name)
+    return ModelCatalog({model: partial(built_in_handler, model) for model in BUILT_IN}).resolve(name)
 
 
 def check_model(name: str) -> None:
@@ -125,7 +136,9 @@ def open_model(name: str) -> MiniLm:
     return MiniLm(minilm_folder(name), name=name)
 
 
-def _loaded(name: str) -> ModelHandler:
-    model = open_model(name)
-    model.load()
-    return ModelHandler(name, model, argument="text", batch_size=32, lane="thread", reporting=BuiltInHandler(model))
+def built_in_handler(name: str, *, lazy: bool = False) -> ModelHandler:
+    """Return a built-in model's handler. If it is `lazy`, its first call loads the model. Raises as `resolve` does."""
+    reporting = BuiltInHandler(open_model(name))
+    if not lazy:
+        reporting.load()
+    return ModelHandler(name, reporting.model, argument="text", batch_size=32, lane="thread", reporting=reporting)

@@ -14,13 +14,14 @@ from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler
+from wsaios.inference.models import built_in_handler
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, serving_revisions
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler
 from wsaios.kernel.reuse import split_serving
 from wsaios.kernel.task import MODEL, ModelSpec
 from wsaios.registry.argument_types import annotation_of, named_types, types_in_schema
-from wsaios.registry.registry import Registry
+from wsaios.registry.registry import Registry, is_built_in
 
 if TYPE_CHECKING:
     from wsaios.engines.remote.messages import Offer
@@ -70,6 +71,14 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
     info = replace(info, revisions=serving_revisions(name, serving))
     settings |= {"cache": True} if serving.cache else {}
     return replace(info, revision=revision, model=settings, known=handler is not None or offer is not None)
+
+
+def describe_for_batch(registry: Registry, name: str, offer: "Offer | None") -> HandlerInfo:
+    """Describe a handler that a batch is about to use. A built-in model needs no declaration, and is added now."""
+    if is_built_in(name) and name not in registry.specs:
+        # Loading takes seconds, which must not block the scheduler.
+        registry.add_built_in(built_in_handler(name.removeprefix(MODEL), lazy=True))
+    return describe(registry, name, offer)
 
 
 def _without_system_text(spec: ModelSpec) -> ModelSpec:

@@ -26,7 +26,7 @@ from wsaios.definitions.limits import of_handler
 from wsaios.definitions.provider_batch_options import ANSWER_LIMITS
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
-from wsaios.inference.models import resolve
+from wsaios.inference.models import ModelHandler, resolve
 from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.rate_limits import announced_in
@@ -188,7 +188,7 @@ class Registry:
     def _fingerprints(self, handler: Handler) -> tuple[str, ...]:
         if isinstance(handler.function, ServedModel):
             return fingerprints_of(handler.function, self.models.config.folder)
-        return (handler.name.removeprefix(MODEL),) if _is_built_in(handler) else ()
+        return (handler.name.removeprefix(MODEL),) if is_built_in(handler.name) else ()
 
     def publish(self, spec: HandlerSpec) -> None:
         """Store a handler's new or changed spec, and report it."""
@@ -325,8 +325,11 @@ class Registry:
         elif is_served(model, [known.removeprefix(MODEL) for known in self.specs if known.startswith(MODEL)]):
             self.add_model(model, *declaration(model, "openai", {}), implicit=True)
         else:
-            built_in = resolve(model)
-            self.add_handler(name, built_in.handler, lane=built_in.lane, batch_size=built_in.batch_size, implicit=True)
+            self.add_built_in(resolve(model))
+
+    def add_built_in(self, model: ModelHandler) -> None:
+        """Register a built-in model as an implicit handler."""
+        self.add_handler(MODEL + model.name, model.handler, lane=model.lane, batch_size=model.batch_size, implicit=True)
 
 
 def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
@@ -343,11 +346,12 @@ def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
         chat_model = model.backend.chat_model
         max_labels = model.backend.max_labels
         return ModelSpec(model.embeds, schema, unsupported, batch_api, limited, system, limits, chat_model, max_labels)
-    return ModelSpec(embeds=True) if _is_built_in(handler) else None
+    return ModelSpec(embeds=True) if is_built_in(handler.name) else None
 
 
-def _is_built_in(handler: Handler) -> bool:
-    return handler.name.startswith(MODEL) and handler.name.removeprefix(MODEL) in BUILT_IN
+def is_built_in(handler: str) -> bool:
+    """Return whether this is the name of a built-in model's handler."""
+    return handler.startswith(MODEL) and handler.removeprefix(MODEL) in BUILT_IN
 
 
 def look_up(name: str, models: Collection[str] = ()) -> Handler | None:

@@ -1,5 +1,6 @@
 """The built-in models mark what they have not read, and label packed rows as they label single ones."""
 
+import asyncio
 import json
 import sys
 
@@ -103,6 +104,15 @@ def test_only_examples_need_the_classifier(monkeypatch):
     assert label(["I forgot my password"])[0]["result"] == "login"
     with pytest.raises(MissingExtra, match="classifier"):
         label(["I forgot my password"], **options)
+
+
+async def test_a_running_scheduler_loads_the_model_for_a_command(tmp_path):
+    (tmp_path / "in.csv").write_text("text\nI forgot my password\n")
+    command = f"-m wsaios batch run in.csv --model {MINILM} --labels billing,login --out out.jsonl"
+    async with wsaios.Scheduler():
+        process = await asyncio.create_subprocess_exec(sys.executable, *command.split())
+        assert await process.wait() == 0
+    assert json.loads((tmp_path / "out.jsonl").read_text())["result"] == "login"
 
 
 async def test_a_service_learns_from_examples_and_marks_rows(request, server):

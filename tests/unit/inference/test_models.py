@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from wsaios.config.models import ModelConfig
+from wsaios.inference.minilm_model import BuiltInBackend
 from wsaios.inference.models import ModelCatalog, ModelHandler, resolve
 from wsaios.inference.weights import MINILM, MULTILINGUAL, minilm_folder
 from wsaios.kernel.errors import ModelUnavailable, UnknownModel
@@ -18,6 +20,13 @@ def test_an_unknown_name_is_refused_with_the_names_there_are() -> None:
     with pytest.raises(UnknownModel, match=r"no model 'all-MiniLM'; known models: all-MiniLM-L6-v2") as caught:
         resolve("all-MiniLM")
     assert caught.value.known == [MINILM, MULTILINGUAL]
+
+
+def test_a_built_in_model_of_a_service_keeps_the_identity_that_its_stored_answers_have(tmp_path: Path) -> None:
+    backend = BuiltInBackend(MINILM, ModelConfig(), tmp_path)
+    stored = "93d55583ec4c572c8a2df2c035b9b600f72fdf9ceb65839be815cc8c7fde87f1"
+    assert backend.local_identity(tmp_path) == [MINILM, stored, None]
+    assert backend.revision() == ("source", [stored])
 
 
 def test_only_the_model_that_is_asked_for_is_built() -> None:

@@ -33,7 +33,7 @@ from wsaios.ledger.location import locate
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.monitoring.traces.setup import trace_exporter, trace_loop
 from wsaios.registry.builtin_handlers import BuiltinHandlers
-from wsaios.registry.handler_info import describe
+from wsaios.registry.handler_info import describe_for_batch
 from wsaios.registry.plugins.loading import Plugins
 from wsaios.registry.provider_batches import connect_provider_batches
 from wsaios.registry.registry import Registrations, Registry
@@ -154,7 +154,7 @@ class Scheduler(
             registry.remote,
             Importers(self._prepare_workflow, lambda name: registry.require((name,))),
             check_params=registry.check_params,
-            describe=lambda name: describe(registry, name, self._wiring.offer_of(name)),
+            describe=lambda name: describe_for_batch(registry, name, self._wiring.offer_of(name)),
             take_offer=registry.take_offer,
         )
         wiring = self._wiring
