@@ -8,16 +8,19 @@ def design_measures(*, quick: bool) -> list[Measure]:
     n = 32 if quick else 1_280
     return [
         *(_batching(callers, n, batched=batched) for callers in (32, 4) for batched in (False, True)),
+        *(_batching(callers, n, batched=on, labels=True) for callers in (32, 4) for on in (False, True)),
         _labelling(n),
         *(_preemption(3 if quick else 300, on=on) for on in (False, True)),
     ]
 
 
-def _batching(callers: int, n: int, *, batched: bool) -> Measure:
-    label = f"all-MiniLM-L6-v2, {callers} callers, {'dynamic batching' if batched else 'one row at a time'}"
+def _batching(callers: int, n: int, *, batched: bool, labels: bool = False) -> Measure:
+    name = f"batching.labels.{callers}" if labels else f"batching.{callers}"
+    subject = "all-MiniLM-L6-v2 with labels" if labels else "all-MiniLM-L6-v2"
+    label = f"{subject}, {callers} callers, {'dynamic batching' if batched else 'one row at a time'}"
 
     def single(key: str) -> Baseline | None:
-        return Baseline("one row at a time", f"batching.{callers}.off", key) if batched else None
+        return Baseline("one row at a time", f"{name}.off", key) if batched else None
 
     figures = (
         Figure("per_s", label, "/s", single("per_s")),
@@ -25,8 +28,8 @@ def _batching(callers: int, n: int, *, batched: bool) -> Measure:
         Figure("cpu_ms", f"{label}, CPU time of a request", "ms", single("cpu_ms")),
         Figure("rows", "mean rows in a call", "", detail=True),
     )
-    size: dict[str, int | str] = {"n": n, "callers": callers, "batch_size": 32 if batched else 1}
-    return Measure(f"batching.{callers}.{'on' if batched else 'off'}", "batching", figures, size)
+    size: dict[str, int | str] = {"n": n, "callers": callers, "batch_size": 32 if batched else 1, "labels": int(labels)}
+    return Measure(f"{name}.{'on' if batched else 'off'}", "batching", figures, size)
 
 
 def _labelling(n: int) -> Measure:

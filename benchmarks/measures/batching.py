@@ -1,8 +1,8 @@
-"""Measure requests for labels to all-MiniLM-L6-v2 from concurrent callers, with or without dynamic batching."""
+"""Measure single requests to all-MiniLM-L6-v2 from concurrent callers, with or without dynamic batching."""
 
 import asyncio
 import time
-from itertools import product
+from itertools import cycle, islice, product
 from typing import Final
 
 from benchmarks.harness.figures import MS, Values, percentile
@@ -17,6 +17,8 @@ _ITEMS: Final = ("card", "new laptop", "order from last week", "second replaceme
 _FAULTS: Final = ("is late.", "has not arrived yet.", "was charged twice, and nobody has answered my emails about it.")
 TEXTS: Final = tuple(f"My {item} {fault}" for item, fault in product(_ITEMS, _FAULTS))
 LABELS: Final = ("billing", "delivery", "login")
+Case = tuple[dict[str, object], object]
+"""A request and its right result."""
 
 
 def label_request(text: str) -> dict[str, object]:
@@ -27,7 +29,8 @@ def label_request(text: str) -> dict[str, object]:
 def measure(job: Job) -> Values:
     """Time `n` requests of one sentence each from `callers` callers, in calls of at most `batch_size` rows.
 
-    A partial batch waits for more rows for the default 10 ms. Excludes loading.
+    A partial batch waits for more rows for the default 10 ms. With `labels`, each request asks for a label in place of
+    a vector. Excludes loading.
     """
     minilm_folder(pull=True)
     return run(_measured(job), "uvloop")
@@ -35,20 +38,21 @@ def measure(job: Job) -> Values:
 
 async def _measured(job: Job) -> Values:
     model, n, callers = resolve(MINILM), job.number("n"), job.number("callers")
-    labels = model.function(list(map(label_request, TEXTS)))
+    requests = [label_request(text) if job.number("labels") else {"text": text} for text in TEXTS]
+    cases = list(zip(requests, model.function(requests), strict=True))
     sizes: list[int] = []
 
-    def label(rows: list[dict[str, object]]) -> list[str]:
+    def embed(rows: list[dict[str, object]]) -> list[object]:
         sizes.append(len(rows))
         return model.function(rows)
 
     async with Scheduler(job.ledger()) as scheduler:
-        scheduler.add_handler("label", label, lane=model.lane, batch_size=job.number("batch_size"))
-        await _latencies_ms(scheduler, labels, callers, callers)
+        scheduler.add_handler("embed", embed, lane=model.lane, batch_size=job.number("batch_size"))
+        await _latencies_ms(scheduler, cases, callers, callers)
         sizes.clear()
         begun_cpu_s = time.process_time()
         begun = time.perf_counter()
-        times_ms = await _latencies_ms(scheduler, labels, callers, n)
+        times_ms = await _latencies_ms(scheduler, cases, callers, n)
         wall_s = time.perf_counter() - begun
         cpu_s = time.process_time() - begun_cpu_s
     return {
@@ -59,19 +63,19 @@ async def _measured(job: Job) -> Values:
     }
 
 
-async def _latencies_ms(scheduler: Scheduler, labels: list[str], callers: int, n: int) -> list[float]:
+async def _latencies_ms(scheduler: Scheduler, cases: list[Case], callers: int, n: int) -> list[float]:
     """Return each request's time from submit to result. A caller has one request in flight at a time."""
-    numbers = (number % len(TEXTS) for number in range(n))
+    waiting = islice(cycle(cases), n)
     times_ms = []
 
     async def caller() -> None:
-        for number in numbers:
+        for request, expected in waiting:
             begun = time.perf_counter()
-            task = await scheduler.submit("label", label_request(TEXTS[number]))
-            label = await task.result()
+            task = await scheduler.submit("embed", request)
+            result = await task.result()
             times_ms.append((time.perf_counter() - begun) * MS)
-            if label != labels[number]:
-                raise AssertionError(f"the label of {TEXTS[number]!r} differs from that of a direct call")
+            if result != expected:
+                raise AssertionError(f"the result for {request['text']!r} differs from that of a direct call")
 
     await asyncio.gather(*(caller() for _ in range(callers)))
     return times_ms

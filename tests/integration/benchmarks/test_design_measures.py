@@ -18,7 +18,9 @@ def measured(module, name, folder):
     return values
 
 
-@pytest.mark.parametrize("name, batched", [("batching.32.off", False), ("batching.32.on", True)])
+@pytest.mark.parametrize(
+    "name, batched", [("batching.32.off", False), ("batching.32.on", True), ("batching.labels.32.on", True)]
+)
 def test_requests_share_calls_of_the_model_only_with_batching(tmp_path, name, batched):
     required_weights()
     assert (measured(batching, name, tmp_path)["rows"][0] > 1) == batched
