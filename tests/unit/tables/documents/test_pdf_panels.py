@@ -34,6 +34,22 @@ def test_a_table_below_two_columns_keeps_its_rows():
     assert lines_of(table + column(CAREER, 40, 14) + column(SIDE, 380, 17)) == CAREER + SIDE + rows
 
 
+def test_a_panel_that_is_drawn_first_does_not_interrupt_the_main_text():
+    summary = [
+        "Works at sea and on land, and has held every post on the ferries of this coast from deck boy to",
+        "mate.",
+    ]
+    lines = lines_of(column(SIDE, 380, 20, 680) + column(summary + CAREER, 40, 14, 728))
+    assert " ".join(summary + CAREER) in " ".join(lines)
+
+
+def test_a_footer_that_is_drawn_first_does_not_make_columns_of_tall_rows():
+    footer = [typed("Crew list", 40, 30, size=10), typed("Harbour office", 380, 30, size=10)]
+    first = column(CAREER, 40, 14) + column(SIDE, 380, 17)
+    second = column(LABELS, 40, 14, 500) + column(SIDE, 380, 17, 500)
+    assert " ".join(CAREER + SIDE + LABELS + SIDE) in " ".join(lines_of(footer + first + second))
+
+
 def test_headings_that_are_drawn_last_stand_above_their_columns():
     career = column(CAREER, 40, 14)
     side = column(SIDE, 380, 17)

@@ -24,6 +24,8 @@ _MAX_CELLS: Final = 1000
 _MAX_DEPTH: Final = 6
 _MAX_SWITCHES_PER_LINE: Final = 0.4
 """How often the drawing may change sides. Some programs draw all headings first."""
+_SECTION_GAP: Final = 2.5
+"""A multiple of the font's size."""
 _LEVEL_POINTS: Final = 1.0
 _MIN_GUTTER_POINTS: Final = 6
 _NEAR_POINTS: Final = 3.5
@@ -52,15 +54,29 @@ def panels_of(cells: list[Span], depth: int = 0) -> list[list[Span]]:
 
 
 def _parts(cells: list[Span], division: _Division) -> list[list[Span]]:
-    """Return the cells above a division, on the side that is drawn first, on its other side, and below it."""
+    """Return the cells above a division, on each of its sides in drawing order, and below it."""
     baselines = [cell.baseline for cell in (*division.left, *division.right)]
     top = min(baselines) - _NEAR_POINTS
     bottom = max(baselines) + _NEAR_POINTS
     gutter = (max(cell.right for cell in division.left) + min(cell.left for cell in division.right)) / 2
     inside = [cell for cell in cells if top <= cell.baseline <= bottom]
-    sides = [[cell for cell in inside if cell.right <= gutter], [cell for cell in inside if cell.right > gutter]]
-    sides.sort(key=lambda side: median(cell.order for cell in side))
-    return [[cell for cell in cells if cell.baseline < top], *sides, [cell for cell in cells if cell.baseline > bottom]]
+    left = [cell for cell in inside if cell.right <= gutter]
+    right = [cell for cell in inside if cell.right > gutter]
+    above = [cell for cell in cells if cell.baseline < top]
+    below = [cell for cell in cells if cell.baseline > bottom]
+    is_left_first = median(cell.order for cell in left) < median(cell.order for cell in right)
+    return [above, left, right, below] if is_left_first or _continues(left, above) else [above, right, left, below]
+
+
+def _continues(side: list[Span], above: list[Span]) -> bool:
+    """Return whether a side starts with the next line of the text above it, so that nothing may come between."""
+    if not above:
+        return False
+    last = max(above, key=attrgetter("baseline"))
+    first = min(side, key=attrgetter("baseline"))
+    is_near = first.baseline - last.baseline < _SECTION_GAP * first.size
+    is_drawn_next = 0 < first.order - last.order < 2 * len(last.text)  # the order counts characters
+    return is_near and is_drawn_next
 
 
 def _divisions(cells: list[Span]) -> Iterator[_Division]:
@@ -72,7 +88,7 @@ def _divisions(cells: list[Span]) -> Iterator[_Division]:
             crossed = [any(left < gutter < right for left, right in line) for line in extents]
             for is_crossed, indexes in groupby(range(len(region)), crossed.__getitem__):
                 if not is_crossed:
-                    parts = _regions([region[index] for index in indexes])
+                    parts = _sections([region[index] for index in indexes], gutter)
                     yield from filter(None, (_divided(part, gutter) for part in parts))
 
 
@@ -97,6 +113,34 @@ def _regions(lines: list[Line]) -> Iterator[list[Line]]:
     yield from (lines[start:end] for start, end in pairwise([0, *cuts, len(lines)]) if end - start >= _MIN_LINES)
 
 
+def _sections(lines: list[Line], gutter: float) -> Iterator[list[Line]]:
+    """Yield the regions along a gutter. One whose sides are drawn piecemeal ends before a footer or two headings."""
+    for region in _regions(lines):
+        cuts = [index for index in range(_MIN_LINES, len(region)) if _starts_section(region, index, gutter)]
+        if cuts and _switches(region, gutter) > 1:
+            for start, end in pairwise([0, *cuts, len(region)]):
+                yield from _regions(region[start:end])
+        else:
+            yield region
+
+
+def _starts_section(lines: list[Line], index: int, gutter: float) -> bool:
+    first = lines[index][0]
+    if first.baseline - lines[index - 1][0].baseline < _SECTION_GAP * first.size:
+        return False
+    rest = lines[index:]
+    if len(rest) < _MIN_LINES:
+        return len(rest) == 1 or _switches(rest, gutter) > 0
+    level = [line for line in rest[:2] if line[0].baseline - first.baseline < _NEAR_POINTS]
+    are_headings = all(cell.size > lines[index - 1][0].size for line in level for cell in line)
+    return are_headings and _switches(level, gutter) > 0
+
+
+def _switches(lines: list[Line], gutter: float) -> int:
+    cells = sorted((cell for line in lines for cell in line), key=attrgetter("order"))
+    return sum((cell.left < gutter) != (following.left < gutter) for cell, following in pairwise(cells))
+
+
 def _extents(line: Line, next_drawn: dict[int, int]) -> Iterator[tuple[float, float]]:
     """Yield the parts of a line that no gutter may cross: cells, and labels together with their values."""
     is_row = len(line) >= _MIN_ROW_CELLS
@@ -118,7 +162,7 @@ def _gutters(extents: list[tuple[float, float]]) -> list[float]:
 
 
 def _divided(lines: list[Line], gutter: float) -> _Division | None:
-    cells = sorted((cell for line in lines for cell in line), key=attrgetter("order"))
+    cells = [cell for line in lines for cell in line]
     left = [cell for cell in cells if cell.left < gutter]
     right = [cell for cell in cells if cell.left >= gutter]
     if min(len(left), len(right)) < _MIN_LINES:
@@ -127,7 +171,7 @@ def _divided(lines: list[Line], gutter: float) -> _Division | None:
         return None
     left_lines = _levels(left)
     right_lines = _levels(right)
-    switches = sum((cell.left < gutter) != (following.left < gutter) for cell, following in pairwise(cells))
+    switches = _switches(lines, gutter)
     if switches > _MAX_SWITCHES_PER_LINE * min(len(left_lines), len(right_lines)):
         return None
     return _Division(left, right, switches) if _are_independent(left_lines, right_lines) else None
