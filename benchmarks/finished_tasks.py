@@ -20,7 +20,7 @@ LEDGERS: Final = ("sqlite", "postgres")
 TIMEOUT_S: Final = 3_600.0
 TARGETS: Final = (
     ("GET /tasks?state=failed", "GET /tasks", 3.0),
-    ("task list --since 1h", "task list", 3.0),
+    ("wsaios task list --since 1h", "wsaios task list", 3.0),
     (CHAT_BESIDE_SCAN, CHAT, 2.0),
 )
 """A figure, the one that it is compared with, and the largest allowed ratio."""

@@ -1,6 +1,8 @@
 """Time what operators do on a ledger that has kept one batch from each of many nights."""
 
 import os
+import subprocess
+import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -55,6 +57,9 @@ def measure(job: Job) -> Values:
     config.write_text(_MODEL)
     with served(job, "--config", str(config)) as http, Client(job.ledger()) as client:
         calls = _page_requests(http, client) | _lists(client) | {"doctor": partial(examine, job.ledger())}
+        for command in ("wsaios task list", "wsaios task list --since 1h"):
+            arguments = [sys.executable, "-m", *command.split(), "--ledger", job.ledger()]
+            calls[command] = partial(subprocess.run, arguments, check=True, capture_output=True)
         # The rounds are interleaved, so that other load on the machine affects all requests alike.
         for _ in range(job.runs):
             for name, call in calls.items():
@@ -109,7 +114,10 @@ def _lists(client: Client) -> dict[str, Callable[[], object]]:
         " --since 1h": {"since": time.time() - _HOUR_S},
         " --until 1h": {"until": time.time() - _HOUR_S},
     }
-    return {f"task list{flags}": partial(client.tasks, limit=50, **options) for flags, options in filters.items()}
+    return {
+        f"the query of task list{flags}": partial(client.tasks, limit=50, **options)
+        for flags, options in filters.items()
+    }
 
 
 def _chats(http: httpx.Client, runs: int) -> Values:

@@ -285,7 +285,7 @@ def _missing_for(core: Core, view: TaskView, lane: str) -> Blocker | None:
     executor = core.executor
     if view.live is not None and (reason := executor.unmet_demand(view.live, view.shard)):
         return Blocker("slot", reason, "no_worker")
-    if reason := executor.unfit.get(view.row.id):
+    if reason := executor.unfit.get(view.row.id, ""):
         return Blocker("handler", reason, "no_worker")
     return absent(core, view.shard.handler, lane)
 
