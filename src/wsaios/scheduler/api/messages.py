@@ -56,10 +56,15 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=0):
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """The server's reply to a `Hello` that it accepts. `problem` says why it cannot write to the ledger, if so."""
+    """The server's reply to a `Hello` that it accepts."""
 
     protocol: int
     version: str
+
+
+class WelcomeWithProblem(Welcome, frozen=True, array_like=True, tag=6):
+    """A `Welcome` that says why the scheduler cannot write to the ledger. Each of the two decodes as the other."""
+
     problem: str = ""
 
 

@@ -26,7 +26,7 @@ SortKey = tuple[int, int]
 NO_WORKER: Final = "no worker has this handler"
 AGED_IN_DELAY: Final = (
     "tasks of a lower priority are ahead because they aged during their delay; "
-    'to count from their start, set age_from = "due" in [policy.set]'
+    "to count from their start, set age_from = 'due' in [policy.set]"
 )
 _NAMED: Final = 3
 _COMPARED_TASKS: Final = 1000

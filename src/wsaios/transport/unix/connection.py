@@ -23,7 +23,7 @@ from wsaios.scheduler.api.messages import (
     Hello,
     Refused,
     RequestFrame,
-    Welcome,
+    WelcomeWithProblem,
     answer_type,
     encode_request,
 )
@@ -65,7 +65,7 @@ class Connection(asyncio.Protocol):
         self._gone: asyncio.Future[None] = self._loop.create_future()
         self.gone_s = math.inf
         """When the connection was lost, by the monotonic clock; infinite while it is open."""
-        self._greetings = msgspec.msgpack.Decoder(Welcome | Refused | Closing)
+        self._greetings = msgspec.msgpack.Decoder(WelcomeWithProblem | Refused | Closing)
         self._answers = msgspec.msgpack.Decoder(FromOwner)
         self._encode = msgspec.msgpack.Encoder().encode
         self._decoders: dict[type, msgspec.msgpack.Decoder[Any]] = {}

@@ -10,7 +10,7 @@ from wsaios.kernel.ports.log import Log
 from wsaios.kernel.version import __version__
 from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, is_compatible, package_version
 from wsaios.scheduler.api.dispatcher import Dispatcher
-from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome
+from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome, WelcomeWithProblem
 from wsaios.scheduler.service.service import Service
 from wsaios.system import files, sockets
 from wsaios.transport.unix.session import ClientSession, SessionHost, SessionLimits
@@ -82,4 +82,6 @@ class SocketServer:
         if hello.ledger != self._identity:
             reason = "its scheduler still uses another file that had this name before; restart that scheduler"
             raise LedgerUnavailable(str(self._ledger), reason)
-        return Welcome(PROTOCOL, HANDSHAKE_VERSION, self._ledger_problem())
+        if problem := self._ledger_problem():
+            return WelcomeWithProblem(PROTOCOL, HANDSHAKE_VERSION, problem)
+        return Welcome(PROTOCOL, HANDSHAKE_VERSION)
