@@ -44,6 +44,8 @@ class Subtasks:
         Raises:
             QuotaExceeded: the tenant has no room for the data.
         """
+        if self._wiring.engine.calling() is None:
+            return options
         options = self.with_parent(options)
         if not (tenant := self.tenant()):
             return options

@@ -676,8 +676,9 @@ class Scheduler(
             UnknownTask: there is no such task.
         """
         number = task_number(task_id)
-        keeps_slot = CALL.get() is not None and await keeps_slot_for(ResultOf(number))
-        with releasing_slot(to_models=keeps_slot):
+        if CALL.get() is None:
+            return await self._service.waits.result(number, timeout_s)
+        with releasing_slot(to_models=await keeps_slot_for(ResultOf(number))):
             return await self._service.waits.result(number, timeout_s)
 
     @on_scheduler_loop
