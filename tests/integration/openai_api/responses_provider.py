@@ -113,6 +113,16 @@ class _Request(BaseHTTPRequestHandler):
         place = {"item_id": item["id"], "output_index": 0, "content_index": 0, "logprobs": []}
         events = [{"type": "response.created", "response": begun}]
         events += [{"type": "response.output_text.delta", "delta": letter, **place} for letter in text]
+        if body["model"] == "ollama" and body.get("tools"):
+            # Ollama never ends the text before a tool call, uses its index again, and leaves it out of the response.
+            call = {"id": "fc_1_0", "type": "function_call", "call_id": "call_1", "name": "weather", "arguments": "{}"}
+            events[1:1] = [
+                {"type": "response.output_item.added", "output_index": 0, "item": item | {"content": []}},
+                {"type": "response.content_part.added", "part": part | {"text": ""}, **place},
+            ]
+            for stage in ("added", "done"):
+                events.append({"type": f"response.output_item.{stage}", "output_index": 0, "item": call})
+            response["output"] = [call]
         events += [] if body["input"] == "break" else [{"type": "response.completed", "response": response}]
         self._stream([each | {"sequence_number": at} for at, each in enumerate(events)])
 

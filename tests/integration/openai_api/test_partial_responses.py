@@ -123,6 +123,19 @@ def test_conversations_stay_apart_if_the_server_repeats_an_id(client, provider, 
         assert last_texts(provider) == [text, "native", "again"]
 
 
+def test_text_that_ollama_streams_before_a_tool_call_is_ended_and_kept(client, provider):
+    respond(client, "ollama", "This takes the ids that the server repeats.")
+    with client.responses.stream(model="ollama", input="Weather?", tools=[TOOL]) as events:
+        ended = [(event.output_index, event.item.id) for event in events if event.type == "response.output_item.done"]
+        response = events.get_final_response()
+    message, call = response.output
+    assert ended == [(0, message.id), (1, call.id)]
+    respond(client, "ollama", references_to(response))
+    sent_message, sent_call = provider.requests[-1][1]["input"]
+    assert sent_message["content"][0]["text"] == "native"
+    assert sent_call["call_id"] == call.call_id
+
+
 def test_all_events_have_the_ids_that_replace_repeated_ones(client):
     first = respond(client, "ollama", "one")
     created, *deltas, completed = client.responses.create(model="ollama", input="other", stream=True)

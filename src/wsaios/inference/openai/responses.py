@@ -19,6 +19,7 @@ from wsaios.inference.formats.requests import as_chat
 from wsaios.inference.formats.responses_api.from_chat import translated
 from wsaios.inference.openai.distinct_ids import DistinctIds
 from wsaios.inference.openai.errors import ApiError
+from wsaios.inference.openai.ollama_stream import OllamaStream
 from wsaios.inference.openai.response_events import NotAResponse
 from wsaios.inference.openai.server import Server
 from wsaios.inference.openai.server_software import ListModels, ServerSoftware
@@ -124,15 +125,17 @@ async def _pass_on(
     send: Send, request: ApiRequest, server: Server, on_event: OnChunk | None, dialect: _Dialect
 ) -> ModelOutput:
     ids = DistinctIds(current_caller.get())
+    stream = OllamaStream()
 
     def receive(deliver: OnChunk, event: dict[str, Any]) -> None:
         dialect.has_api = True
-        deliver(ids.in_event(event))
+        for corrected in stream.correct_event(event):
+            deliver(ids.in_event(corrected))
 
     output = await send(request, server, None if on_event is None else partial(receive, on_event))
     dialect.has_api = True
     dialect.software.note_answer()
-    return replace(output, value=ids.in_response(output.value))
+    return replace(output, value=ids.in_response(stream.correct_response(output.value)))
 
 
 async def _send_chat(
