@@ -59,8 +59,8 @@ class StepHandlers:
         self._workflows = workflows
         self._check_quotas = check_quotas
         self._log = log
-        self.variables: dict[int, dict[str, str]] = {}
-        """By run, the environment variables that its programs get in place of this process's."""
+        self.variables: dict[int, Callable[[], dict[str, str]]] = {}
+        """By run, a function that returns the variables that its programs get in place of this process's."""
         self._programs: dict[Execution, tuple[str, str, str]] = {}
         """The tenant, workflow and program of each running command."""
 
@@ -116,7 +116,7 @@ class StepHandlers:
         if self.variables:
             for run_id in (run.id, *await self._workflows.runs_above(run.id)):
                 if run_id in self.variables:
-                    return self.variables[run_id]
+                    return self.variables[run_id]()
         return None
 
     def _warn_of_kill(self, call: Execution, run: Run, program: str) -> None:

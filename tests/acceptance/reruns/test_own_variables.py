@@ -76,6 +76,25 @@ def test_python_steps_join_with_a_warning_or_take_turns(terminal):
     assert approve(terminal, "release", first) == "live"
 
 
+def test_variables_that_steps_set_prevent_no_join_and_reach_the_commands_after_them(terminal):
+    (terminal.folder / "days.py").write_text("import os\ndef choose():\n    os.environ['DAY'] = 'monday'\n")
+    (terminal.folder / "plots.py").write_text(
+        "import os\nos.environ['BACKEND'] = 'Agg'\ndef choose():\n    os.environ['SIZE'] = 'A4'\n"
+    )
+    day = {"id": "day", "handler": "days:choose"}
+    begin = {"id": "begin", "command": ["touch", "begun"], "depends_on": ["day"]}
+    terminal.start("workflow", "run", define(terminal, "first", day, begin, CALL | {"wait_for": {"event": "never"}}))
+    until((terminal.folder / "begun").exists)
+    size = {"id": "size", "handler": "plots:choose"}
+    show = {"id": "show", "command": ["sh", "-c", "echo $DAY,$BACKEND,$SIZE,$TMUX_PANE"]}
+    with_functions = define(terminal, "second", day, size, show | {"depends_on": ["day", "size"]})
+    for file, expected in ((with_functions, "monday,Agg,A4,%9\n"), (define(terminal, "third", show), ",,,%9\n")):
+        joined = having(terminal, TMUX_PANE="%9").run("workflow", "run", file, "--json")
+        assert "joined" in joined.err
+        assert "differs" not in joined.err
+        assert joined.json["result"]["show"]["stdout"] == expected
+
+
 def test_a_run_that_gave_up_the_ledger_keeps_variables_that_its_file_does_not_name(terminal):
     first = start_waiting(having(terminal, STAGE="live"), "release")
     (terminal.folder / "other.py").write_text("import os\ndef stage():\n    return os.environ['STAGE']\n")

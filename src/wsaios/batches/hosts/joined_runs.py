@@ -3,6 +3,7 @@
 import asyncio
 import os
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -65,6 +66,8 @@ class JoinedRuns:
         self._handlers: dict[object, list[str]] = {}
         self._followed: dict[object, set[Scope]] = {}
         self._joining = asyncio.Lock()
+        self._with_python_steps: set[object] = set()
+        self._initial_variables = dict(os.environ)
 
     async def join(self, run: object, needs: Needs) -> str:
         """Get ready to run the handlers of another command. Return why that is not possible, or else an empty text."""
@@ -82,6 +85,8 @@ class JoinedRuns:
                 if reason:
                     return reason
             self._handlers[run] = [need.name for need in needs.handlers]
+            if needs.variables is not None:
+                self._with_python_steps.add(run)
         return ""
 
     def has_joined(self, run: object) -> bool:
@@ -117,9 +122,23 @@ class JoinedRuns:
         changed = [] if core is None else core.table.commands.changed_models(encode(request.run, "run"))
         if request.variables is not None:
             variables = {os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()}
-            self._wiring.step_handlers.variables[request.run] = with_own_parents(variables)
+            self._wiring.step_handlers.variables[request.run] = self._variables_of(run, with_own_parents(variables))
         self.follow(run, Scope("run", request.run))
         return changed
+
+    def _variables_of(self, run: object, given: dict[str, str]) -> Callable[[], dict[str, str]]:
+        """Return a function that returns the variables for a command's next program.
+
+        A Python step may set a variable for later programs, and does so in this process. So a run that may have such
+        steps keeps only the `given` values in which it differs from this process.
+        """
+        has_joined = self.has_joined(run)
+        if has_joined and run not in self._with_python_steps:
+            return given.copy
+        differing = _differing_names(given, os.environ.copy())
+        if has_joined:
+            differing &= _differing_names(given, self._initial_variables)
+        return partial(_current_variables_with, {name: given.get(name) for name in differing})
 
     def follow(self, run: object, scope: Scope) -> None:
         """Let a batch or a workflow run start, until the command leaves. The owner's own `run` is this object."""
@@ -141,6 +160,7 @@ class JoinedRuns:
     def leave(self, run: object) -> None:
         """Start no more of a command's work."""
         self._handlers.pop(run, None)
+        self._with_python_steps.discard(run)
         if self._followed.pop(run, None) is not None and self._wiring.loop.running():
             self.restrict()
             self._forget_variables()
@@ -196,3 +216,12 @@ class RunDispatcher(Dispatcher):
         """Abort the client's uploads, and stop running its work."""
         super().close()
         self._joined.leave(self)
+
+
+def _differing_names(first: dict[str, str], second: dict[str, str]) -> set[str]:
+    return {name for name, _ in first.items() ^ second.items()}
+
+
+def _current_variables_with(changes: Mapping[str, str | None]) -> dict[str, str]:
+    """Return this process's variables with these changes. None removes a variable."""
+    return {name: value for name, value in {**os.environ, **changes}.items() if value is not None}

@@ -50,11 +50,14 @@ class VariableNeed(msgspec.Struct, frozen=True):
         digests: A digest of each value, by name.
         files: The paths of the steps' source files, in the file system's encoding.
         is_strict: Whether the owner must also agree in the variables that those files do not name.
+        added: The names that the command's own code has added, as on import. Unless it is None, either process may
+            lack what the other's code has added.
     """
 
     digests: dict[str, str]
     files: list[bytes]
     is_strict: bool = False
+    added: list[str] | None = None
 
 
 class Needs(msgspec.Struct, frozen=True):
@@ -79,6 +82,12 @@ class Needs(msgspec.Struct, frozen=True):
     def strict(self) -> "Needs":
         """Return these needs with `VariableNeed.is_strict`."""
         return self if self.variables is None else replace(self, variables=replace(self.variables, is_strict=True))
+
+    def exact(self) -> "Needs":
+        """Return `strict` needs in which the variables that code has added count too."""
+        if self.variables is None:
+            return self
+        return replace(self, variables=replace(self.variables, is_strict=True, added=None))
 
 
 def needs_of(plan: BatchPlan) -> Needs:

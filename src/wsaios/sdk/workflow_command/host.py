@@ -61,6 +61,7 @@ class WorkflowCommand(NamedTuple):
         origin: The working directory in which the command was started.
         config: Its configuration file, if it has one.
         plans: Returns the definitions that its run may have. It may read the ledger, and so blocks.
+        given_variables: The names of its environment variables, before any step's module was imported.
         detach: Whether it only submits the run, and never acts as a scheduler.
         is_idle: Whether it has no step to run, and so need not wait for another command.
         is_repeatable: Whether the same command would continue its run.
@@ -70,6 +71,7 @@ class WorkflowCommand(NamedTuple):
     origin: Path
     config: Path | None
     plans: Callable[[], list[WorkflowPlan]]
+    given_variables: frozenset[str]
     has_callback: bool = False
     detach: bool = False
     is_idle: bool = False
@@ -364,9 +366,14 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
             config = read_config(command.config, command.origin)
             children = await asyncio.to_thread(plans_of_children, self._address(), plans)
             self._described = workflow_needs(
-                plans, config, command.origin, has_callback=command.has_callback, children=children
+                plans,
+                config,
+                command.origin,
+                command.given_variables,
+                has_callback=command.has_callback,
+                children=children,
             )
-        return self._described.strict() if self._has_given_up else self._described
+        return self._described.exact() if self._has_given_up else self._described
 
     async def _open(self, holder: Holder | None) -> Reached:
         command = self._command
@@ -377,7 +384,9 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
                 refuse_other_provider(self.url, holder)
             return _Client(self._address(), of_parent=is_parent(holder))
         if self._scheduler is None:
-            self._scheduler = CommandScheduler(self._address(), command.origin, command.config, self._give_up)
+            self._scheduler = CommandScheduler(
+                self._address(), command.origin, command.config, command.given_variables, self._give_up
+            )
         await self._scheduler.own()
         return self._scheduler
 

@@ -28,13 +28,14 @@ from wsaios.kernel.task import MODEL
 from wsaios.registry.registry import Registry
 from wsaios.sdk.plugin_handlers import plugin_handlers
 from wsaios.sdk.workflow_command.step_sources import StepSources, functions_of
-from wsaios.sdk.workflow_command.variables import conflicting_variables, variable_digests
+from wsaios.sdk.workflow_command.variables import added_variables, conflicting_variables, variable_digests
 
 
 def workflow_needs(
     plans: Sequence[WorkflowPlan],
     config: Config,
     origin: Path,
+    given_variables: frozenset[str],
     *,
     has_callback: bool,
     children: Sequence[WorkflowPlan] = (),
@@ -66,7 +67,8 @@ def workflow_needs(
     is_plain = calls_only_servers and not has_callback and not any(step.lane or step.wait_for for step in steps)
     variables = None
     if functions := list(filter(registry.runs_locally, functions_of([*plans, *children]))):
-        variables = VariableNeed(variable_digests(salt), list(map(os.fsencode, StepSources(origin).files(functions))))
+        files = list(map(os.fsencode, StepSources(origin).files(functions)))
+        variables = VariableNeed(variable_digests(salt), files, added=added_variables(given_variables))
     setup = {} if is_plain else _setup_of(config, origin, salt)
     return Needs(salt, handlers, plugins_of(config), setup, variables=variables)
 
@@ -82,10 +84,11 @@ class WorkflowHandlers:
     It takes no settings from them, because queued work might then go to their servers.
     """
 
-    def __init__(self, registry: Registry, config: Config, origin: Path) -> None:
+    def __init__(self, registry: Registry, config: Config, origin: Path, given_variables: frozenset[str]) -> None:
         self._registry = registry
         self._config = config
         self._origin = origin
+        self._given_variables = given_variables
         self._revisions: dict[str, str | None] = {}
         self.specs = registry.specs
 
@@ -102,7 +105,8 @@ class WorkflowHandlers:
         differing = [aspect for aspect, digest in needs.setup.items() if own.get(aspect) != digest]
         if differing:
             return f"it differs in its {' and '.join(differing)}"
-        names = [] if needs.variables is None else conflicting_variables(needs.variables, needs.salt)
+        added = added_variables(self._given_variables)
+        names = [] if needs.variables is None else conflicting_variables(needs.variables, needs.salt, added)
         return f"its environment differs in {', '.join(names)}" if names else ""
 
     async def provide(self, need: HandlerNeed, salt: str, in_use: Collection[str]) -> str:  # noqa: ARG002  # it replaces none

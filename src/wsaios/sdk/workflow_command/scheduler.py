@@ -47,11 +47,13 @@ class CommandScheduler(Scheduler):
 
     is_joined = False
 
-    def __init__(self, url: str, origin: Path, config: Path | None, give_up: Callable[[], None]) -> None:
+    def __init__(
+        self, url: str, origin: Path, config: Path | None, given_variables: frozenset[str], give_up: Callable[[], None]
+    ) -> None:
         super().__init__(url, config=config, settings=Settings(lanes_from(origin), who=WORKFLOW_RUN))
         self._give_up = give_up
         self._own_run = 0
-        self._offered = WorkflowHandlers(self._registry, self._registry.models.config, origin)
+        self._offered = WorkflowHandlers(self._registry, self._registry.models.config, origin, given_variables)
         self._commands = JoinedRuns(self._wiring, url, self._offered, queued=True)
         self._ownership.prerequisites.append(_Restriction(self._commands))
         self._ownership.answer_with(self._dispatcher_for_client)

@@ -31,9 +31,17 @@ def variable_digests(salt: str) -> dict[str, str]:
     return salted({name.encode(errors="backslashreplace").decode(): os.environ.get(name) for name in names}, salt)
 
 
-def conflicting_variables(need: VariableNeed, salt: str) -> list[str]:
+def added_variables(given: frozenset[str]) -> list[str]:
+    """Return the names that code in this process has added, other than those that may select a database or account."""
+    return sorted(name for name in os.environ.keys() - given if not name.startswith(_READ_BY_LIBRARIES))
+
+
+def conflicting_variables(need: VariableNeed, salt: str, added_here: Sequence[str] = ()) -> list[str]:
     """Return the names of the variables that keep another command's functions from running in this process."""
     differing = {name for name, _ in variable_digests(salt).items() ^ need.digests.items()}
+    if need.added is not None:
+        differing -= set(need.added).difference(os.environ)
+        differing -= set(added_here).difference(need.digests)
     source = _source_of(need.files) if differing else ""
     of_session = set(filter(_OF_SESSION.fullmatch, differing))
     conflicting = differing - of_session
