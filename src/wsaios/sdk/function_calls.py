@@ -2,12 +2,12 @@
 
 import inspect
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast, overload
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.registered import Registered, add_registration, handler_of, name_of, registrations_of
-from wsaios.engines.invoke.sent_arguments import warn_of_changes
+from wsaios.engines.invoke.sent_arguments import may_change, warn_of_changes
 from wsaios.engines.invoke.unawaited import watch
 from wsaios.kernel.errors import InvalidInput
 
@@ -55,11 +55,13 @@ class FunctionCalls(Generic[R]):
         handler = self._handler_of(function)
         options = {HANDLER_DEFAULTS: handler.defaults} if handler.defaults else {}
         arguments = _by_name(function, handler, args, kwargs)
-        warn_of_changes(handler.name, handler.convert, arguments)
         submitted = self._submit_call(handler.name, arguments, options)
-        if isinstance(submitted, Coroutine):
-            watch(submitted, self._watched_as, "enqueue")
-        return submitted
+        if not isinstance(submitted, Coroutine):
+            warn_of_changes(handler, arguments)
+            return submitted
+        coroutine = _warn_after(submitted, handler, arguments) if may_change(arguments) else submitted
+        watch(coroutine, self._watched_as, "enqueue")
+        return cast("R", coroutine)
 
     def with_options(self, **options: Any) -> "FunctionCalls[R]":
         """Return an object whose `enqueue` submits with these options, which are those of `submit`.
@@ -98,6 +100,12 @@ class _WithOptions(FunctionCalls[R]):
 
     def _registrations_of(self, function: Callable[..., Any]) -> Iterable[Registered]:
         return self._inner._registrations_of(function)  # noqa: SLF001  # as above
+
+
+async def _warn_after(submission: Coroutine[Any, Any, Any], handler: Registered, arguments: dict[str, object]) -> Any:
+    task = await submission
+    warn_of_changes(handler, arguments)
+    return task
 
 
 def _by_name(

@@ -2,14 +2,27 @@
 
 import dataclasses
 import random
+import threading
+from collections.abc import Iterable
 from datetime import date
 from decimal import Decimal
+from functools import cached_property
 from typing import Annotated, Any, TypedDict
 
 import msgspec
 import psycopg
 import pytest
-from pydantic import AfterValidator, BaseModel, Field, RootModel, SecretStr, create_model
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    Field,
+    PlainSerializer,
+    PrivateAttr,
+    RootModel,
+    SecretStr,
+    create_model,
+    field_serializer,
+)
 
 import wsaios
 from tests.integration.application import refunds
@@ -162,6 +175,86 @@ async def test_arrays_are_not_compared(scheduler, caplog):
     image = dataclasses.make_dataclass("Image", [("pixels", numpy.ndarray), ("login", Login)])
     await delivered(scheduler, image, image(numpy.ones(3, "float32"), Login(passwords={}, user="ada")))
     assert [record.args[1] for record in caplog.records] == ["given.login.user"]
+
+
+class Export(BaseModel):
+    ids: Iterable[int]
+
+
+async def test_the_check_does_not_use_up_an_iterable(scheduler, caplog):
+    @scheduler.handler()
+    async def export(request: Export):
+        return list(request.ids)
+
+    @scheduler.handler()
+    def start_exports(context: wsaios.Context):
+        called = context.blocking.call("export", export, {"request": Export(ids=[1])})
+        return called + scheduler.blocking.enqueue(export, Export(ids=[2])).result(TIMEOUT_S)
+
+    assert await (await scheduler.enqueue(export, Export(ids=[1, 2]))).result(TIMEOUT_S) == [1, 2]
+    assert await (await scheduler.enqueue(start_exports)).result(TIMEOUT_S) == [1, 2]
+    assert caplog.messages == []
+
+
+def by_order(requests):
+    return sorted(requests, key=lambda request: request.order)
+
+
+class SortedByValidator(BaseModel):
+    requests: Annotated[list[Refund | PartialRefund], AfterValidator(by_order)]
+
+
+class SortedByAnnotation(BaseModel):
+    requests: Annotated[list[Refund | PartialRefund], PlainSerializer(by_order)]
+
+
+class SortedByMethod(BaseModel):
+    requests: list[Refund | PartialRefund]
+
+    @field_serializer("requests")
+    def in_order(self, requests):
+        return by_order(requests)
+
+
+@pytest.mark.parametrize("kind", [SortedByValidator, SortedByAnnotation, SortedByMethod])
+async def test_a_list_that_is_sorted_on_its_way_keeps_every_item(scheduler, kind):
+    sent = kind(requests=[Refund(order=2), Refund(order=3, note="late")])
+    sent.requests.append(SENT)
+    assert (await delivered(scheduler, kind, sent)).requests == by_order(sent.requests)
+
+
+class Folder(BaseModel):
+    name: str = ""
+    children: list["Folder"] = []
+    parent: "Folder | None" = Field(None, exclude=True)
+
+
+async def test_a_model_with_an_excluded_reference_to_its_parent_keeps_its_unset_fields(scheduler):
+    root = Folder(children=[Folder()])
+    root.children[0].parent = root
+    assert (await delivered(scheduler, Folder, root)).model_dump(exclude_unset=True) == {"children": [{}]}
+
+
+class Cart(BaseModel):
+    prices: list[int]
+    _lock = PrivateAttr(default_factory=threading.Lock)
+    _discount = PrivateAttr(0)
+
+    @cached_property
+    def total(self):
+        return sum(self.prices)
+
+    def grant_discount(self):
+        self._discount = 1
+
+
+async def test_a_private_value_is_warned_about_but_not_a_lock_or_a_cached_property(scheduler, caplog):
+    cart = Cart(prices=[1, 2])
+    assert cart.total == (await delivered(scheduler, Cart, cart)).total
+    assert caplog.messages == []
+    cart.grant_discount()
+    await delivered(scheduler, Cart, cart, "discounted")
+    assert len(caplog.messages) == 1
 
 
 class Generator:

@@ -1,13 +1,12 @@
 """Find the handler that a function is registered as, for code that has no registry to look in."""
 
 import inspect
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from wsaios.engines.invoke.annotations import Conversion
-from wsaios.engines.invoke.sent_arguments import warn_of_changes
 from wsaios.kernel.errors import InvalidInput
 
 Function = Callable[..., Any]
@@ -57,14 +56,9 @@ def handler_of(function: Function, look_up: Callable[[Function], Iterable[Regist
     return handlers[0]
 
 
-def resolve_handler(given: str | Function, method: str, arguments: Mapping[str, object] | None = None) -> Registered:
-    """Return the handler for a name or a function. For a function, also warn of arguments that would arrive changed."""
-    if not callable(given):
-        return Registered(given)
-    handler = handler_of(given, registrations_of, method)
-    if isinstance(arguments, Mapping) and not handler.batched:
-        warn_of_changes(handler.name, handler.convert, arguments)
-    return handler
+def resolve_handler(given: str | Function, method: str) -> Registered:
+    """Return the handler for a name or a function."""
+    return handler_of(given, registrations_of, method) if callable(given) else Registered(given)
 
 
 def name_of(function: Function) -> str:

@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.engines.invoke.annotations import Conversion
+from wsaios.engines.invoke.registered import Registered
 from wsaios.kernel.codec.changes import Change, changes_in
 from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.codec.library_values import from_builtin, is_pydantic_model, is_secret, to_builtin
@@ -19,16 +20,26 @@ _warned: Final[set[tuple[str, str]]] = set()
 _encode: Final = msgspec.json.Encoder(enc_hook=to_builtin).encode
 
 
-def warn_of_changes(handler: str, convert: Conversion | None, arguments: Mapping[str, object]) -> None:
-    """Log each field that would arrive changed, once in this process and without its value. This never raises."""
+def may_change(arguments: Mapping[str, object]) -> bool:
+    """Return whether any argument is more than a scalar of JSON."""
+    return not _SCALARS.issuperset(map(type, arguments.values()))
+
+
+def warn_of_changes(handler: Registered, arguments: Mapping[str, object] | None) -> None:
+    """Log each field that would arrive changed, once in this process and without its value. This never raises.
+
+    Call it only after the arguments have been encoded. It encodes them again, which uses up an iterator or a file.
+    """
+    if handler.batched or arguments is None:
+        return
     for name, value in arguments.items():
         if type(value) in _SCALARS:
             continue
         try:
             hints = encode_hints({name: value})
             if hints or isinstance(value, _CHECKED_WITHOUT_HINTS):
-                for change in _changes(name, value, convert, hints):
-                    _warn(handler, name, change)
+                for change in _changes(name, value, handler.convert, hints):
+                    _warn(handler.name, name, change)
         except Exception:  # noqa: BLE001, S112  # this runs the user's code; the submission reports what is invalid
             continue
 

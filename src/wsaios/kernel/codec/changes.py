@@ -1,13 +1,14 @@
 """Find where a value differs from what comes back from its JSON form."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from datetime import date
 from decimal import Decimal
 from enum import Enum
+from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 from wsaios.kernel.codec.library_values import is_array_or_table, is_secret
-from wsaios.kernel.codec.records import fields_of, fields_set
+from wsaios.kernel.codec.records import field_names, fields_of, fields_set
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _BYTES: Final = (bytes, bytearray, memoryview)
@@ -36,7 +37,7 @@ class Change(NamedTuple):
 
 
 def changes_in(value: Any, back: Any, misfit: str = "", *, exact: bool = False) -> list[Change]:
-    """Return the parts in which `back` differs from `value`. Arrays and tables are not compared.
+    """Return the parts in which `back` differs from `value`. Arrays, tables and iterators are not compared.
 
     Args:
         value: What was written as JSON.
@@ -58,6 +59,8 @@ def changes_in(value: Any, back: Any, misfit: str = "", *, exact: bool = False) 
     if fields is not None and (misfit or (type(back) is not kind and (exact or fields_of(back) is not None))):
         reason = f"it does not fit the annotated type: {misfit:.500}" if misfit else "annotate its exact type"
         return [Change(value, back, f"is a {kind.__name__}, and would come back as a {type(back).__name__}; {reason}")]
+    if exact and fields is not None:
+        fields = _without_caches(kind, fields)
     changes = [
         change._replace(path=(Key(key, fields is not None), *change.path))
         for key, part, other in _parts(value if fields is None else fields, back)
@@ -68,6 +71,16 @@ def changes_in(value: Any, back: Any, misfit: str = "", *, exact: bool = False) 
     return changes
 
 
+def _without_caches(kind: type, fields: dict[str, Any]) -> dict[str, Any]:
+    """Leave out the values of cached properties, which pydantic lists among a model's fields."""
+    declared = (field_names(kind) or {}).values()
+    return {
+        name: part
+        for name, part in fields.items()
+        if name in declared or not isinstance(getattr(kind, name, None), cached_property)
+    }
+
+
 def _differs(value: Any, back: Any) -> bool:
     return bool(value != back and value == value)  # noqa: PLR0124  # NaT and NaN differ from themselves
 
@@ -76,7 +89,7 @@ def _differs_as_whole(value: Any, back: Any, *, exact: bool) -> bool:
     """Return whether two values differ although no part of `value` has changed."""
     if fields_of(value) is not None:
         return _model_state(value) != _model_state(back) if exact else back is None
-    if not exact or is_array_or_table(type(value)):
+    if not exact or is_array_or_table(type(value)) or isinstance(value, Iterator):
         return False
     if isinstance(value, dict | list | tuple):
         same_kind = all(isinstance(value, kind) == isinstance(back, kind) for kind in (dict, list, tuple))
@@ -89,7 +102,14 @@ def _differs_as_whole(value: Any, back: Any, *, exact: bool) -> bool:
 def _model_state(record: Any) -> tuple[object, ...]:
     """Return what a model of pydantic has besides its declared fields."""
     extra = getattr(record, "model_extra", None) or {}
-    return fields_set(record), set(extra), getattr(record, "__pydantic_private__", None)
+    private = getattr(record, "__pydantic_private__", None) or {}
+    return fields_set(record), set(extra), {name: _comparable(part) for name, part in private.items()}
+
+
+def _comparable(value: object) -> object:
+    """Return the class in place of an object that equals only itself, such as a lock or a client."""
+    kind: Any = type(value)
+    return kind if kind.__eq__ is object.__eq__ and not isinstance(value, Enum) else value
 
 
 def _loses_items(value: Any, back: Any) -> bool:

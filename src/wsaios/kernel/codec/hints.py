@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from wsaios.kernel.codec.records import field_names, field_value, fields_set
+from wsaios.kernel.codec.records import field_names, field_value, fields_set, fields_with_own_form
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 
@@ -56,7 +56,7 @@ def encode_hints(arguments: Mapping[str, object] | None) -> bytes:
     table: dict[_Entry, int] = {}
     try:
         fields = _add_fields(arguments, table)
-    except RecursionError:  # a field that is excluded from JSON may refer back to its model
+    except RecursionError:  # a field that a model's serializer leaves out may refer back to its model
         return b""
     return msgspec.msgpack.encode([*table, _Entry(fields=fields)]) if fields else b""
 
@@ -102,5 +102,7 @@ def _add(value: Any, table: dict[_Entry, int]) -> int:
         return 0
     given = fields_set(value)
     unset = () if given is None else tuple(key for key, name in names.items() if name not in given)
-    fields = _add_fields({key: field_value(value, name) for key, name in names.items()}, table)
+    # A serializer may reorder or replace what a field holds, so that its hints would describe other values.
+    skipped = fields_with_own_form(kind)
+    fields = _add_fields({key: field_value(value, name) for key, name in names.items() if name not in skipped}, table)
     return table.setdefault(_Entry(kind.__module__, kind.__qualname__, unset, fields), len(table) + 1)

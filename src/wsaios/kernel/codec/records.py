@@ -11,6 +11,7 @@ from wsaios.kernel.codec.library_values import is_pydantic_model
 
 ROOT: Final = "__root__"
 """Stands for the key of a root model's only field, whose JSON form is that of the whole model."""
+_SERIALIZERS: Final = frozenset({"PlainSerializer", "WrapSerializer"})
 
 
 def fields_of(value: Any) -> dict[str, Any] | None:
@@ -48,6 +49,19 @@ def field_types(kind: Any) -> dict[str, Any]:
     with suppress(Exception):  # they may use names that exist only for type checkers
         return get_type_hints(kind)
     return {}
+
+
+@lru_cache(maxsize=1024)
+def fields_with_own_form(kind: Any) -> frozenset[str]:
+    """Return the names of the fields that a model of pydantic 2 excludes from JSON, or writes with a serializer."""
+    if not (is_pydantic_model(kind) and hasattr(kind, "model_fields")):
+        return frozenset()
+    serializers = kind.__pydantic_decorators__.field_serializers.values()
+    names = {name for serializer in serializers for name in serializer.info.fields}
+    for name, field in kind.model_fields.items():
+        if field.exclude or any(type(item).__name__ in _SERIALIZERS for item in field.metadata):
+            names.add(name)
+    return frozenset(names)
 
 
 def fields_set(value: Any) -> set[str] | None:

@@ -74,10 +74,10 @@ def _restore_fields(record: Any, plain: Any, names: dict[str, str], hint: Hint) 
 
 
 def _with_items(value: Any, plain: Any, options: Sequence[Any], hints: list[Hint]) -> Any:
-    """Return a container with its items restored. One that a validator or a serializer has resized stays as it is."""
+    """Return a container with its items restored. One that a validator has resized or reordered stays as it is."""
     items = _items(value)
     plain_items = _items(plain)
-    if not len(items) == len(plain_items) == len(hints):
+    if not len(items) == len(plain_items) == len(hints) or _is_reordered(items, plain_items):
         return value
     types = _item_types(options)
     new_items = [
@@ -93,6 +93,31 @@ def _with_items(value: Any, plain: Any, options: Sequence[Any], hints: list[Hint
     if isinstance(value, tuple) or all(get_origin(option) is tuple for option in options):
         return getattr(value, "_make", tuple)(new_items)
     return new_items
+
+
+def _is_reordered(items: Sequence[Any], plain_items: Sequence[Any]) -> bool:
+    """Return whether the first item that differs from the JSON value at its position matches another one."""
+    for item, plain_item in zip(items, plain_items, strict=True):
+        if not _matches(item, plain_item):
+            return any(_matches(item, other) for other in plain_items)
+    return False
+
+
+def _matches(value: Any, plain: Any) -> bool:
+    """Return whether a value may have been converted from `plain`. This runs none of the user's serializers."""
+    kind: Any = type(value)
+    if (names := field_names(kind)) is not None:
+        if ROOT in names:
+            return _matches(field_value(value, names[ROOT]), plain)
+        value = {key: field_value(value, name) for key, name in names.items()}
+    if isinstance(value, dict) and isinstance(plain, dict):
+        return all(_matches(value[key], plain[key]) for key in value.keys() & plain.keys())
+    if isinstance(value, list | tuple) and isinstance(plain, list):
+        return len(value) == len(plain) and all(map(_matches, value, plain))
+    try:
+        return isinstance(value, set | frozenset) or msgspec.to_builtins(value) == plain
+    except TypeError:  # only its library knows its JSON form
+        return True
 
 
 def _items(container: Any) -> Sequence[Any]:

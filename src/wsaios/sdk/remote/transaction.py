@@ -11,6 +11,7 @@ import msgspec
 from wsaios.definitions.calls import TaskBuilder, check_name
 from wsaios.definitions.intake import intake_task
 from wsaios.engines.invoke.registered import resolve_handler
+from wsaios.engines.invoke.sent_arguments import warn_of_changes
 from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew, LedgerUnavailable, UnknownTask
 from wsaios.kernel.ids import encode
@@ -128,8 +129,10 @@ async def _submit(
     options: dict[str, Any],
 ) -> str:
     calls = TaskBuilder(Limits().payload_bytes)
-    called = resolve_handler(handler, "submit_in", arguments)
+    called = resolve_handler(handler, "submit_in")
     data = calls.encode(arguments, None, keyed="idempotency_key" in options)
+    if callable(handler):
+        warn_of_changes(called, arguments)
     left = intake_task(calls, called.name, data, plain(options), called.defaults or None)
     task = left.task
     task.hints = encode_hints(arguments)

@@ -28,6 +28,7 @@ from wsaios.engines.invoke.durable.step_functions import StepCall
 from wsaios.engines.invoke.durable.timers import until_no_timer
 from wsaios.engines.invoke.owner import Owner
 from wsaios.engines.invoke.registered import Function, resolve_handler
+from wsaios.engines.invoke.sent_arguments import warn_of_changes
 from wsaios.kernel.blobs import RAISE_LIMIT
 from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -125,8 +126,11 @@ class Journal:
     ) -> Any:
         """Return the result of a child task, as the type `kind`."""
         with self._named(given, "call") as name:
-            handler = resolve_handler(callee, "context.call", arguments).name
+            called = resolve_handler(callee, "context.call")
+            handler = called.name
             data = _arguments(arguments)
+            if callable(callee):
+                warn_of_changes(called, arguments)
             digest = digest_of((handler, *(arguments or {}).values()), self._task_id)
             step = await self._stored(name, "call", digest) or await self._await(
                 StepWait(name, "call", check_name("handler", handler), arguments=digest),
