@@ -25,6 +25,14 @@ def fail(name):
     raise KeyError(name)
 
 
+@app.task(name="team.retry", bind=True)
+def retry(self):
+    """Retry once, and return the expiry that the retry has inherited."""
+    if not self.request.retries:
+        raise self.retry(countdown=0)
+    return self.request.expires
+
+
 @app.task(name="team.hold")
 def hold(name):
     """Run until the file `name` exists."""

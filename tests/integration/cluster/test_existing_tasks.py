@@ -23,7 +23,7 @@ APP = """
 broker = "{broker}"
 backend = "{broker}"
 queue = "team"
-tasks = ["team.add", "team.fail", "team.hold", "team.unknown"]
+tasks = ["team.add", "team.fail", "team.hold", "team.retry", "team.unknown"]
 slots = 1
 terminate = true
 options = {{ max_attempts = 2, backoff_initial_s = 0 }}
@@ -138,6 +138,32 @@ async def test_attempts_that_timed_out_do_not_run_when_the_workers_return(team, 
         stored = await eventually(lambda: served.get(f"celery-task-meta-{json.loads(message)['headers']['id']}"))
     assert json.loads(stored)["result"]["exc_message"] == ["expired"]
     assert calls(team, "late") == []
+
+
+@pytest.mark.slow
+async def test_a_tasks_own_retry_inherits_no_expiry_which_celery_5_2_could_not_send(scheduler):
+    async with scheduler:
+        assert await (await scheduler.submit("team.retry", timeout_s=600)).result() is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("worker_time", ["2999-01-01T00:00:00", "2999-01-01T00:00:00+08:00"])
+async def test_a_worker_whose_clock_is_ahead_costs_no_attempt(tmp_path, capfd, worker_time):
+    import redis  # noqa: PLC0415
+
+    async def answer(**outcome):
+        headers = json.loads(await eventually(lambda: broker.rpop("team")))["headers"]
+        broker.set(f"celery-task-meta-{headers['id']}", json.dumps(outcome | {"date_done": worker_time}))
+        return headers["expires"]
+
+    with served_redis(tmp_path) as server, redis.Redis.from_url(server.url) as broker:
+        (tmp_path / "wsaios.toml").write_text(APP.format(broker=server.url))
+        async with wsaios.Scheduler(str(tmp_path / "ledger.db"), config=tmp_path / "wsaios.toml") as scheduler:
+            task = await scheduler.submit("team.add", max_attempts=1, timeout_s=600)
+            assert await answer(status="REVOKED", result={"exc_type": "TaskRevokedError", "exc_message": ["expired"]})
+            assert await answer(status="SUCCESS", result=3) is None
+            assert await task.result() == 3
+    assert "clock is ahead" in capfd.readouterr().err
 
 
 @pytest.mark.slow

@@ -6,7 +6,6 @@ import weakref
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
@@ -19,12 +18,12 @@ from redis import RedisError
 from wsaios.config.brokers import REDIS, address_of
 from wsaios.config.celery_apps import CeleryApp
 from wsaios.config.convert import key_path
+from wsaios.engines.celery import expiry
 from wsaios.engines.celery.app import new_app
 from wsaios.engines.celery.broker import is_amqp
 from wsaios.engines.celery.line import Line
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
-from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.tracker import Warn
 
 _FIRST_POLL_S: Final = 0.01
@@ -55,6 +54,7 @@ class ExistingTasks:
         self._leaving = leaving
         self._warn = partial(warn, lane=name)
         self._failing = False
+        self._has_warned_of_clock = False
         path = key_path("celery", name)
         broker = address_of(f"{path}.broker", config.broker, config.broker_env)
         backend = address_of(f"{path}.backend", config.backend, config.backend_env, REDIS)
@@ -78,15 +78,17 @@ class ExistingTasks:
 
     async def _call(self, task: str, arguments: dict[str, Any], context: Context) -> Any:
         celery_id = context.saved
-        headers = _expiry_header()
+        deadline = expiry.attempt_deadline()
         try:
             meta = await self._outcome(celery_id, context) if celery_id else None
             # An earlier attempt that was paused has revoked its task, and could not clear the checkpoint.
             if meta is None or meta["status"] == states.REVOKED:
                 celery_id = str(uuid.uuid4())
-                await self._send(partial(self._publish, task, arguments, celery_id, headers), context)
-                context.save(celery_id)
-                meta = await self._outcome(celery_id, context)
+                meta = await self._run(task, arguments, celery_id, expiry.expiry_header(deadline), context)
+            if expiry.has_expired_early(meta, deadline):
+                self._warn_of_clock()
+                celery_id = str(uuid.uuid4())
+                meta = await self._run(task, arguments, celery_id, {}, context)
         except asyncio.CancelledError:
             if not self._leaving():
                 self._sending.submit(self._revoke, celery_id)
@@ -95,23 +97,33 @@ class ExistingTasks:
         if meta["status"] == states.SUCCESS:
             return meta["result"]
         context.save(None)
+        if expiry.has_expired(meta):
+            raise TimedOut(f"the Celery task {celery_id} expired before a worker started it")
         if meta["status"] == states.REVOKED:
-            if str(meta["result"]) == "expired":
-                raise TimedOut(f"the Celery task {celery_id} expired before a worker started it")
             raise Revoked(f"the Celery task {celery_id} was revoked")
         error = meta["result"] if isinstance(meta["result"], Exception) else RuntimeError(repr(meta["result"]))
         error.add_note(f"In the Celery task {celery_id}:\n{meta.get('traceback') or ''}")
         raise error
 
-    async def _send(self, publish: Callable[[], None], context: Context) -> None:
+    async def _run(
+        self, task: str, arguments: dict[str, Any], celery_id: str, headers: dict[str, str], context: Context
+    ) -> dict[str, Any]:
+        """Send one message, and return its outcome."""
         try:
-            await asyncio.wrap_future(self._sending.submit(publish))
+            await asyncio.wrap_future(self._sending.submit(self._publish, task, arguments, celery_id, headers))
         except NotFound:
             raise RetryAfter(_RESEND_S, f"RabbitMQ has no queue {self._config.queue!r}; start a worker") from None
         except _UNREACHABLE as error:
             reason = f"cannot reach the Celery broker: {error}"
             # The message may have arrived all the same.
             raise (GiveUp(reason) if context.at_most_once else RetryAfter(_RESEND_S, reason)) from None
+        context.save(celery_id)
+        return await self._outcome(celery_id, context)
+
+    def _warn_of_clock(self) -> None:
+        if not self._has_warned_of_clock:
+            self._warn("a Celery worker's clock is ahead; messages that it discards too early are sent again")
+        self._has_warned_of_clock = True
 
     def _publish(self, task: str, arguments: dict[str, Any], celery_id: str, headers: dict[str, str]) -> None:
         send = partial(
@@ -163,18 +175,8 @@ class ExistingTasks:
             self._warn("cannot revoke a Celery task; it may still run", id=celery_id, reason=str(error))
 
 
-def _expiry_header() -> dict[str, str]:
-    """Return the header that makes workers discard a message once the current attempt has timed out.
-
-    A revoke reaches only the workers that are running. Celery's option ``expires`` would also make RabbitMQ drop the
-    message without storing a result, so that the next scheduler would wait for it in vain.
-    """
-    call = CALL.get()
-    timeout_s = None if call is None else call[1].work.timeout_s
-    return {} if timeout_s is None else {"expires": (datetime.now(UTC) + timedelta(seconds=timeout_s)).isoformat()}
-
-
 def _app(broker: str, backend: str | None) -> Any:
     app = new_app(broker, backend)
+    app.amqp_cls = expiry.RetriesWithoutExpiry
     app.conf.update(task_publish_retry=False, task_serializer="json", result_serializer="json", accept_content=["json"])
     return app
