@@ -28,6 +28,7 @@ class _Series(msgspec.Struct):
 
     tasks: set[int] = set()
     refused: bool = False
+    began_s: float = -math.inf
     failed_s: float = -math.inf
     succeeded_s: float = -math.inf
 
@@ -90,6 +91,8 @@ class FailingWorkers:
         outcomes.by_handler[work.handler].refused |= refused
         for series in (outcomes.overall, outcomes.by_handler[work.handler]):
             series.failed_s = self._now_s()
+            if not series.tasks:
+                series.began_s = series.failed_s
             if len(series.tasks) < _CONCLUSIVE_TASKS:
                 series.tasks.add(work.attempts[0].task)
         self._failed_tasks[task] = None
@@ -128,8 +131,8 @@ class FailingWorkers:
         if worked_recently := [worker for worker in failing if self._has_succeeded(worker)]:
             return others + worked_recently
         # A broken worker can use up all attempts of a row before the first call on any other worker has ended.
-        last_failure_s = max(self._workers[worker.worker].overall.failed_s for worker in failing)
-        if self._is_recent(last_failure_s) and any(worker.is_running(handler) for worker in others):
+        first_failure_s = max(self._workers[worker.worker].overall.began_s for worker in failing)
+        if self._is_recent(first_failure_s) and any(worker.is_running(handler) for worker in others):
             return others
         return suitable
 

@@ -57,6 +57,15 @@ def test_a_retry_waits_for_the_first_call_of_its_handler_on_another_worker():
     assert lane.for_retry() == "ab"
 
 
+def test_further_failures_do_not_renew_the_wait_for_a_long_call():
+    lane = Lane()
+    lane.workers[1].take(*works(9))
+    lane.fail("a", 1, 2, 3)
+    lane.now_s += RECENT_S
+    lane.fail("a", 1, 4)
+    assert lane.for_retry() == "ab"
+
+
 def test_successes_of_another_handler_do_not_hide_a_fault():
     lane = Lane()
     lane.succeed("b")

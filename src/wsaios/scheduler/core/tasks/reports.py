@@ -320,10 +320,10 @@ class Reports:
             return False
         fault = ProviderFault(report.cause, failure, certain=report.budget_spent, no_route=report.no_route)
         alone = report.verdict != Verdict.FAILED_TOGETHER
-        if (
-            not self._breakers.failed(task, fault, alone=alone, of_worker=report.worker_avoided)
-            or self._options(task).at_most_once
-        ):
+        at_most_once = self._options(task).at_most_once
+        # An at-most-once row gets no retry on another worker, so only the breaker can spare the remaining rows.
+        of_worker = report.worker_avoided and not at_most_once
+        if not self._breakers.failed(task, fault, alone=alone, of_worker=of_worker) or at_most_once:
             return False
         self._move_to_back(task)
         return True

@@ -3,6 +3,7 @@
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
 from tests.unit.scheduler.rig import NOW_US, Rig
 from wsaios.definitions.batch_definitions import with_definition
@@ -157,6 +158,18 @@ def test_at_most_once_rows_are_not_repeated_and_the_others_are_spared(cause):
     assert job.stop.reason == cause.name.lower()
     assert set(job.calls.values()) == {1}
     assert job.ended["failed"] == len(job.calls) < 15
+
+
+@FAULTS
+def test_one_failing_worker_does_not_use_up_the_at_most_once_rows(cause):
+    class OnFailingWorker(Job):
+        def call(self, work, answer):
+            return [replace(report, worker_avoided=True) for report in super().call(work, answer)]
+
+    job = OnFailingWorker(100, timeout_s=5, options=Options(delivery="at_most_once"))
+    job.run(lambda _: cause)
+    assert job.ended["failed"] < 15
+    assert job.stop.reason == cause.name.lower()
 
 
 @FAULTS
