@@ -21,6 +21,7 @@ IN_COMMAND_LINES = {
     "bootstrap/worker_advice.py": {"--app"},
     "django/__init__.py": {"--app"},
     "django/backend.py": {"--app"},
+    "engines/ray/pool.py": {"--lane"},
     "sdk/copies/idle_warning.py": {"--app", "--copy"},
     "sdk/embedded/scheduler.py": {"--app"},
     "sdk/worker.py": {"--app"},

@@ -34,7 +34,8 @@ def run():
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_no_fault_loses_a_task_or_commits_a_result_twice(run, capfd):
-    sample = {"break_worker", "late_worker", "kill_leader", "fail_over_broker", "partition_leader", "lose_etcd_quorum"}
+    of_workers = {"kill_worker", "break_worker", "late_worker"}
+    sample = of_workers | {"kill_leader", "fail_over_broker", "partition_leader", "lose_etcd_quorum"}
     names = [name for name in FAULTS if name in sample or runs_all()]
     status, output = run(names), capfd.readouterr()
     assert status == 0, output
