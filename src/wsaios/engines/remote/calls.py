@@ -95,6 +95,10 @@ class Call:
         else:
             return
         self.hold_slot(held=not (self.waits or self.lends_slot))
+        if self.lends_slot and not self.waits:
+            self.member.capacity.lent.add(self)
+        else:
+            self.member.capacity.lent.discard(self)
 
     def request_cancel(self, key: AttemptRef) -> bool:
         """Record a cancellation request for one attempt; return True once every attempt of the call has one."""
@@ -164,6 +168,7 @@ class Calls:
         if not call.keys and call.member is not None:
             call.hold_slot(held=False)
             call.wait(waits=False)
+            call.member.capacity.lent.discard(call)
             call.member.capacity.release(call.work)
         self._stuck.discard(key)
         self._recent.add(key)
@@ -200,6 +205,7 @@ class Calls:
             call.track_wait(report)
         elif isinstance(report, (Yielded, Replaced)):
             call.hold_slot(held=not isinstance(report, Replaced) and report.back)
+            member.capacity.lent.discard(call)
         return report
 
     def running_on(self, member: Member) -> set[Call]:

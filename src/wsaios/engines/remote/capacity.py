@@ -7,6 +7,7 @@ from wsaios.engines.gpus import GPU, Gpus
 from wsaios.engines.remote.messages import Load, Registration
 from wsaios.kernel.limit import MILLION, TASKS, amounts
 from wsaios.kernel.ports.engine import Work
+from wsaios.kernel.task import MODEL
 
 ISOLATING_DEATHS: Final = 2
 """A call is isolated once this many workers have died under it. One death is usually the machine's fault."""
@@ -21,6 +22,7 @@ class Capacity:
         resources: Millionths by unit. The label ``zone=eu`` is the unit ``zone=eu``, with one for each slot.
         limits: The most calls at a time, for the handlers that have such a limit.
         busy: The calls that hold a slot.
+        lent: The calls that wait with `keep_slot`. They are not `busy`, but only models may use their slots.
         prefetch: By handler, how many short calls may wait on the worker beyond its slots.
         isolated: The `worker_deaths` of each isolated call that holds a slot.
     """
@@ -29,6 +31,7 @@ class Capacity:
         self.worker = worker
         self.load = Load()
         self.busy = 0
+        self.lent: set[object] = set()
         self.prefetch: dict[str, int] = {}
         self.isolated: list[int] = []
         self._used: Counter[str] = Counter()
@@ -59,7 +62,8 @@ class Capacity:
     def has_room(self, work: Work) -> bool:
         """Return whether a call that suits the worker can be sent to it now."""
         handler = work.handler
-        if self.busy >= self.slots + self.prefetch.get(handler, 0):
+        kept = self._unused_lent_slots() if self.lent and not handler.startswith(MODEL) else 0
+        if self.busy + kept >= self.slots + self.prefetch.get(handler, 0):
             return False
         if self.isolated or work.worker_deaths >= ISOLATING_DEATHS:
             steps = max([work.worker_deaths, *self.isolated]) - ISOLATING_DEATHS + 1
@@ -98,3 +102,7 @@ class Capacity:
             self._used[unit] -= amount
             if unit == GPU:
                 self._gpus.release(work.attempts[0].gpus, amount)
+
+    def _unused_lent_slots(self) -> int:
+        model_calls = sum(count for handler, count in self._calls.items() if handler.startswith(MODEL))
+        return max(0, len(self.lent) - model_calls)
