@@ -1,5 +1,8 @@
 """A task that kills or blocks its worker's process harms no other."""
 
+import re
+
+import httpx
 import pytest
 
 from tests.integration.copies.test_health import start_copy
@@ -78,6 +81,19 @@ def test_a_stalled_process_is_replaced_unless_a_call_in_any_lane_has_no_timeout(
     until((site.folder / "holding").exists)
     assert site.run("wait_for_gate") != first_pid
     copy.wait_for("past their timeouts")
+
+
+def test_a_copy_is_not_ready_while_it_replaces_a_stalled_process(sqlite_site):
+    site = sqlite_site
+    slow_restart = 'if Path("holding").exists(): wait_for_gate()'
+    copy = start_copy(site, "--metrics-port", 0, app=APP + slow_restart)
+    with httpx.Client(base_url=re.search(r"metrics at (\S+)/metrics", copy.output)[1], trust_env=False) as http:
+        until(lambda: http.get("/readyz").status_code == 200)
+        site.client.submit("hold_interpreter", {"seconds": 300})
+        until((site.folder / "waiting").exists)
+        assert [http.get(path).status_code for path in ("/healthz", "/readyz")] == [200, 503]
+        site.release("gate")
+        until(lambda: http.get("/readyz").status_code == 200)
 
 
 def test_doctor_names_a_cancelled_thread_as_a_hint(sqlite_site):
