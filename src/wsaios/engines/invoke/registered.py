@@ -42,6 +42,12 @@ def registrations_of(function: Function) -> Iterable[Registered]:
         return ()
 
 
+def registration_named(name: str) -> Registered | None:
+    """Return the handler of this name, if this process has registered one. Of several, it is the latest function's."""
+    matches = [handlers[name] for handlers in _REGISTERED.values() if name in handlers]
+    return matches[-1] if matches else None
+
+
 def handler_of(function: Function, look_up: Callable[[Function], Iterable[Registered]], method: str) -> Registered:
     """Return a function's only registration, or raise `InvalidInput`. `method` is the one that takes a name instead."""
     # A decorator above `Scheduler.handler` hides the function that was registered.

@@ -18,6 +18,7 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import local_lanes
 from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.engines.invoke.sent_rows import with_warnings_on_loop
 from wsaios.engines.local.slot_release import CALL, releasing_slot
 from wsaios.inference.serving.cache import ANSWERS
 from wsaios.kernel.errors import NotPossible
@@ -597,7 +598,7 @@ class Scheduler(
         options = self._subtasks.options(with_json_schema(options))
         meta = {"name": name} if name else {}
         traced = continued(options)
-        rows = self._subtasks.rows(options, rows)
+        rows = self._subtasks.rows(options, with_warnings_on_loop(handler, rows))
         batch = await self._service.submissions.submit_many(handler, rows, traced, keep=keep, meta=meta)
         await self._keep_with_caller("batch", options)
         await self._service.subtask_replay.after_submit(batch, options)

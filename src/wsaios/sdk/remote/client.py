@@ -27,6 +27,7 @@ import msgspec
 from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.bootstrap.ledgers import ledger_url, live_owner
 from wsaios.definitions.calls import TaskBuilder, check_name
+from wsaios.engines.invoke.sent_rows import with_warnings, with_warnings_on_loop
 from wsaios.engines.invoke.unawaited import watched
 from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
@@ -226,7 +227,8 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
         """
         if not isinstance(rows, Iterable | AsyncIterable):
             raise InvalidInput("rows", f"must be an iterable of mappings, not {type(rows).__name__}")
-        batch = await self._add_rows(await self.outgoing(handler, keep=keep, name=name, options=options), rows)
+        outgoing = await self.outgoing(handler, keep=keep, name=name, options=options)
+        batch = await self._add_rows(outgoing, with_warnings_on_loop(handler, rows))
         await self._warn_if_unowned()
         return batch
 
@@ -462,7 +464,7 @@ class Client(BlockingOperations[AsyncClient], FunctionCalls[BlockingTask]):
         inner = self._inner
         outgoing = self._wait(inner.outgoing(handler, keep=keep, name=name, options=options))
         try:
-            for chunk in chunked(rows, inner.encoded):
+            for chunk in chunked(with_warnings(handler, rows), inner.encoded):
                 self._wait(outgoing.add(chunk))
             batch = Batch(inner, self._wait(outgoing.seal()))
         except BaseException:

@@ -29,6 +29,7 @@ from wsaios.engines.invoke.durable.timers import until_no_timer
 from wsaios.engines.invoke.owner import Owner
 from wsaios.engines.invoke.registered import Function, resolve_handler
 from wsaios.engines.invoke.sent_arguments import warn_of_changes
+from wsaios.engines.invoke.sent_rows import with_warnings
 from wsaios.kernel.blobs import RAISE_LIMIT
 from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -158,7 +159,8 @@ class Journal:
             digest = digest_of((handler, rows), self._task_id) if isinstance(rows, list | tuple) else ""
             step = await self._stored(name, "call_many", digest)
             if step is None:
-                encoded = [_arguments(row, f"row {number}") for number, row in enumerate(rows, start=1)]
+                numbered = enumerate(with_warnings(handler, rows), start=1)
+                encoded = [_arguments(row, f"row {number}") for number, row in numbered]
                 if not encoded:
                     return []
                 wait = StepWait(name, "call_many", check_name("handler", handler), arguments=digest)
