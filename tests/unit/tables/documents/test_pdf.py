@@ -64,6 +64,17 @@ def test_named_hidden_and_password_values_leave_the_page_as_it_is(entries):
     assert form_lines(f"/FT /Tx {entries} /V (85)")[:3] == ["Rent", "Heating", "Water"]
 
 
+def test_a_field_too_small_to_see_leaves_the_page_as_it_is():
+    assert form_lines("/FT /Tx /T (f1) /V (85)", rectangle="100 52 101 53")[:3] == ["Rent", "Heating", "Water"]
+
+
+def test_a_value_right_beside_its_label_does_not_mix_the_other_boxes():
+    boxes = typed("Sign and", y=25) + typed("date it", y=10) + typed("For office", 200, 25) + typed("use", 200, 10)
+    field = widget("/FT /Tx /T (f1) /V (85) /Rect [60 47 160 61]")
+    text = read("a.pdf", drawn_pdf(typed("Heating") + boxes, annotations=field)).text
+    assert text.splitlines() == ["Heating 85", "Sign and", "date it", "For office", "use", "f1: 85"]
+
+
 def test_the_form_of_0_7_0_can_be_read_again():
     assert form_lines("/FT /Tx /T (f1) /V (85)", release="0.7.0") == ["Rent", "Heating", "Water", "f1: 85"]
 

@@ -14,6 +14,11 @@ def digits(number, shifts):
     return "".join(typed(digit, 60 + DIGIT_WIDTH * at + shift) for at, digit in enumerate(number) for shift in shifts)
 
 
+def best_text(drawn, shown):
+    words = [Span(text, 60 * at, 60 * at + 20, 0, 10, at) for at, text in enumerate(shown.split())]
+    return best_reading(drawn, words, lambda: words).text
+
+
 def with_names(text, differences, **options):
     return read("a.pdf", drawn_pdf(typed(text), font=f"/Encoding << /Differences [{differences}] >>"), **options)
 
@@ -70,9 +75,16 @@ def test_a_sign_that_neither_library_knows_is_marked_and_not_guessed():
     ids=["right to left", "slash", "ligature", "lost digit"],
 )
 def test_other_differences_keep_the_text_of_pypdf(drawn, shown):
-    words = [Span(text, 60 * at, 60 * at + 20, 0, 10, at) for at, text in enumerate(shown.split())]
-    assert best_reading(drawn, words, lambda: words).text == drawn
+    assert best_text(drawn, shown) == drawn
 
 
 def test_the_characters_of_0_7_0_can_be_read_again():
     assert read("a.pdf", drawn_pdf(digits("25", [0, 0.3])), release="0.7.0").text == "2255"
+
+
+def test_a_space_that_only_pypdf_finds_stays():
+    assert best_text("Last term: \x0040", "Lastterm: -40") == "Last term: -40"
+
+
+def test_a_symbol_that_pypdf_reads_as_the_next_letter_is_no_overprint():
+    assert best_text("n new\nitems", "■ new items") == "n new\nitems"

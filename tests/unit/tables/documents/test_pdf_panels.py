@@ -76,3 +76,21 @@ def test_the_mixed_columns_of_0_7_0_can_be_read_again_and_count_as_broken_senten
     drawn = "\n".join(CAREER + SIDE)
     assert len(broken_sentences("\n".join(mixed), drawn)) == 2
     assert broken_sentences("\n".join(lines_of(commands)), drawn) == []
+
+
+@pytest.mark.parametrize("offsets", [[1, 2, 3, 4, 4.2, 4.4, 4.4], [-1.5, -3, 1.3, -4.2, 0.3, 4.2, -1.2]])
+def test_values_that_drift_or_are_placed_by_hand_keep_their_rows(offsets):
+    texts = [text or "None" for text in VALUES]
+    values = [typed(text, 200, 700 - 16 * row + offsets[row], size=10) for row, text in enumerate(texts)]
+    rows = [f"{label} {text}" for label, text in zip(LABELS, texts, strict=True)]
+    assert lines_of(column(LABELS, 40, 16) + values) == rows
+
+
+def test_a_line_above_the_headings_of_two_columns_stays_whole():
+    contact = [typed("Ann Lee", 40, 740, size=8), typed("lee.example", 380, 740, size=8)]
+    icon = typed("w", 370, 740, size=8)
+    career = column(CAREER, 40, 14)
+    side = column(SIDE * 2, 380, 17)
+    lines = lines_of([*contact, *career, *column(LABELS, 40, 14, 546), *side, icon, typed("p", 30, 740, size=8)])
+    assert "Ann Lee" in lines[0]
+    assert "lee.example" in lines[0]

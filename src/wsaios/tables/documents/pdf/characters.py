@@ -22,6 +22,7 @@ _LOST_CHARACTER: Final = re.compile(r"[^\W_][\0\ufffd][^\W_]|\0\d")
 _DASH: Final = re.compile(r"[\u2010-\u2015\u2212]")
 _ESSENTIAL: Final = re.compile(r"[-0-9a-z]")
 _TOKEN: Final = re.compile(r"[^ \t\r\n]+")
+_WORD_PAIR: Final = re.compile(r"(?<!\S)([A-Za-z]{2,}) (?=([A-Za-z]{2}\S*))")
 _REPEAT: Final = re.compile(r"(?=(.{1,200})\1)")
 _MAX_CODES_PER_CHARACTER: Final = 3
 _UNREADABLE_WORD: Final = UNKNOWN * 5
@@ -50,15 +51,16 @@ def best_reading(drawn: str, words: list[Span], checked_words: Callable[[], list
     if was_garbled or drawn != named or _decodes_more(drawn, shown):
         checked = without_repeated_words(checked_words())
         spelled_out = unicodedata.normalize("NFKC", drawn)
+        spaced = _word_pairs(spelled_out)
         for word in checked:
-            word.text = _with_ligatures(word.text, spelled_out)
-        text = _in_drawing_order(checked)
+            word.text = spaced.get(word.text) or _with_ligatures(word.text, spelled_out)
+        text = in_drawing_order(checked)
         if _is_readable(text, drawn) if was_garbled else _is_better(text, drawn):
             return Reading(text, checked)
         if drawn != named or lacks_characters(drawn):
             words = checked
     if not was_garbled and _is_doubled(drawn, shown):
-        return Reading(_in_drawing_order(words), words)
+        return Reading(in_drawing_order(words), words)
     return Reading(drawn, words, was_garbled)
 
 
@@ -76,13 +78,21 @@ def _characters_of(words: list[Span]) -> str:
     return _comparable(with_surrogates_joined("".join(word.text for word in words)))
 
 
-def _in_drawing_order(words: list[Span]) -> str:
+def in_drawing_order(words: list[Span]) -> str:
+    """Return the text of these words as pypdf would write it."""
     cells = cells_of(map(copy, words))
     parts = [cell.text for cell in cells[:1]]
     for previous, cell in pairwise(cells):
         is_same_line = abs(cell.baseline - previous.baseline) < cell.size / 2
         parts += (" " if is_same_line else "\n", cell.text)
     return with_surrogates_joined("".join(parts).replace(RAISED, ""))
+
+
+def _word_pairs(drawn: str) -> dict[str, str]:
+    """Map neighbouring words without their space to the same with it. pdfium drops some narrow spaces."""
+    words = set(drawn.split())
+    pairs = _WORD_PAIR.findall(drawn)
+    return {first + second: f"{first} {second}" for first, second in pairs if first + second not in words}
 
 
 def _with_ligatures(word: str, drawn: str) -> str:
@@ -140,7 +150,10 @@ def _is_readable(text: str, drawn: str) -> bool:
 
 def _is_doubled(drawn: str, shown: str) -> bool:
     """Return whether pypdf has more letters or digits than pdfium, and all of them are repetitions."""
-    surplus = Counter(_comparable(drawn)) - Counter(shown)
+    counts = Counter(_comparable(drawn))
+    if counts.total() == len(shown):  # pypdf may give a letter for a symbol
+        return False
+    surplus = counts - Counter(shown)
     # pdfium takes the second of two slanted letters f for an overprint.
     surplus = Counter({sign: count for sign, count in surplus.items() if sign.isalnum() and sign != "f"})
     if not surplus or not all(sign in shown for sign in surplus):

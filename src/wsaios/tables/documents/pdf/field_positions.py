@@ -12,6 +12,7 @@ from wsaios.tables.documents.pdf.lines import Span
 _CHAR_WIDTH: Final = 0.5
 _MARGIN: Final = 0.3
 _FIRST_LINE: Final = 1.3
+_MAX_LABEL_GAP: Final = 3
 
 
 class _Box(NamedTuple):
@@ -47,6 +48,17 @@ def value_words(values: Sequence[FieldValue], words: list[Span], angle: int) -> 
         own_size = min(size, label.size)
         placed.append(Span(value.text, left, left + width, baseline, own_size, label.order, angle, follows_space=True))
     return placed
+
+
+def adjoin_labels(filled: list[Span], words: list[Span]) -> bool:
+    """Return whether each of `value_words` is right beside its label, so that no column is needed to explain it."""
+    by_order = {word.order: word for word in words}
+    for value in filled:
+        label = by_order[value.order]
+        gap = max(value.left - label.right, label.left - value.right)
+        if value.baseline != label.baseline or gap > _MAX_LABEL_GAP * label.size:
+            return False
+    return True
 
 
 def _nearest(words: list[Span], left: float, baseline: float) -> Span:

@@ -16,6 +16,8 @@ _NO_VIEW_FLAG: Final = 1 << 5
 _PASSWORD_FLAG: Final = 1 << 13
 _MARKS: Final = {"/Stamp": "the stamps on", "/StrikeOut": "the strike-outs on"}
 _MAX_FIELD_DEPTH: Final = 32
+_MIN_FIELD_POINTS: Final = 2
+"""Some forms hide a field by making it tiny."""
 _DEFAULT_NAME: Final = re.compile(
     r"te[xs]t[eo]?|txt|fi?e?ld|champ|campo|check|chk|box|radio|button|btn|group|combo|dropdown|list|choice|option"
     r"|numeric|decimal|input|value|fill|toggle|cell|row|col(?:umn)?|line|page|form|undefined|untitled|unnamed|widget"
@@ -64,7 +66,7 @@ def unnamed_values(page: Any) -> list[FieldValue]:
             if (shown := _shown_value(lineage)) and not _has_telling_name(lineage):
                 text = TICK if _inherited(lineage, "/FT") == "/Btn" else " ".join(shown.split())
                 match value_at(widget, "/Rect"):
-                    case [left, low, right, high] if left != right and low != high:
+                    case [left, low, right, high] if min(abs(right - left), abs(high - low)) >= _MIN_FIELD_POINTS:
                         values.append(FieldValue(text, (float(left), float(low), float(right), float(high))))
     return values
 

@@ -10,9 +10,10 @@ from statistics import median
 from typing import Final
 
 from wsaios.tables.documents.formatting import RAISED, with_formatting
+from wsaios.tables.documents.pdf.characters import in_drawing_order
 from wsaios.tables.documents.pdf.columns import blocks_of
 from wsaios.tables.documents.pdf.faults import RIGHT_TO_LEFT, DrawnText, is_drawn_out_of_order, loses_text
-from wsaios.tables.documents.pdf.field_positions import value_words
+from wsaios.tables.documents.pdf.field_positions import adjoin_labels, value_words
 from wsaios.tables.documents.pdf.forms import FieldValue
 from wsaios.tables.documents.pdf.lines import (
     Line,
@@ -43,7 +44,14 @@ def corrected(
     [(angle, _)] = Counter(word.angle for word in words).most_common(1)
     is_right_to_left = RIGHT_TO_LEFT.search(drawn) is not None
     filled = value_words(values, words, angle) if values and not is_right_to_left else []
-    cells = without_overprints(cells_of(with_indices_in_place(words + filled)))
+    needs_columns = bool(filled) and not adjoin_labels(filled, words)
+    words = with_indices_in_place(words + filled)
+    if filled and not needs_columns:
+        with_values = in_drawing_order(words)
+        if loses_text(drawn, with_values):
+            return None
+        drawn = with_values
+    cells = without_overprints(cells_of(words))
     upright = [cell for cell in cells if cell.angle == angle]
     panels = panels_of(upright) if finds_panels and not is_right_to_left else [upright]
     # `blocks_of` joins the cells that it is given.
@@ -55,7 +63,7 @@ def corrected(
         # Dividing a page can also produce what looks like a table.
         is_wrong = is_wrong and DrawnText(drawn).misrepresents(list(blocks_of(upright)))
         is_wrong = is_wrong or is_drawn_out_of_order(blocks)
-    if not (is_wrong or filled) and (text := _with_powers(drawn, blocks)) is not None:
+    if not (is_wrong or needs_columns) and (text := _with_powers(drawn, blocks)) is not None:
         return text
     lines = [line for block in blocks for line in _block_lines(block)]
     for turn, group in groupby((cell for cell in cells if cell.angle != angle), lambda cell: cell.angle):

@@ -116,7 +116,7 @@ def _regions(lines: list[Line]) -> Iterator[list[Line]]:
 def _sections(lines: list[Line], gutter: float) -> Iterator[list[Line]]:
     """Yield the regions along a gutter. One whose sides are drawn piecemeal ends before a footer or two headings."""
     for region in _regions(lines):
-        cuts = [index for index in range(_MIN_LINES, len(region)) if _starts_section(region, index, gutter)]
+        cuts = [index for index in range(1, len(region)) if _starts_section(region, index, gutter)]
         if cuts and _switches(region, gutter) > 1:
             for start, end in pairwise([0, *cuts, len(region)]):
                 yield from _regions(region[start:end])
@@ -185,7 +185,7 @@ def _are_independent(left: list[Line], right: list[Line]) -> bool:
         return level <= max(1, _MAX_NEAR_SHARE * len(fewer))
     labels = sum(line[-1].text.endswith(COLONS) or all(cell.is_value for cell in line) for line in left)
     values = sum(line[0].is_value for line in right)
-    if 2 * labels >= len(left) or 2 * values >= len(right):
+    if 2 * labels >= len(left) or 2 * values >= len(right) or _fill_template(left, right):
         return False
     if min(len(left), len(right)) >= 2 * _MIN_LINES and (_runs_past(left, right) or _runs_past(right, left)):
         return True
@@ -193,6 +193,18 @@ def _are_independent(left: list[Line], right: list[Line]) -> bool:
     if len(fewer) < _MIN_LINES:
         return False
     return not (_share_rows(fewer, more) or _start_rows(fewer, more) or _start_rows(more, fewer))
+
+
+def _fill_template(labels: list[Line], values: list[Line]) -> bool:
+    """Return whether each line on the right is about level with a label of its own, as if placed by hand."""
+    if _wrapped_lines(labels):
+        return False
+    if values[0][0].baseline < labels[0][0].baseline:  # `_regions` cuts off a first label that is above its value
+        values = values[1:]
+    rows = [min(labels, key=lambda label: abs(label[0].baseline - line[0].baseline))[0] for line in values]
+    pairs = zip(rows, values, strict=True)
+    are_level = all(abs(label.baseline - line[0].baseline) <= label.size / 2 for label, line in pairs)
+    return are_level and len({label.baseline for label in rows}) == len(rows)
 
 
 def _is_prose(lines: list[Line]) -> bool:
