@@ -32,7 +32,6 @@ from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
 from wsaios.kernel.ports.events import HandlerRegistered
 from wsaios.kernel.ports.ledger import Reads, RecoveryState
-from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.quotas import CreatedWorkQuotas
 from wsaios.kernel.reuse import LookUp
 from wsaios.kernel.task import MODEL, HandlerSpec, LaneSpec
@@ -123,7 +122,7 @@ class Wiring:
         self.fair_by_default = False
         """Whether tenants share fairly if neither the settings nor the ledger has a policy. A server sets it."""
         self.clock = SystemClock()
-        self.log: Log = StderrLog()
+        self.log = StderrLog()
         self._handlers = handlers
         self._specs = specs
         self._take_offer = take_offer

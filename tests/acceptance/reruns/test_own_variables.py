@@ -115,3 +115,38 @@ def test_a_command_names_the_running_scheduler_and_the_files_that_it_has_not_rel
         (terminal.folder / "jobs.py").write_text("def stage():\n    return 2\n")
         for words in (("run", file), ("retry", first.json["run"]["id"], "--from", "call")):
             assert "edited since its import: jobs.py\n" in terminal.run("workflow", *words).err
+
+
+def nested_run(name, file, **variables):
+    return {"id": name, "command": [sys.executable, "-m", "wsaios", "workflow", "run", file], "env": variables}
+
+
+def test_a_nested_run_names_the_variables_that_its_python_steps_do_not_get(terminal):
+    same = nested_run("same", define(terminal, "same", CALL))
+    other = nested_run("other", define(terminal, "other", CALL), STAGE="test")
+    outer = having(terminal, STAGE="live").run("workflow", "run", define(terminal, "outer", same, other), "--json")
+    assert outer.json["result"]["same"]["stderr"] == ""
+    assert "its environment differs in STAGE;" in outer.json["result"]["other"]["stderr"]
+    assert outer.err.count("its environment differs in STAGE") == 1
+
+
+def test_a_nested_run_on_postgres_says_whose_variables_it_gets(tmp_path, postgres):
+    with two_terminals(tmp_path, postgres.fresh()) as (terminal, _):
+        inner = nested_run("inner", define(terminal, "inner", {"id": "only", "command": ["true"]}), DRY_RUN="1")
+        outer = terminal.run("workflow", "run", define(terminal, "outer", inner), "--json")
+    assert "with its own environment variables" in outer.json["result"]["inner"]["stderr"]
+
+
+def test_a_joined_command_shows_the_warnings_of_its_run_and_its_children_only(terminal):
+    null = {"id": "read", "command": ["cat"], "stdin": "got ${null}"}
+    terminal.run(
+        "workflow", "publish", define(terminal, "child", {"id": "leave", "command": ["sh", "-c", "sleep 60 &"]})
+    )
+    start_waiting(terminal, "release")
+    bystander = start_waiting(terminal, "bystander")
+    joined = terminal.run("workflow", "run", define(terminal, "night", null, {"id": "child", "workflow": "child"}))
+    assert "joined" in joined.err
+    assert joined.err.count("got the text 'null'") == 1
+    assert joined.err.count("left a process running") == 1
+    approve(terminal, "bystander", bystander)
+    assert "warning" not in bystander.err

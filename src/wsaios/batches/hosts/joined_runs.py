@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Any, Final, Protocol
@@ -11,9 +12,10 @@ import msgspec
 from wsaios.batches.hosts.blockers import describe_limits, refuse_paused
 from wsaios.batches.hosts.parents import with_own_parents
 from wsaios.batches.hosts.run_needs import HandlerNeed, Needs
+from wsaios.bootstrap.log import log_line
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import LedgerOwned, ModelUnavailable, WsaiosError
-from wsaios.kernel.ids import encode
+from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import RestrictToWork, Scope
 from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.scheduler.api import requests
@@ -30,6 +32,11 @@ _CONTROLS: Final = (
     requests.InterruptWork,
 )
 """The writes that any client may make, if only followed work runs. Other work would wait for ever."""
+_KEPT_WARNINGS: Final = 1000
+_NESTED_RUN: Final = (
+    "a step has started a `workflow run` whose Python steps get this process's variables; "
+    "if they need their own, give it another ledger"
+)
 
 
 class OwnerHandlers(Protocol):
@@ -68,10 +75,16 @@ class JoinedRuns:
         self._joining = asyncio.Lock()
         self._with_python_steps: set[object] = set()
         self._initial_variables = dict(os.environ)
+        self._unread_warnings: dict[object, deque[tuple[str, str]]] = {}
+        """By joined command, the run's id and the line of each warning about any run."""
+        wiring.log.on_warning = self._keep_warning
 
     async def join(self, run: object, needs: Needs) -> str:
         """Get ready to run the handlers of another command. Return why that is not possible, or else an empty text."""
         if reason := self._owner_handlers.refusal(needs):
+            if needs.nested_workflow:
+                # What that command prints goes only to its step's log.
+                self._wiring.log.warning(_NESTED_RUN, workflow=needs.nested_workflow, reason=reason)
             return reason
         async with self._joining:
             for need in needs.handlers:
@@ -85,6 +98,7 @@ class JoinedRuns:
                 if reason:
                     return reason
             self._handlers[run] = [need.name for need in needs.handlers]
+            self._unread_warnings.setdefault(run, deque(maxlen=_KEPT_WARNINGS))
             if needs.variables is not None:
                 self._with_python_steps.add(run)
         return ""
@@ -92,6 +106,21 @@ class JoinedRuns:
     def has_joined(self, run: object) -> bool:
         """Return whether a command has joined, and has not left."""
         return run in self._handlers
+
+    async def take_warnings(self, run: object, request: requests.TakeWarnings) -> list[str]:
+        """Return the new warnings about a joined command's workflow run and its children."""
+        lines = []
+        while unread := self._unread_warnings.get(run):
+            name, line = unread.popleft()
+            run_id = decode(name, "run")
+            if run_id == request.run or request.run in await self._wiring.service.workflows.runs_above(run_id):
+                lines.append(line)
+        return lines
+
+    def _keep_warning(self, event: str, fields: dict[str, Any]) -> None:
+        if "run" in fields:
+            for unread in self._unread_warnings.values():
+                unread.append((fields["run"], log_line("warning", event, fields)))
 
     async def follow_batch(self, run: object, request: requests.FollowBatch) -> list[str]:
         """Start the rows of a joined run, and return notes on its limits. Raises `NotPossible` if they are paused."""
@@ -160,6 +189,7 @@ class JoinedRuns:
     def leave(self, run: object) -> None:
         """Start no more of a command's work."""
         self._handlers.pop(run, None)
+        self._unread_warnings.pop(run, None)
         self._with_python_steps.discard(run)
         if self._followed.pop(run, None) is not None and self._wiring.loop.running():
             self.restrict()
@@ -197,6 +227,7 @@ class RunDispatcher(Dispatcher):
         self.route(requests.FollowBatch, lambda follow: runs.follow_batch(self, follow))
         self.route(requests.FollowRun, lambda follow: runs.follow_run(self, follow))
         self.route(requests.IsRunFollowed, runs.is_followed)
+        self.route(requests.TakeWarnings, partial(runs.take_warnings, self))
 
     async def ask(self, request: requests.Request[requests.A]) -> requests.A:
         """Execute a request and return its answer. Raises the `refusal` for work that would never start."""

@@ -69,6 +69,7 @@ class Needs(msgspec.Struct, frozen=True):
         on_workers: Whether its handlers run on workers, so that it cannot join at all.
         is_trial: Whether it runs only a sample, which goes ahead of other rows.
         variables: Set for a workflow with Python steps.
+        nested_workflow: The workflow's name, if a step has started the command. It then runs despite a refusal.
     """
 
     salt: str
@@ -78,6 +79,7 @@ class Needs(msgspec.Struct, frozen=True):
     on_workers: bool = False
     is_trial: bool = False
     variables: VariableNeed | None = None
+    nested_workflow: str = ""
 
     def strict(self) -> "Needs":
         """Return these needs with `VariableNeed.is_strict`."""

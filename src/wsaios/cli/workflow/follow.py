@@ -175,6 +175,7 @@ async def _on_host(
     again = f"wsaios workflow run {run_id}{out_flags}{ledger_flag(ledger)}"
     try:
         view = await _follow(host, ledger, run_id, quiet=quiet, gives_up=lambda: host.outlasts_command)
+        await host.show_warnings()
         report = await host.read_despite_outage(
             partial(_report, host, view, ledger, limit, on_scheduler=host.outlasts_command)
         )
@@ -258,6 +259,8 @@ async def _end_or_stop(operations: Operations, run_id: str, gives_up: Callable[[
     pause_s = _FRAME_S
     try:
         while not (await asyncio.wait((end,), timeout=pause_s))[0]:
+            if isinstance(operations, WorkflowHost):
+                await operations.show_warnings()
             began = time.monotonic()
             with suppress(LedgerUnavailable):
                 view = await operations.run_status(run_id)

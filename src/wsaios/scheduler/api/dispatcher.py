@@ -116,6 +116,7 @@ from wsaios.scheduler.api.requests import (
     StoreTexts,
     SubmitOne,
     SuspendCall,
+    TakeWarnings,
     TaskLogs,
     TaskSteps,
     TimedWait,
@@ -290,6 +291,7 @@ class Dispatcher:
             FollowBatch: _refuse_to_join,
             FollowRun: _refuse_to_join,
             IsRunFollowed: _refuse_to_join,
+            TakeWarnings: _refuse_to_join,
             AskForLedger: _refuse_to_join,
             InterruptWork: lambda request: service.control.interrupt(request.scope),
             ScanRecords: lambda request: service.records.scan(
@@ -527,7 +529,7 @@ class Dispatcher:
         return next(self._handles)
 
 
-async def _refuse_to_join(_: JoinRun | FollowBatch | FollowRun | IsRunFollowed | AskForLedger) -> NoReturn:
+async def _refuse_to_join(_: Request[Any]) -> NoReturn:
     raise InvalidInput("request", "only a command on a SQLite ledger can be joined")
 
 

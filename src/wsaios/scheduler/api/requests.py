@@ -299,6 +299,13 @@ class IsRunFollowed(Write[bool], frozen=True, tag="run_followed"):
     run: Number
 
 
+class TakeWarnings(Request[list[str]], frozen=True, tag="run_warnings"):
+    """Return the warnings about a run and its children that were logged since this joined command last asked."""
+
+    answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
+    run: Number
+
+
 class AskForLedger(Request[bool], frozen=True, tag="ledger_ask"):
     """Ask the ``workflow run`` that owns the ledger to give it up, and return whether it does.
 

@@ -36,15 +36,16 @@ from wsaios.scheduler.api.requests import (
     Request,
     ResultOf,
     RunStatus,
+    TakeWarnings,
     TimedWait,
 )
 from wsaios.sdk.identifiers import Handle, number_of
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.owner_lookup import refuse_other_provider
-from wsaios.sdk.workflow_command.needs import calls_model, workflow_needs
+from wsaios.sdk.workflow_command.needs import calls_model, nested_needs, workflow_needs
 from wsaios.sdk.workflow_command.scheduler import CommandScheduler
-from wsaios.sdk.workflow_command.step_sources import StepSources
+from wsaios.sdk.workflow_command.step_sources import StepSources, functions_of
 from wsaios.sdk.workflow_command.stored_plans import plans_of_children
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ if TYPE_CHECKING:
 
 _PAUSE_S: Final = 5.0
 _POLL_S: Final = 1.0
+_VARIABLES_ADVICE: Final = "if they depend on that, use another ledger"
 
 
 class WorkflowCommand(NamedTuple):
@@ -184,6 +186,17 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         self._followed = number_of(run_id, "run")
         return await self._repeated(self._follow_on)
 
+    async def show_warnings(self) -> None:
+        """Repeat the new warnings about the followed run that the command which this one has joined has logged."""
+
+        async def take(host: Reached) -> list[str]:
+            return await host.ask(TakeWarnings(self._followed)) if host.is_joined else []
+
+        # That command may be of an earlier release.
+        with suppress(WsaiosError):
+            for line in await self._repeated(take):
+                self._note(line)
+
     async def read_despite_outage(self, read: Callable[[], Awaitable[A]]) -> A:
         """Return the result of `read`, waiting for the ledger if the scheduler is this command's own.
 
@@ -276,8 +289,29 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
     async def _warn_of_variables(self, joined: "JoinedHost") -> None:
         needs = await self._needs()
         if needs.variables is not None and (reason := await joined.ask(JoinRun(msgspec.json.encode(needs.strict())))):
-            advice = "if they depend on that, use another ledger"
-            self._note(f"warning: Python steps run in that command's process, and {reason}; {advice}")
+            self._note(f"warning: Python steps run in that command's process, and {reason}; {_VARIABLES_ADVICE}")
+
+    async def _warn_of_parents_variables(self, parent: Holder) -> None:
+        """Say so if steps get the variables of the command that has started this one. The two cannot take turns."""
+        from wsaios.batches.hosts.joined import JoinedHost  # noqa: PLC0415  # most runs are alone
+
+        command = self._command
+        plans = await asyncio.to_thread(command.plans)
+        plans = [*plans, *await asyncio.to_thread(plans_of_children, self._address(), plans)]
+        if locate(self._address()).remote:
+            # PostgreSQL would store a request that compares the variables.
+            if functions_of(plans) or any(step.command for plan in plans for step in plan.steps):
+                self._note(f"the outer {parent.who!r} executes the steps, with its own environment variables and code")
+        elif functions_of(plans):
+            needs = nested_needs(plans, read_config(command.config, command.origin), command.origin)
+            # The parent knows its steps' commands by their not having joined, so this takes a second connection.
+            joined = JoinedHost(self._address())
+            try:
+                reason = await joined.join(needs)
+            finally:
+                await joined.stop()
+            if reason:
+                self._note(f"warning: Python steps run in the outer command, and {reason}; {_VARIABLES_ADVICE}")
 
     def _variables_for(self, host: Reached) -> dict[bytes, bytes] | None:
         """Return this process's variables if another command starts the run's programs, and is reached by a socket."""
@@ -382,6 +416,8 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         if holder is not None:
             if is_parent(holder) and calls_model(await asyncio.to_thread(command.plans)):
                 refuse_other_provider(self.url, holder)
+            if is_parent(holder):
+                await self._warn_of_parents_variables(holder)
             return _Client(self._address(), of_parent=is_parent(holder))
         if self._scheduler is None:
             self._scheduler = CommandScheduler(

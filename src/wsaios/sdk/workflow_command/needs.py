@@ -73,6 +73,14 @@ def workflow_needs(
     return Needs(salt, handlers, plugins_of(config), setup, variables=variables)
 
 
+def nested_needs(plans: Sequence[WorkflowPlan], config: Config, origin: Path) -> Needs:
+    """Describe only the variables of a command that a step has started. This imports no function and needs no key."""
+    salt = token_hex(16)
+    files = list(map(os.fsencode, StepSources(origin).files(functions_of(plans))))
+    variables = VariableNeed(variable_digests(salt), files, is_strict=True, added=[])
+    return Needs(salt, [], plugins_of(config), variables=variables, nested_workflow=plans[0].name)
+
+
 def calls_model(plans: Iterable[WorkflowPlan]) -> bool:
     """Return whether a step of one of these plans calls a model."""
     return any(name.startswith(MODEL) for plan in plans for step in plan.steps for name in handlers_of(step))

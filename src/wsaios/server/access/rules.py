@@ -288,6 +288,7 @@ RULES: Final[dict[type, Rule]] = {
     requests.FollowBatch: NEVER,
     requests.FollowRun: NEVER,
     requests.IsRunFollowed: NEVER,
+    requests.TakeWarnings: NEVER,
     requests.AskForLedger: NEVER,
     requests.InterruptWork: NEVER,
     requests.GetRecords: NEVER,
