@@ -18,7 +18,15 @@ from wsaios.batches.hosts.sharing import LedgerSharing, Reached, is_batch_comman
 from wsaios.bootstrap.settings import Settings, callback_keys
 from wsaios.config.file import read_config
 from wsaios.definitions.workflow.plan import WorkflowPlan
-from wsaios.kernel.errors import Forbidden, LedgerOwned, LedgerUnavailable, NotPossible, WsaiosError
+from wsaios.kernel.errors import (
+    CallerError,
+    Forbidden,
+    LedgerOwned,
+    LedgerUnavailable,
+    NotPossible,
+    WrongVersion,
+    WsaiosError,
+)
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import CALLBACK_HANDLER
@@ -117,6 +125,7 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         self._followed = 0
         self._only_watches = False
         self._has_given_up = False
+        self._asks_for_warnings = True
         self._is_idle = command.is_idle
         self._scheduler: CommandScheduler | None = None
         self._promised_by: Holder | None = None
@@ -187,15 +196,19 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         return await self._repeated(self._follow_on)
 
     async def show_warnings(self) -> None:
-        """Repeat the new warnings about the followed run that the command which this one has joined has logged."""
+        """If this command has joined another, show that one's new warnings about the followed run."""
 
         async def take(host: Reached) -> list[str]:
-            return await host.ask(TakeWarnings(self._followed)) if host.is_joined else []
+            return await host.ask(TakeWarnings(self._followed)) if host.is_joined and self._asks_for_warnings else []
 
-        # That command may be of an earlier release.
-        with suppress(WsaiosError):
+        try:
             for line in await self._repeated(take):
                 self._note(line)
+        except WrongVersion:
+            # A command of an earlier release closes the connection each time that it is asked.
+            self._asks_for_warnings = False
+        except (CallerError, LedgerUnavailable):
+            return
 
     async def read_despite_outage(self, read: Callable[[], Awaitable[A]]) -> A:
         """Return the result of `read`, waiting for the ledger if the scheduler is this command's own.
