@@ -179,6 +179,44 @@ def test_fields_only_keeps_the_items_of_an_answer_that_is_a_list(run, provider):
     assert read("out.csv")[0] == {"id": "a.txt", "item": "tea"}
 
 
+def test_fields_only_does_not_repeat_a_nested_list_in_every_row(run, provider):
+    Path("schema.json").write_text(json.dumps({"type": "object", "properties": {"bill": SCHEMA}}))
+    provider.script = lambda _: chat(json.dumps({"bill": ANSWERS[1]}))
+    run(*NESTED, "--explode", "bill.items", "--fields-only")
+    first = read("out.csv")[0]
+    assert (first["bill.vendor.name"], first["bill.items.name"]) == ("Nord AS", "tea")
+    assert "cups" not in str(first)
+    run(*NESTED, "--explode", "bill.items", "--fields-only", out="out.parquet")
+    assert pq.read_table("out.parquet").to_pylist()[0]["bill"]["vendor"]["name"] == "Nord AS"
+
+
+@pytest.mark.parametrize("source", ["bills", "tables"])
+def test_fields_only_files_in_the_input_folder_are_not_read_as_input(run, command, provider, source):
+    Path("tables").mkdir()
+    Path("tables/march.csv").write_text("text\nbill 1\nbill 2\nbill 3\n")
+    columns = ["--fields-only", "--keep-columns"]
+    batch = run(*SHORT, *columns, "--verbatim", "title", "--json", source=source, out=f"{source}/first.xlsx")["id"]
+    command("batch", "export", batch, *columns, "--out", f"{source}/export.csv")
+    command("batch", "export", batch, *columns, "--readable", "--out", f"{source}/readable.csv")
+    assert "skipped 3 files (the output of a batch" in run(*SHORT, *columns, source=source)
+    assert len(read("out.csv")) == len(provider.requests) == 3
+
+
+def test_tables_that_resemble_fields_only_files_are_read(run):
+    tables = {
+        "a.csv": "id,source_file,text\n1,a.csv,bill 1",
+        "b.csv": "id,source_file,text\n1,elsewhere.csv,bill 1",
+        "c.csv": "id,text,source_file\n1,bill 1,a.csv",
+        "d.csv": "row,id,state,failure,text\n1,7,open,none,bill 1",
+        "e.csv": "id,text\nelsewhere.pdf,bill 1",
+    }
+    Path("tables").mkdir()
+    for name, content in tables.items():
+        Path("tables", name).write_text(content)
+    run(*SHORT, source="tables")
+    assert column(read("out.csv"), "source_file") == list(tables)
+
+
 def test_more_items_than_a_sheet_holds_are_refused_and_stay_paid_for(run, provider, monkeypatch):
     monkeypatch.setattr("wsaios.tables.output.excel_file.MAX_ROWS", 4)
     assert "this batch needs 4" in run(*NESTED, "--explode", "items", out="out.xlsx", status=2)

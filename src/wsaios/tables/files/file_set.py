@@ -3,7 +3,7 @@
 import io
 import os
 from array import array
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -15,6 +15,7 @@ from wsaios.tables.documents.document import MAX_DOCUMENT_BYTES, ReadingOptions
 from wsaios.tables.documents.reading import DOCUMENT_SUFFIXES, suffix_of
 from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable, DocumentUse
 from wsaios.tables.files.listing import Listing
+from wsaios.tables.files.own_output import is_own_output
 from wsaios.tables.files.saved_pages import page_files
 from wsaios.tables.files.texts import Texts
 from wsaios.tables.formats.header import folded
@@ -25,8 +26,6 @@ from wsaios.tables.source import InputTable, Source
 from wsaios.tables.table import SUFFIXES, Table
 
 _TABLE_SUFFIXES: Final = (SUFFIXES.keys() | {".xls"}) - {".txt", ".text"}
-_OUTPUT_COLUMNS: Final = ({"row", "state", "result", "failure"}, {"row", "result", "error"}, {"row", "agree"})
-"""Columns that an export, a readable export and a comparison always have."""
 
 
 class FileSet(Source):
@@ -120,8 +119,9 @@ class FileSet(Source):
     def _choose(self) -> None:
         """Decide between tables and documents by the extensions, and drop the files that are neither or our own."""
         tables = [name for name in self._names if suffix_of(name) in _TABLE_SUFFIXES]
+        results = {name for name in tables if is_own_output(name, self._first_row(name), tables, self._names)}
         # If there is nothing but results, those are meant.
-        if (results := set(filter(self._holds_results, tables))) and len(results) < len(self._names):
+        if results and len(results) < len(self._names):
             for name in results:
                 self._listing.skip(name, "the output of a batch")
             self._names = [name for name in self._names if name not in results]
@@ -138,15 +138,12 @@ class FileSet(Source):
             self._listing.skip(name, "not a table")
         self._names = tables
 
-    def _holds_results(self, name: str) -> bool:
-        """Return whether a table has the columns of a results file, an errors file, an export or a comparison."""
+    def _first_row(self, name: str) -> Mapping[str, object]:
+        """Return the values of a table's first row, or none if it is empty or cannot be read."""
         with suppress(InputError):
-            row = next(Table(self._content(name), name).rows(), None)
-            columns = [] if row is None else list(row.values)
-            if columns[:2] == (["id", "row"] if ".errors." in name else ["id", "result"]):
-                return True
-            return any(output_columns.issubset(columns) for output_columns in _OUTPUT_COLUMNS)
-        return False
+            if (row := next(Table(self._content(name), name).rows(), None)) is not None:
+                return row.values
+        return {}
 
     def _is_table(self, wanted: Sequence[str]) -> bool:
         """Return whether the files are tables. Text files are, if the first has other columns that are wanted."""

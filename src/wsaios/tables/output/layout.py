@@ -42,7 +42,7 @@ class ResultLayout(msgspec.Struct, frozen=True):
         leading: The columns that are moved to the front.
         flags: By the name of a check, the column that lists the fields of a row which did not pass it.
         explode: The list in the results whose items get a row each, or None for one row for each result.
-        fields_only: Whether the file leaves out ``result``.
+        fields_only: Whether the file leaves out ``result``, and a spreadsheet the object around the exploded list.
         fits_columns: Whether a workbook's columns are as wide as their values, which they were not up to release 0.7.0.
         margin: The column that says how sure a learned label is. It exists only if a row has one.
     """
@@ -165,6 +165,9 @@ class ResultLayout(msgspec.Struct, frozen=True):
                 dates.append(column)
         if self.fields_only:
             columns.remove("result")
+            if nested and self.explode is not None and len(self.explode) > 1:
+                # The object around the list would repeat all items in every row, and its fields have columns.
+                columns = [column for column in columns if paths.get(column) != self.explode[:1]]
         return Table(
             columns,
             lines,
