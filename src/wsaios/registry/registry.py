@@ -265,6 +265,7 @@ class Registry:
         options = {"running": model.running, **(options or {})}
         size = batch_size or model.batch_size
         handler = self.add_handler(name, model, options, lane=lane, batch_size=size, implicit=implicit)
+        model.handler_batch_size = size
         if self.traces is not None:
             model.trace(self.traces.emit)
         self.publish(model.limits.attach(self.specs[name], self.publish))

@@ -66,8 +66,11 @@ class EmbeddedLabels:
     def __init__(self) -> None:
         self._served_labels = lru_cache(KEPT_LABEL_SETS)(_ServedLabels)
 
-    async def answer(self, call: Call, inputs: Sequence[ModelInput]) -> list[Answer]:
-        """Return the label for each input that has labels, and the vector of any other."""
+    async def answer(self, call: Call, inputs: Sequence[ModelInput], batch_size: int) -> list[Answer]:
+        """Return the label for each input that has labels, and the vector of any other.
+
+        Examples are embedded `batch_size` at a time, however few the inputs are.
+        """
         groups = defaultdict[_ServedLabels, list[int]](list)
         answers: dict[int, Answer] = {}
         for at, given in enumerate(inputs):
@@ -77,9 +80,12 @@ class EmbeddedLabels:
                     answers[at] = known
                 else:
                     groups[served].append(at)
-        # The labels come first, so that no row is paid for in vain. A server may take no more texts than a call has.
+        # The labels come first, so that no row is paid for in vain.
         for served, rows in groups.items():
-            if (error := await served.fit(call, inputs[rows[0]], len(inputs))) is not None:
+            payer = inputs[rows[0]]
+            # Labels alone are few, and a server may take no more texts than this call has.
+            size = batch_size if payer.examples else len(inputs)
+            if (error := await served.fit(call, payer, size)) is not None:
                 answers |= dict.fromkeys(rows, error)
         if asked := [at for at in range(len(inputs)) if at not in answers]:
             answers |= zip(asked, await call([_for_vector(inputs[at]) for at in asked]), strict=True)

@@ -46,6 +46,7 @@ class ServedModel:
         running: The default limit on concurrent calls.
         calls: The calls in progress.
         batch_size: The default number of rows per call.
+        handler_batch_size: The number that its handler is registered with, which a command may have chosen.
         limits: Adds the requests and tokens per minute to the handler's spec.
         price: The user's own, or else the one that its provider has published. `Models` keeps it up to date.
         answered_prices: Corrects a published price by the model that the answers name; None if `family` settles that.
@@ -70,6 +71,7 @@ class ServedModel:
         self.backend = backend
         self.running = config.running or backend.running or config.pool_size
         self.batch_size = config.batch_size or backend.batch_size
+        self.handler_batch_size = self.batch_size
         self.pool = pool
         self.calls = 0
         self.limits = RateLimits(config, remote=backend.remote)
@@ -160,7 +162,8 @@ class ServedModel:
         if not inputs:
             return results
         meter = Meter(context, MODEL + self.name, self.answered_prices, remote=self.backend.remote)
-        call = HandlerCall(context, online, meter, asked.conversations, any(map(is_responses, inputs)))
+        has_responses = any(map(is_responses, inputs))
+        call = HandlerCall(context, online, meter, asked.conversations, has_responses, self.handler_batch_size)
         for given, answer in zip(inputs, await self._ask(call, inputs), strict=True):
             results[given.row] = self._deliver(call, given, answer)
         return results

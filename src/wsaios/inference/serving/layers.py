@@ -28,6 +28,7 @@ class HandlerCall(msgspec.Struct, frozen=True):
     Attributes:
         conversations: Those of the model that was asked, also if its fallback answers.
         has_responses: Whether any row is a request to the Responses API.
+        batch_size: The most rows that a call of the handler can have.
     """
 
     context: Context
@@ -35,6 +36,7 @@ class HandlerCall(msgspec.Struct, frozen=True):
     meter: Meter
     conversations: Conversations
     has_responses: bool
+    batch_size: int
 
     @property
     def attempts(self) -> Sequence[Attempt]:
@@ -93,7 +95,7 @@ def _read_vectors(backend: Backend, labels: EmbeddedLabels, below: Step, call: H
 
     if backend.chooses_labels or not _has_schemas(inputs):
         return rounded(inputs)
-    return labels.answer(rounded, inputs)
+    return labels.answer(rounded, inputs, call.batch_size)
 
 
 def _confine_to_tenant(
