@@ -1,5 +1,6 @@
 """Prompts with their right labels, from which a model learns: validate them, and tell them to a language model."""
 
+import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final
@@ -18,11 +19,15 @@ Example = tuple[str, str | list[str]]
 MAX_EXAMPLES: Final = 20_000
 _MAX_BYTES: Final = 2 << 20
 _MAX_BYTES_IN_PROMPT: Final = 128 << 10
+_FORMULA_ESCAPE: Final = re.compile(r"(?<!')'+(?=[-=+@\t\r])")
 
 
 def prompt_key(prompt: str) -> str:
-    """Return the form in which a prompt is looked up among examples. Saving a table may change its white space."""
-    return " ".join(prompt.split())
+    """Return the form in which a prompt is looked up among examples.
+
+    Saving a table may change its white space, and results in CSV have an apostrophe before a text such as ``@name``.
+    """
+    return " ".join(_FORMULA_ESCAPE.sub("", prompt).split())
 
 
 def check_examples(field: str, value: object) -> list[Example]:

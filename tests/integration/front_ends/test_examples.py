@@ -34,7 +34,7 @@ ROWS = [{"text": "clear"}, {"text": "close"}]
 def answer(request):
     if "input" not in request.body:
         return chat("east")
-    data = [{"index": at, "embedding": VECTORS[text]} for at, text in enumerate(request.body["input"])]
+    data = [{"index": at, "embedding": VECTORS.get(text, [1, 1, 1])} for at, text in enumerate(request.body["input"])]
     return Reply(200, {"data": data, "usage": {"prompt_tokens": len(data)}})
 
 
@@ -98,6 +98,34 @@ def test_spellings_of_a_label_count_as_the_commonest():
     assert label(examples=[*EXAMPLES, {"text": "clear", "label": "East "}])[0]["result"] == "east"
 
 
+def test_a_numbered_label_is_the_same_with_a_decimal_point():
+    Path("checked.csv").write_text("text,label\na,1.0\nb,2.0\nc,1\nd,1\ne,2.1\nf,2.10\n")
+    rows = label([{"text": text} for text in "abcef"], examples="checked.csv")
+    assert [row["result"] for row in rows] == ["1", "2.0", "1", "2.1", "2.10"]
+
+
+@pytest.mark.parametrize("gap", ["NA", "#N/A", "nan"])
+def test_a_label_that_may_stand_for_an_empty_cell_gets_a_warning_unless_it_is_named(capsys, gap):
+    Path("half.csv").write_text(f"text,label\ne1,east\nn1,north\nclear,{gap}\nclose,{gap}\n")
+    label("half.csv", examples="half.csv")
+    assert f"{gap!r} is the label of 2 examples" in capsys.readouterr().err
+    label("half.csv", examples="half.csv", labels=["east", "north", gap])
+    assert "warning" not in capsys.readouterr().err
+
+
+def test_a_corrected_row_is_recognised_with_the_apostrophe_that_csv_results_add():
+    Path("checked.csv").write_text("id,result,text\n1,east,'@shop hello\n2,north,'- too late\n")
+    rows = [{"text": text} for text in ("@shop hello", "- too late", "'- too late")]
+    rows = label(rows, prompt="Post: {text}", examples="checked.csv", examples_column="result")
+    assert [(row["result"], row["margin"]) for row in rows] == [("east", 1), ("north", 1), ("north", 1)]
+
+
+@pytest.mark.parametrize("batch_size, sizes", [(None, [6, 1]), (4, [4, 2, 1])])
+def test_examples_are_embedded_in_full_requests_even_for_one_row(provider, batch_size, sizes):
+    label(ROWS[:1], batch_size=batch_size)
+    assert [len(request.body["input"]) for request in provider.requests] == sizes
+
+
 def test_a_language_model_gets_the_same_examples_after_its_system_text(provider):
     rows = label(model="brief", prompt="Where is {text}?")
     (system,) = {request.body["messages"][0]["content"] for request in provider.requests}
@@ -143,6 +171,7 @@ def test_compare_grades_only_the_rows_that_are_no_examples():
         ({"examples": EXAMPLES[:1]}, "at least two labels"),
         ({"examples": []}, "no examples"),
         ({"examples": [{"text": "a", "label": ""}]}, "no row has a label"),
+        ({"examples": [{"text": "", "label": "east"}]}, "no row with a label has a text"),
         ({"examples": [{"body": "a", "label": "east"}]}, "no column 'text'"),
         ({"examples": 5}, "examples: must be a pandas"),
         ({"examples": "-"}, "standard input"),

@@ -1,5 +1,6 @@
 """Read the option ``examples``: a table with the prompt's columns and a label."""
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
@@ -27,6 +28,9 @@ from wsaios.tables.source import Source
 LABEL_COLUMN: Final = "label"
 _TEXT_ARGUMENTS: Final = ("text", "prompt")
 _READING_HINT: Final = " (that option applies only to the input, so change the file of examples instead)"
+_ZERO_FRACTION: Final = re.compile(r"^(-?\d+)\.0$")
+_MISSING_VALUE: Final = re.compile(r"NA|<NA>|NaN|nan|NULL|\\N|#N/A|#(DIV/0|NUM|REF|VALUE)!|#NAME\?")
+"""What R, pandas, databases and spreadsheets write into a cell that has no value."""
 
 
 class ExampleTable:
@@ -83,9 +87,21 @@ class ExampleTable:
                 reason = f"its label is {label!r:.80}, but {first.place} has the same text and {other!r:.80}"
                 raise InputError(self._name, row.place, f"{reason}; correct or remove one of these examples")
             examples.append((prompt, label))
+        if not examples:
+            raise InputError(self._name, "", "there are no examples, because no row with a label has a text")
         if blank := len(self._rows) - len(examples):
             self.notes.append(f"{self._name}: skipped {amount(blank, 'example')} with a label but no text")
         return examples
+
+    def warnings(self) -> Iterator[str]:
+        """Yield a warning for each of the table's own labels that probably stands for an empty cell."""
+        if self._options.labels:
+            return
+        for label, count in self._spellings().items():
+            if _MISSING_VALUE.fullmatch(label):
+                problem = f"{label!r} is the label of {amount(count, 'example')} in {self._name}"
+                remedy = "empty those cells if they have no label, or else list the labels in " + option("labels")
+                yield f"warning: {problem}; " + remedy
 
     def _labelled_rows(self) -> Iterator[Row]:
         labelled = (row for row in self._table.rows() if has_answer(row.values.get(self._column)))
@@ -126,13 +142,15 @@ class ExampleTable:
 
     def _own_labels(self) -> list[str]:
         """Return the labels in the table, each in its commonest spelling."""
-        spellings = Counter[str]()
-        for row in self._rows:
-            spellings.update(self._spellings_in(row))
+        spellings = self._spellings()
         labels: dict[str, str] = {}
         for spelling in sorted(spellings, key=lambda spelling: (-spellings[spelling], spelling)):
-            labels.setdefault(folded_label(spelling), spelling)
+            # pandas saves 1 as 1.0 in a column with gaps, and rows that are added by hand have 1.
+            labels.setdefault(_ZERO_FRACTION.sub(r"\1", folded_label(spelling)), spelling)
         return sorted(labels.values())
+
+    def _spellings(self) -> Counter[str]:
+        return Counter(spelling for row in self._rows for spelling in self._spellings_in(row))
 
     def _spellings_in(self, row: Row) -> Sequence[str]:
         cell = row.values[self._column]

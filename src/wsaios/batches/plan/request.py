@@ -280,6 +280,7 @@ def _with_examples(request: BatchRequest, given: Source | Named) -> BatchRequest
     examples = check_examples(option("examples"), table.examples())
     labels = labels_for_examples(request.given(OPTIONS) | {"examples": examples})
     notes = tuple(table.notes) if own_files else ()
+    notes += tuple(table.warnings())
     return msgspec.structs.replace(
         request, examples=examples, labels=labels, example_files=own_files, example_notes=notes
     )
