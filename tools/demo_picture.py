@@ -90,7 +90,7 @@ def _progress(screen: str) -> float:
 def _draw(console: Console, screen: str) -> None:
     shown = screen.replace("\r\n", "\n").replace(str(ROOT), "~/wsaios").rstrip()
     for line in shown.split("\n"):
-        console.print(Text.from_ansi(_CURSOR.sub("", _REDRAWN.split(line)[-1])), overflow="crop", no_wrap=True)
+        console.print(Text.from_ansi(_CURSOR.sub("", _REDRAWN.split(line)[-1])), overflow="fold")
 
 
 if __name__ == "__main__":
