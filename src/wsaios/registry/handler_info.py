@@ -17,7 +17,8 @@ from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.models import built_in_handler
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, serving_revisions
 from wsaios.kernel.batch_progress import HandlerInfo
-from wsaios.kernel.errors import UnknownHandler
+from wsaios.kernel.errors import UnknownHandler, WsaiosError
+from wsaios.kernel.ports.log import Log
 from wsaios.kernel.reuse import split_serving
 from wsaios.kernel.task import MODEL, ModelSpec
 from wsaios.registry.argument_types import annotation_of, named_types, types_in_schema
@@ -75,10 +76,23 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
 
 def describe_for_batch(registry: Registry, name: str, offer: "Offer | None") -> HandlerInfo:
     """Describe a handler that a batch is about to use. A built-in model needs no declaration, and is added now."""
+    _add_if_built_in(registry, name)
+    return describe(registry, name, offer)
+
+
+def restore_built_in(registry: Registry, log: Log, name: str) -> None:
+    """Add the handler that tasks of an earlier scheduler wait for, if it is a built-in model that runs here."""
+    if registry.runs_locally(name):
+        try:
+            _add_if_built_in(registry, name)
+        except WsaiosError as error:
+            log.warning("cannot add a built-in model that tasks wait for", handler=name, reason=str(error))
+
+
+def _add_if_built_in(registry: Registry, name: str) -> None:
     if is_built_in(name) and name not in registry.specs:
         # Loading takes seconds, which must not block the scheduler.
         registry.add_built_in(built_in_handler(name.removeprefix(MODEL), lazy=True))
-    return describe(registry, name, offer)
 
 
 def _without_system_text(spec: ModelSpec) -> ModelSpec:

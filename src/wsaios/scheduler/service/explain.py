@@ -316,18 +316,25 @@ def absent(core: Core, handler: str, lane: str) -> Blocker | None:
     return None
 
 
+def unserved_shards(core: Core) -> list[Shard]:
+    """Return the shards whose ready tasks are waiting for a handler or a lane."""
+    commands = core.table.commands
+    return [
+        window.shard
+        for window in core.executor.windows.values()
+        if window.parked in {Parked.NO_HANDLER, Parked.NO_LANE} and window.place() is not None
+        # A command needs no handlers for the work of another one.
+        if commands.restriction is None or not commands.held(window.shard)
+    ]
+
+
 def missing_handlers_and_lanes(core: Core) -> list[Blocker]:
     """Describe the missing handlers, versions of handlers and lanes that ready tasks are waiting for."""
     executor = core.executor
     absences = set()
-    for window in executor.windows.values():
-        if window.parked in {Parked.NO_HANDLER, Parked.NO_LANE} and window.place() is not None:
-            # A command needs no handlers for the work of another one.
-            if core.table.commands.restriction is not None and core.table.commands.held(window.shard):
-                continue
-            handler = window.shard.handler
-            spec = executor.handlers.get(handler)
-            absences.add(absent(core, handler, window.shard.lane or (spec.lane if spec is not None else "")))
+    for shard in unserved_shards(core):
+        spec = executor.handlers.get(shard.handler)
+        absences.add(absent(core, shard.handler, shard.lane or (spec.lane if spec is not None else "")))
     unmet = set(executor.unmet_demands.values())
     absences.update(blocker for reason, blocker in _unsuited(core).items() if reason not in unmet)
     return sorted(filter(None, absences), key=attrgetter("detail"))

@@ -6,7 +6,7 @@ from typing import Final
 
 from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.explain import Blocker, missing_handlers_and_lanes, missing_resources
+from wsaios.scheduler.service.explain import Blocker, missing_handlers_and_lanes, missing_resources, unserved_shards
 
 INTERVAL_S: Final = 1.0
 _MISSING: Final = "tasks cannot start; add what is missing to this program, or cancel them"
@@ -19,12 +19,15 @@ class MissingHandlerLog:
 
     Attributes:
         expects_worker: Returns whether this process is starting a worker. Tasks that wait for one are not logged then.
+        provide: Is called once with the name of each handler that tasks wait for, and may register it.
     """
 
     def __init__(self, loop: Loop, log: Log) -> None:
         self._loop = loop
         self._log = log
         self.expects_worker: Callable[[], bool] = lambda: False
+        self.provide: Callable[[str], None] = lambda _: None
+        self._requested: set[str] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._seen: set[Blocker] = set()
         self._logged: set[Blocker] = set()
@@ -53,3 +56,7 @@ class MissingHandlerLog:
             )
         self._seen = missing
         self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self._check)
+        if core is not None:
+            for handler in {shard.handler for shard in unserved_shards(core)} - self._requested:
+                self._requested.add(handler)
+                self.provide(handler)

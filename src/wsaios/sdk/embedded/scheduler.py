@@ -34,7 +34,7 @@ from wsaios.ledger.location import locate
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.monitoring.traces.setup import trace_exporter, trace_loop
 from wsaios.registry.builtin_handlers import BuiltinHandlers
-from wsaios.registry.handler_info import describe_for_batch
+from wsaios.registry.handler_info import describe_for_batch, restore_built_in
 from wsaios.registry.plugins.loading import Plugins
 from wsaios.registry.provider_batches import connect_provider_batches
 from wsaios.registry.registry import Registrations, Registry
@@ -194,6 +194,7 @@ class Scheduler(
         wiring = self._wiring
         registry.connect(wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
         wiring.service.workflows.find_edited = registry.files.edited
+        wiring.missing_handlers.provide = partial(restore_built_in, registry, wiring.log)
         connect_provider_batches(wiring, registry.handlers, registry.models.served)
         if registry.traces is not None:
             trace_loop(wiring.loop, registry.traces)
