@@ -20,10 +20,14 @@ LEDGERS: Final = ("sqlite", "postgres")
 TIMEOUT_S: Final = 3_600.0
 TARGETS: Final = (
     ("GET /tasks?state=failed", "GET /tasks", 3.0),
+    ("the query of task list --since 1h", "the query of task list", 3.0),
     ("wsaios task list --since 1h", "wsaios task list", 3.0),
     (CHAT_BESIDE_SCAN, CHAT, 2.0),
 )
-"""A figure, the one that it is compared with, and the largest allowed ratio."""
+"""A figure, the one that it is compared with, and the largest allowed ratio.
+
+A command spends most of its time starting, so its query must meet the target too.
+"""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -39,9 +43,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
             print(f"the measurement failed: {error}", file=sys.stderr)
             return 2
         largest = by_size[max(by_size)]
-        print(f"\n{f'median ms on {ledger}, by finished tasks':<60}" + "".join(f"{size:>12,}" for size in by_size))
+        print(f"\n{f'median ms on {ledger}, by finished tasks':<72}" + "".join(f"{size:>12,}" for size in by_size))
         for name in largest:
-            print(f"{name:<60}" + "".join(f"{times_ms[name]:>12,.1f}" for times_ms in by_size.values()))
+            print(f"{name:<72}" + "".join(f"{times_ms[name]:>12,.1f}" for times_ms in by_size.values()))
         for name, base, most in TARGETS:
             ratio = largest[name] / largest[base]
             missed |= ratio > most

@@ -28,22 +28,39 @@ _HOUR_S: Final = 3600
 _MODEL: Final = '[models.timed]\nbackend = "benchmarks.measures.online:TimedModel"\noptions.call_s = 0.01\n'
 _CHAT_BODY: Final = {"model": "timed", "messages": [{"role": "user", "content": "Hello"}]}
 _WORKFLOW: Final = {"name": "one", "steps": [{"id": "all", "handler": "invert", "foreach": "[1]", "args": {"n": 1}}]}
+_SCORE: Final = f"{__name__}:score"
+_GOAL: Final = {"desc": "one", "metric": "result.score", "cadence_s": _HOUR_S, "strategies": [{"actions": [_SCORE]}]}
+_TRIAL_FORM: Final = {"handler": "model/timed", "prompt": "{text}", "expect": "label", "sample": "2"}
+_TRIAL_FILE: Final = ("rows.csv", "text,label\na,x\nb,y\nc,z\n")
 _PAGES: Final = (
     *("/me", "/overview?size=false", "/activity", "/triggers", "/alerts", "/waits", "/waiting-steps"),
     *("/workers", "/models", "/limits", "/keys", "/usage", "/usage?by=model", "/usage?by=tenant", "/usage?by=day"),
     *("/tasks", "/tasks?state=failed", "/tasks?state=running", "/tasks?name=invert", "/tasks?handler=absent"),
-    *("/tasks?tenant=default", "/tasks?batch={batch}", "/tasks?batch={batch}&state=failed"),
-    *(f"/tasks/{{task}}{part}" for part in ("", "/arguments", "/history", "/steps", "/logs", "/why")),
-    *("/batches", "/usage?batch={batch}", f"/trials?digest={'0' * 8}"),
-    *(f"/batches/{{batch}}{part}" for part in ("", "/summary", "/fields", "/results", "/why")),
-    *("/runs", "/runs/{run}", "/runs/{run}/steps", "/runs/{run}/definition", "/runs/{run}/items?step=all", "/goals"),
+    *("/tasks?tenant=default", "/tasks?batch={batch}", "/tasks?batch={batch}&state=failed", "/waits?task={task}"),
+    *(f"/tasks/{{task}}{part}" for part in ("", "/arguments", "/history", "/steps", "/logs", "/why", "/updates")),
+    *("/batches", "/batches?handler=absent", "/batches?tenant=default", "/usage?batch={batch}"),
+    *(f"/batches/{{batch}}{part}" for part in ("", "/summary", "/fields", "/why", "/updates")),
+    *(f"/batches/{{batch}}/results{query}" for query in ("", "?keep_columns=true", "?only=failed")),
+    "/batches/{batch}/download?format=csv&keep_columns=true&readable=true",
+    *("/trials?digest={digest}", "/batches/{trial}/wrong"),
+    *("/runs", "/runs?state=failed", "/runs?workflow=one", "/runs?tenant=default"),
+    *(f"/runs/{{run}}{part}" for part in ("", "/steps", "/definition", "/items?step=all", "/updates")),
+    *("/goals", "/goals?tenant=default", "/goals/{goal}", "/goals/{goal}/cycles", "/goals/{goal}/settings"),
 )
-"""What the dashboard's pages request on this ledger. ``/tenants`` is timed together with the chats."""
+"""The GET requests of the dashboard's pages, except ``/tenants``, which is timed together with the chats.
+
+The streams of updates end by themselves, because their work has finished.
+"""
 
 
 async def invert(n: int) -> float:
     """Fail for 0, which is the ledger's oldest task, so that a list of the newest failures has the longest way."""
     return 1 / n
+
+
+async def score() -> dict[str, int]:
+    """Give the goal a value to show."""
+    return {"score": 1}
 
 
 def measure(job: Job) -> Values:
@@ -55,7 +72,7 @@ def measure(job: Job) -> Values:
     os.environ["WSAIOS_MODELS"] = job.folder
     config = Path(job.folder) / "models.toml"
     config.write_text(_MODEL)
-    with served(job, "--config", str(config)) as http, Client(job.ledger()) as client:
+    with served(job, "--config", str(config), "--handler", _SCORE) as http, Client(job.ledger()) as client:
         calls = _page_requests(http, client) | _lists(client) | {"doctor": partial(examine, job.ledger())}
         for command in ("wsaios task list", "wsaios task list --since 1h"):
             arguments = [sys.executable, "-m", *command.split(), "--ledger", job.ledger()]
@@ -99,8 +116,13 @@ async def _prune(job: Job) -> Values:
 
 
 def _page_requests(http: httpx.Client, client: Client) -> dict[str, Callable[[], object]]:
+    """Add a goal and a graded trial, which some pages need, and return a call for each request."""
+    goal = http.post("/api/v1/goals", json=_GOAL).raise_for_status().json()
+    upload = http.post("/api/v1/batches/upload", data=_TRIAL_FORM, files={"file": _TRIAL_FILE}).raise_for_status()
+    trial = http.get(upload.json()["url"], params={"wait": 30}).raise_for_status().json()
     (oldest,) = client.tasks(limit=1)
-    ids = {"task": oldest.id, "batch": oldest.batch, "run": client.runs()[0].id}
+    ids = {"task": oldest.id, "batch": oldest.batch, "run": client.runs(workflow="one")[0].id}
+    ids |= {"goal": goal["id"], "trial": trial["id"], "digest": trial["meta"]["digest"]}
     return {f"GET {path}": partial(_get, http, path.format(**ids)) for path in _PAGES}
 
 
