@@ -24,7 +24,7 @@ _TRANSLATIONS: Final[tuple[tuple[type[apsw.Error], type[LedgerBroken | LedgerUna
     (apsw.NotADBError, LedgerBroken, "it is not a SQLite database; choose another file"),
     (apsw.CorruptError, LedgerBroken, "the file is damaged; restore it from a backup with `wsaios ledger restore`"),
     (apsw.ConstraintError, LedgerBroken, "a database constraint was violated; nothing was written"),
-    (apsw.FullError, LedgerUnavailable, "the disk is full; free some space and start again"),
+    (apsw.FullError, LedgerUnavailable, "the disk is full; free some space"),
     (apsw.ReadOnlyError, LedgerUnavailable, "it cannot be written; check the permissions of the file and its folder"),
     (apsw.CantOpenError, LedgerUnavailable, "it cannot be opened; check that it is a file and check its permissions"),
     (apsw.IOError, LedgerUnavailable, "it cannot be read or written; check that it is a file and check the disk"),
