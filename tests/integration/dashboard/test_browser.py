@@ -268,6 +268,17 @@ def test_a_celery_worker_is_listed_and_drained(served, page):
         assert worker.process.wait(60) == 0
 
 
+def test_recent_failures_of_a_worker_leave_its_button_in_view(page):
+    worker = {"id": "gpu-1", "state": "active", "lane": "remote", "running": 0, "slots": 4, "handlers": ["jobs:score"]}
+    worker |= {"labels": {}, "heartbeat_at": "2026-01-01T12:00:00Z"}
+    worker |= {"recent_failures": 7, "recent_attempts": 9, "last_failure": "RuntimeError (task_1)"}
+    page.route("**/api/v1/workers", lambda route: route.fulfill(json={"items": [worker]}))
+    sign_in(page, ADMIN_KEY, "#/workers")
+    expect(page.get_by_role("button", name="Drain")).to_be_in_viewport()
+    cells = page.locator(".card", has_text="Recent failures").locator("td")
+    expect(cells).to_have_text(["gpu-1", "7", "9", "RuntimeError (task_1)"])
+
+
 def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp_path):
     (tmp_path / "in.csv").write_text("prompt\n" + "".join(f"row {n}\n" for n in range(5)))
     sign_in(page, key, "#/upload")

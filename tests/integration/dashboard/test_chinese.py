@@ -15,6 +15,9 @@ SHOW = """async ([message, cause]) => {
   return typeof shown === "string" ? [shown, null] : [shown.firstChild.firstChild.data, shown.lastChild.textContent];
 }"""
 WHOLE = {
+    "no worker of lane 'a' has 'f' and gpu (1); the first such task is task_1": (
+        "通道 'a' 中没有工作节点同时具备 'f' 和 gpu (1)；第一个这样的任务是 task_1"
+    ),
     "my sales.csv, row 2, line 3: no column 'it has ended; x'": (
         "my sales.csv 第 2 条（文件第 3 行）：没有列 'it has ended; x'"
     ),

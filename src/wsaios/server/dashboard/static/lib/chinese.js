@@ -180,6 +180,7 @@ export const CHINESE = {
   "Labels given": "各标签的行数",
   "Labels: {0}": "标签：{0}",
   "Lane": "通道",
+  "Last error": "最近的错误",
   "Latency": "延迟",
   "Latency above its forecast": "延迟高于预测",
   "Latest": "最新",

@@ -8,6 +8,7 @@
 
 /** What the server appends to a provider's error. */
 export const CHINESE_ADVICE = {
+  "the first such task is {0}": "第一个这样的任务是 {0}",
   "the model behind {0} is no longer served, so choose or deploy another": "{0} 对应的模型已下线，请另选或另行部署",
   "check the model's name, {0}, and {1}": "请检查模型名称 {0} 和{1}",
   "check the model's name, {0}": "请检查模型名称 {0}",

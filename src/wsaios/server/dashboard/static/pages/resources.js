@@ -10,11 +10,22 @@ import { action, badge, bar, card, empty, heading, table, tiles } from "../lib/w
 
 const USAGE_DAYS = 30;
 
-const listPage = ({ root, signal }, title, path, columns, otherwise) =>
-  poll(signal, async () => update(root, heading(title), card(null, table(await items(path), columns, otherwise))));
+const listPage = ({ root, signal }, title, path, columns, otherwise, summary) =>
+  poll(signal, async () => {
+    const rows = await items(path);
+    update(root, heading(title), card(null, table(rows, columns, otherwise)), summary?.(rows));
+  });
 
-const recentFailures = (worker) =>
-  worker.recent_failures ? `${worker.recent_failures} / ${worker.recent_attempts} · ${worker.last_failure}` : "–";
+function recentFailures(workers) {
+  const withFailures = workers.filter((worker) => worker.recent_failures);
+  const columns = [
+    [t("Worker"), (worker) => worker.id],
+    [t("Failed"), (worker) => number(worker.recent_failures), "number"],
+    [t("Attempts"), (worker) => number(worker.recent_attempts), "number"],
+    [t("Last error"), (worker) => worker.last_failure, "text"],
+  ];
+  return withFailures.length > 0 && card(t("Recent failures"), table(withFailures, columns));
+}
 
 export const workerList = (page) =>
   listPage(
@@ -26,7 +37,6 @@ export const workerList = (page) =>
       [t("State"), (worker) => badge(worker.state)],
       [t("Lane"), (worker) => worker.lane],
       [t("Running"), (worker) => `${worker.running} / ${worker.slots}`, "number"],
-      [t("Recent failures"), recentFailures, "text"],
       ["CPU", (worker) => percent(worker.cpu), "number"],
       [t("Memory"), (worker) => percent(worker.memory), "number"],
       ["GPU", (worker) => percent(worker.gpu), "number"],
@@ -46,6 +56,7 @@ export const workerList = (page) =>
       t("No remote workers"),
       t("Tasks run on the server itself. “wsaios worker start” adds a worker to a remote lane."),
     ),
+    recentFailures,
   );
 
 export const noModels = () => empty(t("No models yet"), t("Declare one under [models.NAME] in wsaios.toml."));
