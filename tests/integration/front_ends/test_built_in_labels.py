@@ -10,6 +10,7 @@ import pytest
 import wsaios
 from tests.integration.front_ends.ways import finished, rest
 from tests.integration.weights import required_weights
+from wsaios.cli.workflow.notes import _row_lines
 from wsaios.inference.encoder import BertEncoder
 from wsaios.inference.minilm import MiniLm
 from wsaios.inference.models import resolve
@@ -55,6 +56,22 @@ def test_rows_that_were_not_read_whole_are_marked_also_when_they_are_reused(caps
     assert "reused: 6 rows" in summary
 
 
+def test_the_notes_on_a_workflow_step_blame_no_server_for_a_cut_row():
+    async def notes():
+        async with wsaios.Scheduler() as scheduler:
+            return await _row_lines(scheduler, await scheduler.batches())
+
+    label(["word " * 255])
+    assert f"{MINILM} read only the first 256 tokens" in "\n".join(asyncio.run(notes()))
+
+
+def test_a_users_own_margin_column_gets_no_warning(capsys):
+    rows = [{"text": "tea", "gross_margin": 0.2}]
+    for _ in range(2):
+        rows = wsaios.map(rows, model=MINILM, into="gross", quiet=True)
+    assert not capsys.readouterr().err
+
+
 def test_vectors_and_direct_calls_get_no_marks():
     assert "prompt_warning" not in label(CHINESE, labels=None)[0]
     row = {"text": "我忘记密码了", "schema": label_schema(dict.fromkeys(TOPICS, ""))}
@@ -65,6 +82,7 @@ def test_vectors_and_direct_calls_get_no_marks():
     "options, warning",
     [
         ({"prompt": "Customer support ticket: {text}"}, ""),
+        ({"prompt": "Subject of the ticket: {text} What happened: {text} 申请内容: {text}"}, ""),
         ({"prompt": "Classify: {text}"}, "follows no instruction"),
         ({"prompt": "{text}\nName the topic of this ticket."}, "follows no instruction"),
         ({"labels": ["账单", "登录", "delivery"]}, "cannot tell the labels '账单', '登录' apart"),

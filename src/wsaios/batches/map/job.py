@@ -154,7 +154,9 @@ class MapJob:
         if into in names and (is_repeated or into == "result"):
             results = (row.get(into) for row in self._frame.records([into]))
             keys = {key for result in results if isinstance(result, dict) for key in result}
-            earlier = {f"{into}_{key}" for key in (*keys, "margin", "correct", WRONG_FIELDS, NOT_IN_SOURCE)}
+            earlier = {f"{into}_{key}" for key in (*keys, "correct", WRONG_FIELDS, NOT_IN_SOURCE)}
+            if self.plan.request.labels is not None:  # otherwise a column such as gross_margin is the user's own
+                earlier.add(f"{into}_margin")
             if into == "result":
                 earlier |= {"error", *keys}  # a call without `into` gives its columns no prefix
             if stale := [name for name in names if name in earlier and name not in replaced]:

@@ -16,8 +16,11 @@ from wsaios.kernel.message import option
 _WORD: Final = re.compile(r"[\u3040-\u9fff]{1,2}|[^\W\d\u3040-\u9fff]+")
 """A word. Chinese and Japanese have no spaces, so two of their characters count as one."""
 _MAX_HEADING_WORDS: Final = 3
+_MAX_WORDS_BEFORE_COLON: Final = 5
 _REQUEST: Final = re.compile(
-    r"\b(classify|categori[sz]e|choose|which|what|label th\w+)\b|请(?!求)|判断|哪", re.IGNORECASE
+    r"\b(classify|categori[sz]e|choose|which|what is|(label|name|pick|give|assign|decide|determine|identify) th\w+)\b"
+    r"|\bwhat\b.*\?|(?<![申邀聘])请(?![求假])|判断|哪",
+    re.IGNORECASE,
 )
 
 
@@ -40,7 +43,8 @@ def built_in_warnings(request: BatchRequest, handler: Handler, prompts: Prompts 
 
 def _is_instruction(text: str) -> bool:
     """Return whether the text between two placeholders is more than a heading such as ``Ticket:``."""
-    return len(_WORD.findall(text)) > _MAX_HEADING_WORDS or _REQUEST.search(text) is not None
+    max_words = _MAX_WORDS_BEFORE_COLON if text.rstrip().endswith(":") else _MAX_HEADING_WORDS
+    return len(_WORD.findall(text)) > max_words or _REQUEST.search(text) is not None
 
 
 def _alike_labels(name: str, handler: Handler, labels: Mapping[str, str]) -> list[str]:

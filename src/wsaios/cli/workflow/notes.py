@@ -13,6 +13,7 @@ from wsaios.kernel.cascade import describe_cascade, rare_label_warnings
 from wsaios.kernel.errors import CallerError, WrongVersion
 from wsaios.kernel.message import spell
 from wsaios.kernel.reuse import mixed_models, mixed_models_warning
+from wsaios.kernel.task import MODEL
 from wsaios.kernel.views import BatchView, RunView, StepView, amount
 from wsaios.sdk.operations import Operations
 
@@ -84,7 +85,9 @@ async def _row_lines(operations: Operations, batches: Sequence[BatchView]) -> li
         too_long.setdefault(batch.parent, tally.too_long)
         if tally.warnings:
             export = [f"to write that column: wsaios batch export {batch.id} --out FILE"]
-    return [*label_lines(labels), *warning_lines(warnings), *export, *omitted, *too_long_lines(sum(too_long.values()))]
+    model = batches[0].handler.removeprefix(MODEL) if batches else None
+    marks = warning_lines(warnings, model)
+    return [*label_lines(labels), *marks, *export, *omitted, *too_long_lines(sum(too_long.values()))]
 
 
 async def _tally(operations: Operations, batch: BatchView) -> Tally:
