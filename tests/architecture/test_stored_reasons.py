@@ -2,8 +2,7 @@
 
 # ruff: noqa: SLF001  # the texts are private, but their wording is not
 
-from wsaios.kernel import intake, limit, provider_batch
-from wsaios.kernel.ports import model
+from wsaios.kernel import intake, limit, provider_batch, stored_response
 from wsaios.scheduler.core.dispatch import starter
 from wsaios.scheduler.core.state import task_table
 from wsaios.scheduler.core.tasks import reports, stages
@@ -15,7 +14,7 @@ def test_texts_that_are_read_back_from_a_ledger_keep_their_wording():
     assert intake.NOT_ADMITTED == "waits to be taken in by a scheduler"
     assert limit.TOO_MUCH == "raise the limit and resume it, or cancel it"
     assert provider_batch.AT_PROVIDER == "runs in a provider's batch"
-    assert model.RESPONSE_LABEL == "Response: "
+    assert stored_response.RESPONSE_LABEL == "Response: "
     assert starter.GAVE_WAY == "gave its slot to work of a higher class"
     assert task_table.PASSED_ON == " succeeded; goes on with "
     assert reports.GIVEN_BACK == "given back before it began"

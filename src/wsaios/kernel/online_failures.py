@@ -3,9 +3,7 @@
 import re
 from typing import Final
 
-import msgspec
-
-from wsaios.kernel.ports.model import RESPONSE_LABEL
+from wsaios.kernel.stored_response import StoredResponse, stored_response
 from wsaios.kernel.task import Failure
 from wsaios.kernel.usage import QUOTA_USED_UP
 
@@ -53,17 +51,6 @@ def failure_key(task: int) -> str:
     return f"{task}.failure"
 
 
-def response_in(failure: Failure) -> tuple[int, object] | None:
-    """Return the status and the body of the error response that a failure holds, if any."""
-    if not failure.traceback.startswith(RESPONSE_LABEL):
-        return None
-    line = failure.traceback.partition("\n")[0].removeprefix(RESPONSE_LABEL)
-    try:
-        return msgspec.json.decode(line, type=tuple[int, object])
-    except msgspec.MsgspecError:
-        return 0, None
-
-
 def codes_in(body: object) -> dict[str, object]:
     """Return the ``code`` and the ``type`` of an error's body, unless they are free text."""
     if not isinstance(body, dict):
@@ -74,10 +61,10 @@ def codes_in(body: object) -> dict[str, object]:
 def without_server_text(failure: Failure) -> Failure:
     """Return a failure with only its kind, status and code, and our own words."""
     summary = _START_OF_QUOTE.split(failure.message, maxsplit=1)[0]
-    response = response_in(failure)
+    response = stored_response(failure.traceback)
     if response is None:
         return Failure(failure.kind, summary) if failure.kind in _QUOTE_ANSWERS else _without_foreign_message(failure)
-    status, body = response
+    status, body, retry_headers = response
     text = body.get("message") if isinstance(body, dict) else body
     if failure.kind == "InvalidField" or text == failure.message:
         # We wrote this body. A server's text would follow the server's name in the message.
@@ -89,9 +76,7 @@ def without_server_text(failure: Failure) -> Failure:
     message = f"{summary} ({name})" if name else summary
     if isinstance(text, str):
         message += _advice(failure.message.removeprefix(f"{summary}: "), text, code)
-    _, newline, retry_headers = failure.traceback.partition("\nOutput:")[0].partition("\n")
-    reduced = msgspec.json.encode([status, codes]).decode()
-    return Failure(failure.kind, message, RESPONSE_LABEL + reduced + newline + retry_headers)
+    return Failure(failure.kind, message, StoredResponse(status, codes, retry_headers).as_traceback())
 
 
 def _without_foreign_message(failure: Failure) -> Failure:

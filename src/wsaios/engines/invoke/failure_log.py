@@ -20,8 +20,8 @@ from wsaios.engines.invoke.failures import user_frames
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, Verdict
-from wsaios.kernel.ports.model import RESPONSE_LABEL
 from wsaios.kernel.run import Run
+from wsaios.kernel.stored_response import stored_response
 from wsaios.kernel.task import Failure
 from wsaios.kernel.task_names import task_name
 
@@ -178,7 +178,7 @@ def _from_stored(failure: Failure) -> tuple[Exception, str]:
     """Return an exception that stands for a stored failure, and the text of its traceback."""
     error = _class_named(failure.kind)(without_secrets(failure.message))
     # A model's failure has the server's response in place of a traceback, and its message already quotes that.
-    if not failure.traceback or failure.traceback.startswith(RESPONSE_LABEL):
+    if not failure.traceback or stored_response(failure.traceback) is not None:
         return error, without_secrets(str(failure))
     text = without_secrets(failure.traceback).rstrip()
     error.add_note(text)

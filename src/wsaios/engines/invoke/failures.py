@@ -10,7 +10,8 @@ import msgspec
 from wsaios.config.secrets import without_secrets
 from wsaios.engines.provider.response import read_body
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.ports.model import RESPONSE_LABEL, ErrorResponse
+from wsaios.kernel.ports.model import ErrorResponse
+from wsaios.kernel.stored_response import StoredResponse, stored_response
 from wsaios.kernel.task import Failure
 
 MAX_MESSAGE_CHARS: Final = 2_000
@@ -77,7 +78,7 @@ def public_message_of(error: BaseException) -> str:
 
 def redacted_failure(failure: Failure) -> Failure:
     """Remove this process's secrets from the failure of a worker process, which has not read the configuration."""
-    is_json = failure.traceback.startswith(RESPONSE_LABEL)
+    is_json = stored_response(failure.traceback) is not None
     trace = failure.traceback if is_json else without_secrets(failure.traceback)
     return msgspec.structs.replace(failure, message=without_secrets(failure.message), traceback=trace)
 
@@ -101,15 +102,11 @@ def _message(error: BaseException) -> str:
 
 
 def _response(error: Any) -> str:
-    """Return a model server's answer in place of a traceback, which would show none of the user's code.
-
-    A second line has the headers that say when to try again, if there are any.
-    """
+    """Return a model server's answer in place of a traceback, which would show none of the user's code."""
     body = error.body if len(msgspec.json.encode(error.body)) < _RESPONSE_BYTES else None
-    answer = RESPONSE_LABEL + msgspec.json.encode([error.status_code, body]).decode()
     headers = getattr(error, "headers", {})
     retry = {name: headers[name][:_HEADER_CHARS] for name in _RETRY_HEADERS if name in headers}
-    return f"{answer}\n{msgspec.json.encode(retry).decode()}" if retry else answer
+    return StoredResponse(error.status_code, body, retry).as_traceback()
 
 
 def _traceback(error: BaseException) -> str:

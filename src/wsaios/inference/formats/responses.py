@@ -6,11 +6,10 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import Any, Final
 
-import msgspec
-
 from wsaios.inference.formats.endings import worst_reason
 from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, choices_of
-from wsaios.kernel.ports.model import RESPONSE_LABEL, ApiRequest, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import ApiRequest, ModelOutput, UnusableAnswer
+from wsaios.kernel.stored_response import stored_response
 
 _BAD_REQUEST: Final = 400
 _SERVER_ERROR: Final = 500
@@ -69,11 +68,10 @@ def error_response(kind: str, message: str, traceback: str) -> tuple[int, dict[s
     """Return the HTTP status and body for the failure of a model task. A provider's error keeps its own."""
     status = _STATUS_BY_KIND.get(kind, _SERVER_ERROR)
     error = {"message": message or kind}
-    if traceback.startswith(RESPONSE_LABEL):
-        status, body = msgspec.json.decode(traceback.partition("\n")[0].removeprefix(RESPONSE_LABEL))
+    if (response := stored_response(traceback)) is not None:
         # A redirect, or an error inside a successful response, is no answer to pass on.
-        status = _BAD_GATEWAY if status < _BAD_REQUEST else status
-        error |= body if isinstance(body, dict) else {}
+        status = _BAD_GATEWAY if response.status < _BAD_REQUEST else response.status
+        error |= response.body if isinstance(response.body, dict) else {}
     category = "invalid_request_error" if status < _SERVER_ERROR else "server_error"
     return status, {"error": {"message": "", "type": category, "param": None, "code": None, **error}}
 

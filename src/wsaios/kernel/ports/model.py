@@ -7,8 +7,6 @@ import msgspec
 
 from wsaios.kernel.answer_index import Origin
 
-RESPONSE_LABEL: Final = "Response: "
-"""Starts the stored traceback of an `ErrorResponse`, which is ``[status, body]`` as JSON. Do not reword."""
 UNSUPPORTED: Final = "Unsupported"
 """The kind of a failure that shows that the model would refuse the other rows of the batch too."""
 UNSUPPORTED_ATTACHMENT: Final = "UnsupportedAttachment"

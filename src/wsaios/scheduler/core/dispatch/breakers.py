@@ -7,10 +7,10 @@ import msgspec
 
 from wsaios.kernel.batch_definition import OPENAI_JOB, Stop, definition_of
 from wsaios.kernel.cascade import cascade_of
-from wsaios.kernel.online_failures import response_in
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.retry import wait_us
 from wsaios.kernel.states import State
+from wsaios.kernel.stored_response import stored_response
 from wsaios.kernel.task import Batch, Failure, Shard, Task
 from wsaios.scheduler.core.dispatch.probes import Probes, ProviderCheck
 from wsaios.scheduler.core.dispatch.screening import Screening
@@ -489,8 +489,9 @@ def _rows_are_at_fault(batch: Batch, breaker: _Breaker, served_us: int, most: in
 
 def _is_unreachable(fault: ProviderFault) -> bool:
     """Return whether a request did not reach the server, or a proxy answered in the server's place."""
-    status, _ = response_in(fault.failure) or (0, None)
-    return fault.no_route or fault.failure.kind in _NOT_SENT or status in _PROXY_ERRORS
+    response = stored_response(fault.failure.traceback)
+    is_proxy_error = response is not None and response.status in _PROXY_ERRORS
+    return fault.no_route or fault.failure.kind in _NOT_SENT or is_proxy_error
 
 
 def _is_probe(task: Task, breaker: _Breaker) -> bool:

@@ -7,8 +7,9 @@ import msgspec
 
 from wsaios.kernel.batch_definition import Stop, definition_of
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
-from wsaios.kernel.ports.model import RESPONSE_LABEL, UNSUPPORTED, UNSUPPORTED_ATTACHMENT, UnusableAnswer
+from wsaios.kernel.ports.model import UNSUPPORTED, UNSUPPORTED_ATTACHMENT, UnusableAnswer
 from wsaios.kernel.states import State
+from wsaios.kernel.stored_response import stored_response
 from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -62,7 +63,7 @@ class FirstRows:
             self._stops.stop(batch, Stop("attachment", str(failure)))
         if not self.is_judging(batch, shard.handler):
             return
-        is_unknown_status = report.cause == Cause.NONE and failure.traceback.startswith(RESPONSE_LABEL)
+        is_unknown_status = report.cause == Cause.NONE and stored_response(failure.traceback) is not None
         if report.cause == Cause.REQUEST or is_unknown_status:
             new = _Series(Stop("refused", str(failure)), masked(failure))
         elif failure.kind == UnusableAnswer.__name__ or _was_answered(report):

@@ -12,8 +12,8 @@ from wsaios.kernel.cascade import Place, is_kept
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Verdict
 from wsaios.kernel.ports.ledger import Answer, ById, EndedAfter
-from wsaios.kernel.ports.model import RESPONSE_LABEL
 from wsaios.kernel.states import State
+from wsaios.kernel.stored_response import stored_response
 from wsaios.kernel.task import MODEL, Batch, Codec, Failure, Outcome, Shard, Task
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows, masked
@@ -362,7 +362,6 @@ def _likeness(failure: Failure) -> int:
 
     A server's message is not compared, because it may quote the row or contain an id of any form.
     """
-    if failure.traceback.startswith(RESPONSE_LABEL):
-        label_and_status = failure.traceback.partition(",")[0]
-        return crc32(label_and_status.encode())
+    if (response := stored_response(failure.traceback)) is not None:
+        return response.status
     return crc32((failure.kind if failure.kind in _BAD_ANSWERS else masked(failure)).encode(errors="replace"))

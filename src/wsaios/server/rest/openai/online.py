@@ -14,7 +14,7 @@ from wsaios.inference.formats import responses
 from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INPUT_FIELDS, RESPONSES, check_request
 from wsaios.kernel.errors import InvalidInput, TaskFailed, WsaiosError
 from wsaios.kernel.online_failures import QUOTA_FULL
-from wsaios.kernel.ports.model import RESPONSE_LABEL
+from wsaios.kernel.stored_response import stored_response
 from wsaios.kernel.task import BULK_TO, PRIORITY_MAX
 from wsaios.kernel.usage import QUOTA_USED_UP
 from wsaios.server.access.identity import Role
@@ -146,8 +146,8 @@ def _retry_headers(error: TaskFailed) -> dict[str, str]:
     """Return the headers that say when to try again: the provider's own, if the error is its answer."""
     if error.state == "expired":
         return {"Retry-After": "1"}
-    line = error.traceback.partition("\n")[2] if error.traceback.startswith(RESPONSE_LABEL) else ""
-    headers = msgspec.json.decode(line or "{}", type=dict[str, str])
+    response = stored_response(error.traceback)
+    headers = {} if response is None else response.retry_headers
     return {name: value for name, value in headers.items() if value.isascii() and value.isprintable()}
 
 
