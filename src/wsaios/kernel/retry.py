@@ -15,8 +15,6 @@ MAX_REFUSED_WAIT_S: Final = 60.0
 REFUSALS_PER_ATTEMPT: Final = 1000
 OVERLOADS_AN_ATTEMPT: Final = 10
 """Unless its batch holds, one overload in this many uses an attempt: a service that names no wait may be gone."""
-CALL_OUTAGE_S: Final = 3600.0
-"""How long a durable function's call of a model waits for an outage to end, before failures use its attempts."""
 _MAX_DOUBLINGS: Final = 6
 LONGEST_WAIT_S: Final = 1e11
 """About 3,000 years; a ledger cannot store much later times."""

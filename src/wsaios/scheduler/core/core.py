@@ -242,7 +242,7 @@ class Core:
             self._apply_answers(answer)
         if table.active.workflows:
             self.runs.matcher.run()
-        learn_limits(table, events, self.cycle.breakers)
+        learn_limits(table, events, self.cycle.provider_failures)
         for event in events:
             token = getattr(event, "token", None)
             if token is not None:
@@ -368,7 +368,7 @@ class Core:
         self.handover.take(old.handover, old.executor, [old.table.effects, *failed], unsent, reports)
         self._reports.sizes = self.handover.sizes
         self.executor.slots.inherit(old.executor.slots)
-        self.cycle.breakers.answered_us.update(old.cycle.breakers.answered_us)
+        self.cycle.provider_failures.answered_us.update(old.cycle.provider_failures.answered_us)
         self.table.lineages.outliving.update(old.table.lineages.outliving)
         for lane, handler, rows in old.executor.prefetch.all():
             self.executor.prefetch.set_allowance(lane, handler, rows)

@@ -134,12 +134,12 @@ class BatchRunService:
         core = self._loop.core
         if core is None:
             return BatchProgress(view, spent)
-        fault = core.cycle.breakers.holding(batch_id)
+        fault = core.cycle.provider_failures.holding(batch_id)
         outage = str(fault.failure) if fault is not None and fault.cause == Cause.OUTAGE else None
         if not explain:
             waits = self._loop.provider_lane.waits(batch_id)
             awaits_others = batch_id in core.reuse.awaited.batches
-            rate_limit = core.cycle.breakers.rate_limits.get(batch_id)
+            rate_limit = core.cycle.provider_failures.rate_limits.get(batch_id)
             return BatchProgress(
                 view, spent, outage, waits_for_provider=waits, awaits_others=awaits_others, rate_limit=rate_limit
             )

@@ -26,8 +26,8 @@ from wsaios.kernel.durable import (
 )
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
 from wsaios.kernel.ids import encode
+from wsaios.kernel.outage_wait import CALL_OUTAGE_S
 from wsaios.kernel.ports import durable_events as ev
-from wsaios.kernel.retry import CALL_OUTAGE_S
 from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, MODEL, NAME_LENGTH, Failure, Flag
 from wsaios.kernel.usage import NOTHING
 from wsaios.kernel.views import moment, moment_or_none

@@ -5,8 +5,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from wsaios.kernel.batch_definition import OPENAI_JOB, Stop, definition_of
+from wsaios.kernel.batch_definition import Stop
 from wsaios.kernel.cascade import cascade_of
+from wsaios.kernel.outage_wait import OutageWait, Submitter, outage_wait
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.retry import wait_us
 from wsaios.kernel.states import State
@@ -35,8 +36,6 @@ _RECENT_US: Final = 65_000_000
 
 Other work can delay its probes, and without a recent failure the outage may already be over.
 """
-_NO_ROUTE_WAIT_US: Final = 600_000_000
-"""How long a job takes a proxy's status 404 for an outage, and not for a wrong address."""
 _NOT_SENT: Final = frozenset({"ConnectionFailed", "ConnectTimeout"})
 _PROXY_ERRORS: Final = frozenset({502, 504})
 
@@ -149,7 +148,6 @@ class Breakers:
 
     Attributes:
         answered_us: By handler, when its model last gave an answer.
-        rate_limits: By batch, the message of its latest failed call, if that was a rate limit.
         active: The breakers by shard; empty until a provider fails.
         again_us: When `run` has to be called again, if no event arrives.
     """
@@ -161,36 +159,18 @@ class Breakers:
         self._paused = paused
         self._blamed: dict[int, dict[tuple[int, int], int]] = {}
         self.answered_us: dict[str, int] = {}
-        self.rate_limits: dict[int, str] = {}
         self.active: dict[int, _Breaker] = {}
         self.again_us: int | None = None
 
-    def watches(self, task: Task) -> bool:
-        """Return whether a task is a row of a batch whose `hold` option applies to the task's handler."""
-        shard = self._table.shards[task.shard]
+    def wait_of(self, shard: Shard, submitter: Submitter = Submitter.OTHER) -> OutageWait:
+        """Return how long a task of this shard waits for its provider."""
         batch = self._table.batches.get(shard.batch)
-        return batch is not None and definition_of(batch.meta).holds(shard.handler)
-
-    def waits_out(self, shard: Shard) -> bool:
-        """Return whether a shard is of a job of the OpenAI API, whose model has answered this scheduler or the job."""
-        batch = self._table.batches.get(shard.batch)
-        if batch is None or OPENAI_JOB not in batch.meta:
-            return False
-        return shard.handler in self.answered_us or bool(batch.ended.get(State.SUCCEEDED))
+        return outage_wait(shard.handler, batch, submitter, model_has_answered=shard.handler in self.answered_us)
 
     def is_screening(self, shard: Shard) -> bool:
         """Return whether a shard is of a job whose lines keep failing, although its model has passed a check."""
         breaker = self.active.get(shard.id)
         return breaker is not None and breaker.screening is not None
-
-    def note_rate_limit(self, task: Task, message: str | None) -> None:
-        """Record the message of the rate limit that a task has met, or None if it has failed in another way."""
-        batch = self._table.shards[task.shard].batch
-        if message is None:
-            self.rate_limits.pop(batch, None)
-        elif batch:
-            self.rate_limits = {known: text for known, text in self.rate_limits.items() if known in self._table.batches}
-            self.rate_limits[batch] = message
 
     def holding(self, batch: int) -> ProviderFault | None:
         """Return the fault of a breaker of this batch that is open and has had a probe fail, or None."""
@@ -204,9 +184,10 @@ class Breakers:
         Return True if the failure should not use up an attempt. Return False if the row is blamed, or if its batch does
         not have the `hold` option. With `of_worker`, other workers may still get answers, so the breaker stays closed.
         """
-        if not self.watches(task):
-            return False
         shard = self._table.shards[task.shard]
+        wait = self.wait_of(shard)
+        if wait.batch_s is None:
+            return False
         blamed = self._blamed.get(shard.batch, {})
         if (task.shard, task.id) in blamed and not fault.certain:
             self._count_earlier_failures(task)
@@ -214,7 +195,7 @@ class Breakers:
         now_us = self._table.now_us
         breaker = self.active.setdefault(task.shard, _Breaker(shard, fault))
         breaker.no_route_us = (breaker.no_route_us or now_us) if fault.no_route else 0
-        if fault.no_route and self._waits_for_route(breaker):
+        if fault.no_route and wait.no_route_s and now_us < breaker.no_route_us + wait_us(wait.no_route_s):
             fault = fault._replace(cause=Cause.OUTAGE)
         row = breaker.rows.get(task.id)
         if row is None or row.cause != fault.cause:
@@ -249,16 +230,9 @@ class Breakers:
         task.body.attempts = min(options.max_attempts, task.body.attempts + blamed[task.shard, task.id])
         blamed[task.shard, task.id] = 0
 
-    def _waits_for_route(self, breaker: _Breaker) -> bool:
-        """Return whether a proxy's status 404 counts as an outage. A job's answered row shows that its URL is right."""
-        batch = self._table.batches[breaker.shard.batch]
-        if OPENAI_JOB not in batch.meta or not batch.ended.get(State.SUCCEEDED):
-            return False
-        return self._table.now_us < breaker.no_route_us + _NO_ROUTE_WAIT_US
-
     def answered(self, task: Task, *, succeeded: bool, overload: Failure | None = None) -> None:
         """Record that a running task's call ended with neither an outage nor an account error."""
-        if overload is not None and self.watches(task):
+        if overload is not None and self.wait_of(self._table.shards[task.shard]).batch_s is not None:
             self._overloaded(task, ProviderFault(Cause.OVERLOAD, overload))
         breaker = self.active.get(task.shard)
         if breaker is None:
@@ -313,16 +287,16 @@ class Breakers:
 
     def _check(self, batch: Batch, breaker: _Breaker) -> bool:
         """Act on the state of a breaker, and return whether to keep it."""
-        definition = definition_of(batch.meta)
-        if over(batch) or self._stops.stopped(batch) or not definition.holds(breaker.shard.handler):
+        wait = self.wait_of(breaker.shard)
+        if over(batch) or self._stops.stopped(batch) or wait.batch_s is None:
             return False
         if self._paused(breaker.shard):
             # A paused batch sends no probes. Drop the breaker, so that the pause does not count towards the outage
             # timeout.
             return False
-        timeout_us = wait_us(definition.outage_timeout_s)
-        must_stop = breaker.failures > 0 and self._decide(batch, breaker, timeout_us)
-        if self.waits_out(breaker.shard):
+        timeout_us = wait_us(wait.batch_s)
+        must_stop = breaker.failures > 0 and self._decide(batch, breaker, timeout_us, waits_out=wait.until_window_ends)
+        if wait.until_window_ends:
             must_stop = must_stop or self._decide_for_job(batch, breaker, timeout_us)
         else:
             must_stop = must_stop or self._overload_has_lasted(breaker, timeout_us)
@@ -332,10 +306,9 @@ class Breakers:
             self.active = {shard: breaker for shard, breaker in self.active.items() if breaker.shard.batch != batch.id}
         return True
 
-    def _decide(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
+    def _decide(self, batch: Batch, breaker: _Breaker, timeout_us: int, *, waits_out: bool) -> bool:
         """Blame the failed rows if they are the cause, and return whether the batch has to stop."""
         only_failed_rows = self._only_failed_rows_remain(batch)
-        waits_out = self.waits_out(breaker.shard)
         if breaker.fault.cause == Cause.ACCOUNT:
             all_tried = only_failed_rows and all(row.alone for row in breaker.rows.values())
             # Calls that began before the credit ran out may still succeed. So only the success of a call that began

@@ -7,17 +7,15 @@ from wsaios.kernel.task import Outcome, Shard
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.account_book import GoalAccounts
 from wsaios.scheduler.core.dispatch.account_chain import AccountChain, PausableRuns
-from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.dispatch.filters import EarlierAnswers, Filters
-from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.lane_filler import MAX_CHECKS, LaneFiller
 from wsaios.scheduler.core.dispatch.oversized import OversizedTasks
 from wsaios.scheduler.core.dispatch.parking import Parking
 from wsaios.scheduler.core.dispatch.pauses import Pauses
 from wsaios.scheduler.core.dispatch.preemptor import Preemptor
 from wsaios.scheduler.core.dispatch.priority_inheritance import PriorityInheritance
-from wsaios.scheduler.core.dispatch.probes import Probes
+from wsaios.scheduler.core.dispatch.provider_failures import ProviderFailures
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine
 from wsaios.scheduler.core.dispatch.starter import Starter
@@ -55,10 +53,8 @@ class Cycle:
         self.first = 0
         self.pauses = Pauses(table)
         self.stops = Stops(table)
-        self.first_rows = FirstRows(table, self.stops)
-        self.probes = Probes(table, self.stops, self.first_rows, replay)
-        self.breakers = Breakers(table, self.stops, self.probes, self.pauses.blocks)
-        self.provider_rows = ProviderRows(table, self.stops, self.first_rows, look_up_answers)
+        self.provider_failures = ProviderFailures(table, self.stops, self.pauses.blocks, replay)
+        self.provider_rows = ProviderRows(table, self.stops, self.provider_failures, look_up_answers)
         accounts = AccountChain(table, self.stops, self.provider_rows, runs, goals)
         self.caps = Caps(table, self.stops, self.provider_rows, accounts)
         filters = Filters(
@@ -67,15 +63,13 @@ class Cycle:
             earlier_answers,
             caps=self.caps,
             provider_rows=self.provider_rows,
-            first_rows=self.first_rows,
-            probes=self.probes,
-            breakers=self.breakers,
+            provider_failures=self.provider_failures,
         )
         starter = Starter(table)
         self.oversized = OversizedTasks(table)
         self.parking = Parking(table, self.pauses, filters, self.oversized)
         self.quarantine = Quarantine(table, self.oversized, starter.start_alone, starter.resume, self.pauses.allows)
-        self._filler = LaneFiller(table, self.pauses, self.parking, starter, self.probes)
+        self._filler = LaneFiller(table, self.pauses, self.parking, starter, self.provider_failures.probes)
         self._preemptor = Preemptor(table, self.pauses, self.parking)
         self._inheritance = PriorityInheritance(table)
         self.allows = self.pauses.allows
@@ -109,10 +103,7 @@ class Cycle:
 
     def _check_batches(self) -> None:
         """Stop the batches that cannot continue, and let those that are held try again."""
-        if self.breakers.active or self.first_rows.series or self.probes.series:
-            self.breakers.run()
-            self.first_rows.run()
-            self.probes.run()
+        if self.provider_failures.run():
             self.wake(Parked.PROVIDER_FAILING)
         if self.caps.accounts:
             self.caps.run()
@@ -191,21 +182,20 @@ class Cycle:
         """
         if self._halted:
             return self.quarantine.again_us
-        # Most steps have no timer. Each part whose time is read below must also be listed here, or its time is ignored.
-        if not (
-            self.parking.fills
-            or self._limiters.any
-            or self._executor.preemption.any
-            or self.breakers.active
-            or self.caps.accounts
-            or self.provider_rows.used
-        ):
-            return self.quarantine.again_us
-        asked = self._executor.preemption.next_us() if self._executor.preemption.any else None
-        freed = self._arbiter.next_us() if self._limiters.any else None
-        own = self.quarantine.again_us, self.breakers.again_us, self.caps.next_us(), self.provider_rows.again_us
-        times = [time_us for time_us in (asked, freed, *own) if time_us is not None]
-        return min((*self.parking.fills.values(), *times), default=None)
+        timers_us = (
+            self.quarantine.again_us,
+            self.provider_failures.again_us,
+            self.provider_rows.again_us if self.provider_rows.used else None,
+            self.caps.next_us() if self.caps.accounts else None,
+            self._arbiter.next_us() if self._limiters.any else None,
+            self._executor.preemption.next_us(),
+            min(self.parking.fills.values()) if self.parking.fills else None,
+        )
+        earliest_us = None
+        for at_us in timers_us:
+            if at_us is not None and (earliest_us is None or at_us < earliest_us):
+                earliest_us = at_us
+        return earliest_us
 
     def looked_up_rows(self, window: ShardWindow) -> int:
         """Return how many of a window's first rows need no further look-up for answers."""

@@ -8,11 +8,9 @@ from wsaios.kernel.limit import MANY, NEVER
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import MODEL, Shard
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.core.dispatch.breakers import Breakers
 from wsaios.scheduler.core.dispatch.caps import Caps
-from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.pauses import Pauses
-from wsaios.scheduler.core.dispatch.probes import Probes
+from wsaios.scheduler.core.dispatch.provider_failures import ProviderFailures
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -75,9 +73,7 @@ class Filters:
         *,
         caps: Caps,
         provider_rows: ProviderRows,
-        first_rows: FirstRows,
-        probes: Probes,
-        breakers: Breakers,
+        provider_failures: ProviderFailures,
     ) -> None:
         self._table = table
         self._executor = table.executor
@@ -86,9 +82,7 @@ class Filters:
         self._earlier_answers = earlier_answers
         self._caps = caps
         self._provider_rows = provider_rows
-        self._first_rows = first_rows
-        self._probes = probes
-        self._breakers = breakers
+        self._provider_failures = provider_failures
 
     def check(self, window: ShardWindow, stage_room: int) -> Verdict:
         """Run the checks that apply to a window. `stage_room` is the room in the next queue of its chain.
@@ -152,11 +146,9 @@ class Filters:
     def _check_provider_and_caps(self, window: ShardWindow, rows: int) -> Verdict:
         """Check rows that would call their provider now."""
         shard = window.shard
-        if self._breakers.active or self._first_rows.series or self._probes.series:
-            is_held = self._first_rows.holds(shard) or self._probes.holds(shard)
-            rows = 0 if is_held else self._breakers.rows_allowed(shard.id, rows)
-            if not rows:
-                return Verdict(parked=Parked.PROVIDER_FAILING)
+        rows = self._provider_failures.rows_allowed(shard, rows)
+        if not rows:
+            return Verdict(parked=Parked.PROVIDER_FAILING)
         return self._check_caps(window, rows) if self._caps.applies(shard) else Verdict(rows)
 
     def _rows_under_accounts(self, window: ShardWindow) -> int:

@@ -10,14 +10,14 @@ from wsaios.kernel.retry import wait_us
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
-from wsaios.scheduler.core.dispatch.breakers import Breakers
+from wsaios.scheduler.core.dispatch.provider_failures import ProviderFailures
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _ASKED_TO_WAIT: Final = frozenset({Verdict.RETRY_AFTER, Verdict.REFUSED})
 _LONGEST_SHARED_WAIT_S: Final = 120.0
 
 
-def learn_limits(table: TaskTable, events: Sequence[Event], breakers: Breakers) -> None:
+def learn_limits(table: TaskTable, events: Sequence[Event], failures: ProviderFailures) -> None:
     """Feed all of a step's finished attempts to the adaptive limits, before any report is applied.
 
     Attempts that finished together ran together. Freeing their slots first would make concurrency appear to fall from
@@ -33,7 +33,7 @@ def learn_limits(table: TaskTable, events: Sequence[Event], breakers: Breakers) 
         reservation = slots.reservation(ref)
         if reservation is None:
             continue
-        if end.cause == Cause.OVERLOAD and not end.retry_after_s and breakers.is_screening(reservation.shard):
+        if end.cause == Cause.OVERLOAD and not end.retry_after_s and failures.is_screening(reservation.shard):
             # The model has just answered a probe, so this says more about the line than about the server's capacity.
             continue
         if ref in failed:

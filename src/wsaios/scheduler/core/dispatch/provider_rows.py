@@ -24,8 +24,8 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, Shard, Task
 from wsaios.kernel.usage import Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, probe_rows, store_pace, switch_us
+from wsaios.scheduler.core.dispatch.provider_failures import ProviderFailures
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -60,12 +60,16 @@ class ProviderRows:
     """
 
     def __init__(
-        self, table: TaskTable, stops: Stops, first_rows: FirstRows, look_up_answers: Callable[[Sequence[int]], None]
+        self,
+        table: TaskTable,
+        stops: Stops,
+        provider_failures: ProviderFailures,
+        look_up_answers: Callable[[Sequence[int]], None],
     ) -> None:
         """`look_up_answers` gives ready tasks the answers that their earlier jobs have left, in a later step."""
         self._table = table
         self._stops = stops
-        self._first_rows = first_rows
+        self._provider_failures = provider_failures
         self._look_up_answers = look_up_answers
         self._parked: set[int] = set()
         self._awaits_job: set[int] = set()
@@ -121,7 +125,7 @@ class ProviderRows:
         batch = self._table.batches.get(batch_id)
         if batch is None or batch.rows < _ROWS_WORTH_A_TRIAL or cascade_of(batch.meta) is not None:
             return False
-        return self._first_rows.is_judging(batch, handler)
+        return self._provider_failures.is_judging_first_rows(batch, handler)
 
     def online_rows(self, window: ShardWindow, limit: int) -> int:
         """Return how many rows of a batch's window may start online. If none may, dispatch them to the provider lane.

@@ -10,10 +10,10 @@ from wsaios.kernel.batch_definition import STOP, definition_of, pauses, stop_of
 from wsaios.kernel.durable import PARENT
 from wsaios.kernel.ids import IdMaker
 from wsaios.kernel.model_versions import note_version
+from wsaios.kernel.outage_wait import StepOutages
 from wsaios.kernel.ports.events import Effects, Reply, Token
 from wsaios.kernel.ports.ledger import Commit, Payload, Query, ReadyAfter, RecoveryState
 from wsaios.kernel.states import State
-from wsaios.kernel.step_outages import StepOutages
 from wsaios.kernel.task import Batch, BatchState, Flag, NewTask, Shard, Task, priority_class_of
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.state.active_features import ActiveFeatures

@@ -35,24 +35,20 @@ from wsaios.kernel.ports.engine import (
 )
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.retry import (
-    CALL_OUTAGE_S,
     MIN_REFUSED_WAIT_S,
-    OVERLOADS_AN_ATTEMPT,
     POISON_LOSSES,
     SUSPECT_DEATHS,
     backoff_s,
     exhausted,
     half,
-    refusal_counts,
     refused_wait_s,
     wait_us,
 )
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Effective, Entry, Failure, Flag, Shard, Task, effective
+from wsaios.kernel.task import Effective, Entry, Failure, Flag, Shard, Task, effective
 from wsaios.kernel.task_log import KEPT_ATTEMPTS, AttemptLog, storing
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import AWAITING, HUNG, LENT
-from wsaios.scheduler.core.dispatch.breakers import ProviderFault
 from wsaios.scheduler.core.dispatch.cycle import Cycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.cascade_hooks import CascadeHooks
@@ -61,8 +57,7 @@ from wsaios.scheduler.core.tasks.spending import Spending
 from wsaios.scheduler.core.tasks.stages import Stages
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
-_FOR_ALL_ROWS: Final = frozenset({Cause.OUTAGE, Cause.ACCOUNT})
-_PASSING: Final = frozenset({Cause.OUTAGE, Cause.OVERLOAD})
+_TEMPORARY: Final = frozenset({Cause.OUTAGE, Cause.OVERLOAD, Cause.RATE_LIMIT})
 _DONE: Final = State.SUCCEEDED
 _RUNNING: Final = int(State.RUNNING)
 _INTERRUPTED: Final = "its program was interrupted"
@@ -108,9 +103,7 @@ class Reports:
         self._table = table
         self._reuse = reuse
         self._cascades = cascades
-        self._breakers = cycle.breakers
-        self._first_rows = cycle.first_rows
-        self._probes = cycle.probes
+        self._provider_failures = cycle.provider_failures
         self._stages = Stages(table)
         self.spending = Spending(table, cycle.caps)
         self._caps = cycle.caps
@@ -120,15 +113,15 @@ class Reports:
     def take(self, reports: Sequence[Report]) -> None:
         """Apply reports. A slot is freed exactly once, and an outcome counts only under the task's current fence."""
         checks_caps = self._caps.active
-        probes = self._probes.sent
+        probes = self._provider_failures.probes
         for report in reports:
             if type(report) is not Ended:
                 self._other(report)
                 continue
             if report.spend is not None or report.thinking:
                 self._record_answer(report)
-            if probes and (report.task, report.fence) in probes:
-                self._probes.ended(report)
+            if probes.sent and (report.task, report.fence) in probes.sent:
+                probes.ended(report)
                 continue
             if report.verdict != _SUCCEEDED:
                 if report.logged:
@@ -148,10 +141,7 @@ class Reports:
         task = self._holder(ref)
         if task is None:
             return
-        if self._breakers.active:
-            self._breakers.answered(task, succeeded=True)
-        if self._probes.series:
-            self._probes.succeeded(task)
+        self._provider_failures.record_success(task)
         if report.origin is not None:
             table.note_answer(task, report.origin)
         if task.looked_up:
@@ -159,7 +149,7 @@ class Reports:
         if task.body.cascade is not None and self._cascades.succeeded(task, report.result):
             return
         if task.body.then:
-            self._first_rows.clear(table.shards[task.shard])
+            self._provider_failures.record_next_stage(table.shards[task.shard])
             self._stages.pass_on(task, report.result)
         else:
             reason = f"Output: {storable(report.output).rstrip()}" if report.output else None
@@ -171,7 +161,7 @@ class Reports:
             self.spending.record(report, report.spend)
         task = self._table.tasks.get(report.task)
         if task is not None and report.verdict == _SUCCEEDED:
-            self._breakers.answered_us[self._table.shards[task.shard].handler] = self._table.now_us
+            self._provider_failures.answered_us[self._table.shards[task.shard].handler] = self._table.now_us
         if report.thinking and task is not None and task.fence == report.fence:
             task.body.thinking = storable(report.thinking)
 
@@ -249,7 +239,7 @@ class Reports:
         size = self.sizes.pop(AttemptRef(*ref), 1) if reservation is None else reservation.size
         report = self._with_budget_rule(task, report)
         self._note_outage(task, report.cause)
-        excused = self._excuse(task, report, failure)
+        excused = self._excuse(task, report, options, failure)
         if report.failed_steps and (durable := task.body.durable) is not None:
             durable.retry = list(dict.fromkeys((*durable.retry, *report.failed_steps)))
         if (free_retry := self._free_retry(task, report, options, failure, excused=excused)) is not None:
@@ -269,7 +259,7 @@ class Reports:
             self._give_up(task, f"given up: {failure.message}", failure)
         else:
             self._failed(task, options, failure if report.failure else _SELF_CANCELLED)
-        self._first_rows.ended(task, report, failure)
+        self._provider_failures.record_final_failure(task, report, failure)
 
     def _with_budget_rule(self, task: Task, report: Ended) -> Ended:
         """Return a refusal for a spent budget as an account error, if the task's batch stops for that."""
@@ -287,76 +277,29 @@ class Reports:
 
         It gets one when the task is not to blame: the provider failed or was overloaded, or the handler asked for it.
         """
-        if (outage_s := self._outage_wait_s(task, report, options)) is not None:
-            return outage_s, f"the provider failed: {failure}"
-        if (outage_s := self._step_outage_wait_s(task, report, options)) is not None:
-            return outage_s, f"the provider failed: {failure}"
-        if report.verdict == Verdict.FAILED and excused:
-            return MIN_REFUSED_WAIT_S, f"the provider failed: {failure}"
         if report.verdict == Verdict.RETRY_AFTER:
             return report.retry_after_s, f"the handler asked to be called again: {failure.message}"
-        if report.verdict == Verdict.REFUSED and not options.at_most_once and not self._refusal_counts(task, report):
+        if options.at_most_once:
+            return None
+        if (delay_s := self._provider_failures.retry_delay_s(task, report, self._jitter)) is not None:
+            return delay_s, f"the provider failed: {failure}"
+        if report.verdict == Verdict.FAILED and excused:
+            return MIN_REFUSED_WAIT_S, f"the provider failed: {failure}"
+        if report.verdict == Verdict.REFUSED and not self._provider_failures.refusal_uses_attempt(task, report):
             wait_s = refused_wait_s(report.retry_after_s, task.fence, self._jitter)
             return wait_s, f"a service was overloaded: {failure.message}"
         return None
 
     def _note_outage(self, task: Task, cause: Cause) -> None:
-        if self._table.active.goals and (cause in _PASSING or cause == Cause.RATE_LIMIT):
+        if self._table.active.goals and cause in _TEMPORARY:
             self._table.lineages.note_outage(task)
 
-    def _excuse(self, task: Task, report: Ended, failure: Failure) -> bool:
-        """Report a failed call to the circuit breakers. Return True if the failure should not use up an attempt.
-
-        In that case the task also moves to the back of the queue.
-        """
-        if task.body.flags & Flag.TRANSIENT:
-            # A caller who is waiting needs the error at once; an open circuit would hold the next call.
-            return False
-        self._breakers.note_rate_limit(task, failure.message if report.cause == Cause.RATE_LIMIT else None)
-        if report.cause not in _FOR_ALL_ROWS:
-            if report.verdict not in {Verdict.TIMED_OUT, Verdict.CANCELLED}:
-                overload = failure if report.cause == Cause.OVERLOAD else None
-                self._breakers.answered(task, succeeded=False, overload=overload)
-            return False
-        fault = ProviderFault(report.cause, failure, certain=report.budget_spent, no_route=report.no_route)
-        alone = report.verdict != Verdict.FAILED_TOGETHER
-        at_most_once = self._options(task).at_most_once
-        # An at-most-once row gets no retry on another worker, so only the breaker can spare the remaining rows.
-        of_worker = report.worker_avoided and not at_most_once
-        if not self._breakers.failed(task, fault, alone=alone, of_worker=of_worker) or at_most_once:
+    def _excuse(self, task: Task, report: Ended, options: Effective, failure: Failure) -> bool:
+        """Record a failed call. If its batch waits for the provider, move the row to the back and return True."""
+        if not self._provider_failures.record_failure(task, report, failure, at_most_once=options.at_most_once):
             return False
         self._move_to_back(task)
         return True
-
-    def _outage_wait_s(self, task: Task, report: Ended, options: Effective) -> float | None:
-        """Return how long to wait before retrying a durable function's model call after an outage or an overload.
-
-        Such a retry does not use up an attempt. Return None for any other failure, or once the task is older than
-        `CALL_OUTAGE_S`; the usual retry rules then apply.
-        """
-        durable = task.body.durable
-        table = self._table
-        if durable is None or not durable.parent or options.at_most_once or report.cause not in _PASSING:
-            return None
-        if report.verdict not in {Verdict.FAILED, Verdict.REFUSED} or not table.shards[task.shard].handler.startswith(
-            MODEL
-        ):
-            return None
-        if table.now_us - task.body.accepted_us > wait_us(CALL_OUTAGE_S):
-            return None
-        return refused_wait_s(report.retry_after_s, task.fence, self._jitter)
-
-    def _step_outage_wait_s(self, task: Task, report: Ended, options: Effective) -> float | None:
-        """Return how long to wait before retrying a workflow's model step, if it waits out this outage."""
-        table = self._table
-        step = task.body.step
-        if step is None or report.cause != Cause.OUTAGE or report.verdict != Verdict.FAILED or options.at_most_once:
-            return None
-        run, number, _ = step
-        outages = table.step_outages.get(run)
-        if outages is None or not table.shards[task.shard].handler.startswith(MODEL):
-            return None
-        return outages.delay_s(number, task.id, task.fence, table.now_us, self._jitter)
 
     def _move_to_back(self, task: Task) -> None:
         """Move a task to the back of the queue. It must not be ready at the time.
@@ -367,11 +310,6 @@ class Reports:
         as_new = replace(task.body, accepted_us=table.now_us, delay_us=0)
         new = table.executor.place(table.shards[task.shard], as_new, table.now_us)
         task.key = max(new, task.key + 1)
-
-    def _refusal_counts(self, task: Task, report: Ended) -> bool:
-        if report.cause == Cause.OVERLOAD and not report.retry_after_s and not self._breakers.watches(task):
-            return task.fence % OVERLOADS_AN_ATTEMPT == 0
-        return refusal_counts(task.fence) and not self._breakers.waits_out(self._table.shards[task.shard])
 
     def _charge(self, task: Task, reservation: Reservation | None, ran_us: int | None) -> None:
         """Under MLFQ, update a task's sort key by the run time that it used. Coroutines already track their level."""
@@ -423,7 +361,7 @@ class Reports:
 
     def _give_up(self, task: Task, reason: str, failure: Failure, *, fence: bool = False) -> None:
         """Fail a task for good, unless so many rows have failed like it that a probe has to show who is at fault."""
-        if self._probes.holds_back(task, reason, failure):
+        if self._provider_failures.holds_back(task, reason, failure):
             self._requeue(task, f"it failed like many other rows, so the provider is checked: {failure}")
         else:
             self._table.close(task, State.FAILED, reason, failure=failure, fence=fence)

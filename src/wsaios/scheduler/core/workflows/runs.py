@@ -22,6 +22,7 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.ids import encode
+from wsaios.kernel.outage_wait import StepOutages
 from wsaios.kernel.ports.events import Act, Scope, Signal, StartRun
 from wsaios.kernel.ports.ledger import (
     Answer,
@@ -35,7 +36,6 @@ from wsaios.kernel.ports.ledger import (
 )
 from wsaios.kernel.run import EARLIER_CHILDREN, EARLY, NewRun, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
-from wsaios.kernel.step_outages import StepOutages
 from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, WORKFLOW_HANDLER, Failure, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT, CLIENT_WINDOW_US, RUN, Admission, Pair
@@ -462,7 +462,7 @@ class Runs:
         self._compiled_workflows[run.version] = compiled
         compiled.users += 1
         if self.accounts.is_unattended(run.id):
-            self._table.step_outages[run.id] = StepOutages(compiled.outage_steps)
+            self._table.step_outages[run.id] = StepOutages(compiled.outage_steps, since_us={})
         for step_index, since_us in waiting:
             self._waits.add(live_run, step_index, since_us)
         if live_run.stopping:

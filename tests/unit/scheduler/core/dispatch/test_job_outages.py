@@ -31,7 +31,7 @@ class ApiJob(Job):
     def __init__(self, lines):
         super().__init__(lines, handler=MODEL)
         self.core.table.batches[self.batch].meta[OPENAI_JOB] = CHAT
-        self.core.cycle.breakers.answered_us[MODEL] = self.now_us
+        self.core.cycle.provider_failures.answered_us[MODEL] = self.now_us
         self.last_call_s = 0
         self.ask(lambda token: SetLimits(token, [Limit(f"handler:{MODEL}", learn=Learn())]))
 

@@ -1,0 +1,70 @@
+"""How long a task waits for a provider that is down. docs/reference/provider-failures.md has the same table."""
+
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from wsaios.kernel.batch_definition import OPENAI_JOB, definition_of
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL, Batch
+
+CALL_OUTAGE_S: Final = 3600.0
+STEP_OUTAGE_S: Final = 60.0
+NO_ROUTE_S: Final = 600.0
+
+
+class Submitter(Enum):
+    """What has submitted a task."""
+
+    DURABLE_FUNCTION = auto()
+    UNATTENDED_STEP = auto()
+    """A step that leaves failures to the defaults, in a run from the command line or a trigger."""
+    OTHER = auto()
+
+
+class OutageWait(NamedTuple):
+    """How long the calls that fail in an outage use up no attempts.
+
+    Attributes:
+        task_s: How long the task is retried by itself.
+        batch_s: How long its batch is held before it stops. None if no batch is held.
+        until_window_ends: The batch does not stop after `batch_s`. Its model is probed, and the wait begins again.
+        no_route_s: How long a proxy's status 404 counts as an outage, and not as a wrong address.
+    """
+
+    task_s: float = 0.0
+    batch_s: float | None = None
+    until_window_ends: bool = False
+    no_route_s: float = 0.0
+
+
+def outage_wait(
+    handler: str, batch: Batch | None, submitter: Submitter = Submitter.OTHER, *, model_has_answered: bool = False
+) -> OutageWait:
+    """Return how long a task waits. `model_has_answered` says whether this scheduler has had an answer from it."""
+    task_s = 0.0
+    if handler.startswith(MODEL) and submitter is Submitter.DURABLE_FUNCTION:
+        task_s = CALL_OUTAGE_S
+    elif handler.startswith(MODEL) and submitter is Submitter.UNATTENDED_STEP:
+        task_s = STEP_OUTAGE_S
+    if batch is None:
+        return OutageWait(task_s)
+    definition = definition_of(batch.meta)
+    batch_s = definition.outage_timeout_s if definition.holds(handler) else None
+    if OPENAI_JOB not in batch.meta:
+        return OutageWait(task_s, batch_s)
+    # A job of the OpenAI API has no option for outages. Only an answer to one of its lines shows that its URL is right.
+    if batch.ended.get(State.SUCCEEDED):
+        return OutageWait(task_s, batch_s, until_window_ends=True, no_route_s=NO_ROUTE_S)
+    return OutageWait(task_s, batch_s, until_window_ends=model_has_answered)
+
+
+class StepOutages(NamedTuple):
+    """The waits of one run's unattended steps. They are not stored, so a new scheduler begins each wait again.
+
+    Attributes:
+        steps: The numbers of those steps.
+        since_us: By task id, when its first call failed in an outage.
+    """
+
+    steps: frozenset[int]
+    since_us: dict[int, int]

@@ -1,0 +1,141 @@
+"""Decide whether a task or its provider is at fault for a failed call, and whether work waits or stops for it."""
+
+from collections.abc import Callable
+from typing import Final
+
+from wsaios.kernel.clock import Rng
+from wsaios.kernel.outage_wait import Submitter
+from wsaios.kernel.ports.engine import Cause, Ended, Verdict
+from wsaios.kernel.retry import OVERLOADS_AN_ATTEMPT, refusal_counts, refused_wait_s, wait_us
+from wsaios.kernel.task import Failure, Flag, Outcome, Shard, Task
+from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
+from wsaios.scheduler.core.dispatch.first_rows import FirstRows
+from wsaios.scheduler.core.dispatch.probes import Probes
+from wsaios.scheduler.core.dispatch.stops import Stops
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_FOR_ALL_ROWS: Final = frozenset({Cause.OUTAGE, Cause.ACCOUNT})
+_LONGEST_STEP_DELAY_S: Final = 10.0
+
+
+class ProviderFailures:
+    """Applies `outage_wait`, and owns the three parts that watch the failures of a batch. Each sees other evidence.
+
+    - `Breakers`: a failure that is known to be the provider's, such as status 502 or a lack of credit.
+    - `FirstRows`: all rows fail alike from the start, so the request is probably wrong.
+    - `Probes`: many rows fail alike after a success, so an answered request is repeated to see who is at fault.
+
+    Attributes:
+        probes: A probe takes a slot, so `LaneFiller` starts it and `Reports` passes on its outcome.
+        answered_us: By handler, when its model last gave an answer.
+        rate_limits: By batch, the message of its latest failed call, if that was a rate limit.
+        again_us: When `run` has to be called again, if no event arrives.
+    """
+
+    def __init__(
+        self, table: TaskTable, stops: Stops, paused: Callable[[Shard], bool], replay: Callable[[Outcome], object]
+    ) -> None:
+        """`replay` makes a failed task ready again."""
+        self._table = table
+        self._first_rows = FirstRows(table, stops)
+        self.probes = Probes(table, stops, self._first_rows, replay)
+        self._breakers = Breakers(table, stops, self.probes, paused)
+        self.answered_us = self._breakers.answered_us
+        self.rate_limits: dict[int, str] = {}
+        self.again_us: int | None = None
+        self.holding = self._breakers.holding
+        self.is_screening = self._breakers.is_screening
+        self.is_judging_first_rows = self._first_rows.is_judging
+        self.record_next_stage = self._first_rows.clear
+        self.record_final_failure = self._first_rows.ended
+        self.holds_back = self.probes.holds_back
+
+    def run(self) -> bool:
+        """Probe or stop the batches for which that is due. Return whether any was watched, and may now go on."""
+        if not (self._breakers.active or self._first_rows.series or self.probes.series):
+            return False
+        self._breakers.run()
+        self._first_rows.run()
+        self.probes.run()
+        self.again_us = self._breakers.again_us
+        return True
+
+    def rows_allowed(self, shard: Shard, most: int) -> int:
+        """Return how many of `most` rows of a batch's shard may start now."""
+        if self._first_rows.series and self._first_rows.holds(shard):
+            return 0
+        if self.probes.series and self.probes.holds(shard):
+            return 0
+        return self._breakers.rows_allowed(shard.id, most) if self._breakers.active else most
+
+    def record_success(self, task: Task) -> None:
+        """Record that a running task's call has succeeded."""
+        if self._breakers.active:
+            self._breakers.answered(task, succeeded=True)
+        if self.probes.series:
+            self.probes.succeeded(task)
+
+    def record_failure(self, task: Task, report: Ended, failure: Failure, *, at_most_once: bool) -> bool:
+        """Record that a running task's call has failed. Return True if it waits for the provider with its batch."""
+        if task.body.flags & Flag.TRANSIENT:
+            # A caller who is waiting needs the error at once; an open circuit would hold the next call.
+            return False
+        self._note_rate_limit(task, report.cause, failure)
+        if report.cause in _FOR_ALL_ROWS:
+            fault = ProviderFault(report.cause, failure, certain=report.budget_spent, no_route=report.no_route)
+            alone = report.verdict != Verdict.FAILED_TOGETHER
+            # An at-most-once row gets no retry on another worker, so only the breaker can spare the remaining rows.
+            of_worker = report.worker_avoided and not at_most_once
+            return self._breakers.failed(task, fault, alone=alone, of_worker=of_worker) and not at_most_once
+        if report.verdict not in {Verdict.TIMED_OUT, Verdict.CANCELLED}:
+            overload = failure if report.cause == Cause.OVERLOAD else None
+            self._breakers.answered(task, succeeded=False, overload=overload)
+        return False
+
+    def _note_rate_limit(self, task: Task, cause: Cause, failure: Failure) -> None:
+        batch = self._table.shards[task.shard].batch
+        if cause != Cause.RATE_LIMIT:
+            self.rate_limits.pop(batch, None)
+        elif batch:
+            self.rate_limits = {known: text for known, text in self.rate_limits.items() if known in self._table.batches}
+            self.rate_limits[batch] = failure.message
+
+    def retry_delay_s(self, task: Task, report: Ended, rng: Rng) -> float | None:
+        """Return the delay before the next call of a task that waits out an outage by itself, or else None."""
+        if task.body.durable is not None and task.body.durable.parent:
+            return self._call_delay_s(task, report, rng)
+        return self._step_delay_s(task, report, rng)
+
+    def _call_delay_s(self, task: Task, report: Ended, rng: Rng) -> float | None:
+        """Count the wait of a durable function's call from its submission. It also waits out an overload."""
+        is_down = report.cause in {Cause.OUTAGE, Cause.OVERLOAD}
+        if not is_down or report.verdict not in {Verdict.FAILED, Verdict.REFUSED}:
+            return None
+        wait = self._breakers.wait_of(self._table.shards[task.shard], Submitter.DURABLE_FUNCTION)
+        if not wait.task_s or self._table.now_us - task.body.accepted_us > wait_us(wait.task_s):
+            return None
+        return refused_wait_s(report.retry_after_s, task.fence, rng)
+
+    def _step_delay_s(self, task: Task, report: Ended, rng: Rng) -> float | None:
+        """Count the wait of a workflow's step from its first failed call."""
+        table = self._table
+        if task.body.step is None or report.cause != Cause.OUTAGE or report.verdict != Verdict.FAILED:
+            return None
+        run, step_index, _ = task.body.step
+        outages = table.step_outages.get(run)
+        if outages is None or step_index not in outages.steps:
+            return None
+        wait = self._breakers.wait_of(table.shards[task.shard], Submitter.UNATTENDED_STEP)
+        if not wait.task_s:
+            return None
+        since_us = outages.since_us.setdefault(task.id, table.now_us)
+        left_s = wait.task_s - (table.now_us - since_us) / 1e6
+        return min(refused_wait_s(0, task.fence, rng), _LONGEST_STEP_DELAY_S, left_s) if left_s > 0 else None
+
+    def refusal_uses_attempt(self, task: Task, report: Ended) -> bool:
+        """Return whether a call that has met a rate limit or an overload uses up an attempt."""
+        shard = self._table.shards[task.shard]
+        may_be_gone = report.cause == Cause.OVERLOAD and not report.retry_after_s
+        if may_be_gone and self._breakers.wait_of(shard).batch_s is None:
+            return task.fence % OVERLOADS_AN_ATTEMPT == 0
+        return refusal_counts(task.fence) and not self._breakers.wait_of(shard).until_window_ends
