@@ -1,4 +1,11 @@
-"""Name the types of a handler's arguments for another process, and build equivalent annotations from the names."""
+"""Name the types of a handler's arguments for another process, and build equivalent annotations from the names.
+
+A client needs them to convert a table's cells for a handler that it cannot import. For the arguments
+``(count: int | None, size: Literal["s", "m"], colour: Colour)``, it gets::
+
+    types = {"count": ["int", "NoneType"], "size": ["Literal"], "colour": ["Enum Colour"]}
+    choices = {"size": {"s": "s", "m": "m"}, "colour": {"RED": 1, "BLUE": 2}}
+"""
 
 import enum
 from collections.abc import Iterable, Mapping, Sequence
@@ -22,7 +29,13 @@ _STANDARD: Final = (int, float, bool, str, list, dict, NoneType, Decimal, date, 
 _BY_NAME: Final[dict[str, Any]] = {kind.__name__: kind for kind in _STANDARD}
 _LITERAL: Final = "Literal"
 _ENUM: Final = "Enum "
-_JSON: Final = {"integer": "int", "number": "float", "boolean": "bool", "string": "str", "null": "NoneType"}
+_NAMES_OF_JSON_TYPES: Final = {
+    "integer": "int",
+    "number": "float",
+    "boolean": "bool",
+    "string": "str",
+    "null": "NoneType",
+}
 
 
 def named_types(arguments: Iterable[Argument]) -> tuple[Types, Choices]:
@@ -32,19 +45,27 @@ def named_types(arguments: Iterable[Argument]) -> tuple[Types, Choices]:
     for argument in arguments:
         options = members(argument.annotation)
         if all(option is NoneType or converter_of(option) is not None for option in options):
-            values: dict[str, Any] = {}
-            types[argument.name] = [name for option in options for name in _names(option, values)]
+            types[argument.name] = [name for option in options for name in _type_names(option)]
+            values = {name: value for option in options for name, value in _allowed_values(option).items()}
             if values:
                 choices[argument.name] = values
     return types, choices
 
 
-def _names(kind: Any, values: dict[str, Any]) -> list[str]:
+def _allowed_values(kind: Any) -> dict[str, Any]:
+    """Return the values of a `Literal` or an enum by name. Other types have none."""
     if get_origin(kind) is Literal:
-        values |= {str(literal): getattr(literal, "value", literal) for literal in get_args(kind)}
+        return {str(literal): getattr(literal, "value", literal) for literal in get_args(kind)}
+    if isinstance(kind, type) and issubclass(kind, enum.Enum):
+        return {name: member.value for name, member in kind.__members__.items()}
+    return {}
+
+
+def _type_names(kind: Any) -> list[str]:
+    """Return the names that stand for one member of a union."""
+    if get_origin(kind) is Literal:
         return [_LITERAL]
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
-        values |= {name: member.value for name, member in kind.__members__.items()}
         return [_ENUM + kind.__name__]
     if isinstance(kind, type) and issubclass(kind, datetime):
         return [datetime.__name__]
@@ -55,22 +76,23 @@ def _names(kind: Any, values: dict[str, Any]) -> list[str]:
 def types_in_schema(schema: Mapping[str, Any]) -> Types:
     """Name the types that a JSON Schema of arguments shows. A worker of release 0.2.0 sends nothing else."""
     types: Types = {}
-    for name, own in schema.get("properties", {}).items():
-        kinds = [option.get("type") for option in own.get("anyOf", [own])] if isinstance(own, dict) else [None]
+    for name, field in schema.get("properties", {}).items():
+        kinds = [option.get("type") for option in field.get("anyOf", [field])] if isinstance(field, dict) else [None]
         if all(isinstance(kind, str) for kind in kinds):
-            types[name] = [_JSON.get(str(kind), "list" if kind == "array" else "dict") for kind in kinds]
+            types[name] = [_NAMES_OF_JSON_TYPES.get(str(kind), "list" if kind == "array" else "dict") for kind in kinds]
     return types
 
 
 def annotation_of(names: Sequence[str], values: Mapping[str, Any]) -> Any:
     """Return an annotation for which cells are converted as for the named types. An unknown name allows anything."""
+    # `values` mixes those of all literals and enums in the union, so an enum can be rebuilt only if it is alone.
     has_one_choice = sum(name == _LITERAL or name.startswith(_ENUM) for name in names) == 1
 
-    def of(name: str) -> Any:
+    def type_named(name: str) -> Any:
         if name.startswith(_ENUM) and has_one_choice:
             return enum.Enum(name.removeprefix(_ENUM), dict(values))
         if name == _LITERAL or name.startswith(_ENUM):
             return Literal[tuple(values.values())]
         return _BY_NAME.get(name, Any)
 
-    return reduce(or_, [of(name) for name in names] or [Any])
+    return reduce(or_, [type_named(name) for name in names] or [Any])

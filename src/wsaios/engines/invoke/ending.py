@@ -17,8 +17,15 @@ T = TypeVar("T")
 
 
 async def supervised(call: Awaitable[Any], run: Execution) -> Any:
-    """Return the result of a handler's coroutine. If it fails, its running steps finish first."""
+    """Return the result of a handler's coroutine. If it fails, its running steps finish first.
+
+    `run.journal` is None until the handler makes a durable call, so an ordinary handler just returns or raises.
+
+    Raises:
+        RetryAfter: `restart_after_each_step` has stopped the function, whatever it then returned or raised.
+    """
     run.root = asyncio.current_task()
+    # Number this asyncio task now, so that those which the handler starts inherit it as their parent.
     current_chain()
     try:
         value = await call
@@ -26,12 +33,17 @@ async def supervised(call: Awaitable[Any], run: Execution) -> Any:
             return value
     except (Exception, asyncio.CancelledError) as error:
         journal = run.journal
-        if journal is not None and journal.cancelled and isinstance(error, asyncio.CancelledError):
+        if journal is None:
+            raise
+        is_cancellation = isinstance(error, asyncio.CancelledError)
+        if is_cancellation and journal.cancelled:
             await journal.finish_clean_up()
-        if journal is None or run.cancelled:
+        if run.cancelled:
+            # The engine has stopped this attempt, and does not wait for its steps.
             raise
         if not journal.restarting:
-            if journal.cleaning_up and isinstance(error, asyncio.CancelledError):
+            if is_cancellation and journal.cleaning_up:
+                # This attempt ran only to clean up after a cancelled task, and has done so.
                 return None
             await journal.finish_steps()
             raise

@@ -141,12 +141,14 @@ class ServedModel:
         model = self.fallback or self
         # Neither may be unloaded before the call ends.
         self.calls += 1
-        model.calls += model is not self
+        if model is not self:
+            model.calls += 1
         try:
             return await model._results(rows, context, self)  # noqa: SLF001  # the same class
         finally:
             self.calls -= 1
-            model.calls -= model is not self
+            if model is not self:
+                model.calls -= 1
 
     async def _results(self, rows: list[object], context: Context, asked: "ServedModel") -> list[Any]:
         """Answer rows for the model that was `asked`, whose settings also decide what stays in memory."""

@@ -1,6 +1,6 @@
 """Work out, without a server, how the rows of a batch would be sent and what the provider's prompt cache would hold."""
 
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 from wsaios.config.models import OPENAI
 from wsaios.definitions.model_inputs import estimate_text_tokens
@@ -10,6 +10,24 @@ from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.openai.breakpoints import is_plain, is_short, places_of, with_breakpoints
 from wsaios.inference.shared_starts import SharedStarts
 from wsaios.kernel.ports.model import ModelInput
+
+
+class CacheUse(NamedTuple):
+    """The tokens that a request reads from the prompt cache, and those that it pays to write there."""
+
+    read_tokens: int = 0
+    written_tokens: int = 0
+
+
+_UNCACHED: Final = CacheUse()
+
+
+class _SharedStart(NamedTuple):
+    """The start that a prompt shares with earlier ones. `last_role` is that of the message in which it ends."""
+
+    digest: int
+    tokens: int
+    last_role: str
 
 
 class SentRequests:
@@ -22,7 +40,7 @@ class SentRequests:
         self._backend, _, name = chat_model.partition(":")
         self._rules = rules_of(name) if self._backend == OPENAI else UNKNOWN
         self._starts = SharedStarts(expects_system=self._backend != OPENAI)
-        self._written: set[int] = set()
+        self._cached_digests: set[int] = set()
 
     def as_sent(self, given: ModelInput) -> dict[str, Any]:
         """Return the `messages` and `params` of the next request, in the OpenAI chat format."""
@@ -36,28 +54,37 @@ class SentRequests:
             body = with_breakpoints(body, self._starts, self._rules)[0]
         return {"messages": body.pop("messages"), "params": body}
 
-    def cache_use(self, given: ModelInput) -> tuple[int, int]:
-        """Estimate the tokens that the next request reads from the cache, and those that it pays to write there."""
-        if not self._is_chat(given) or given.params.get("cache_control") is False:
-            return 0, 0
-        body = plain_request(given, "chat")[1]
+    def cache_use(self, given: ModelInput) -> CacheUse:
+        """Estimate how the next request uses the prompt cache."""
+        may_be_cached = self._is_chat(given) and given.params.get("cache_control") is not False
+        start = self._shared_start(plain_request(given, "chat")[1]) if may_be_cached else None
+        if start is None or start.tokens < self._rules.cache_tokens:
+            return _UNCACHED
+        if self._rules.breakpoints and given.request is not None and start.last_role == "user":
+            # Whole requests get no breakpoints, so only their system text is found.
+            return _UNCACHED
+        pays_for_writes = self._rules.breakpoints or self._backend != OPENAI
+        if pays_for_writes and start.digest not in self._cached_digests:
+            self._cached_digests.add(start.digest)
+            return CacheUse(written_tokens=start.tokens)
+        return CacheUse(read_tokens=start.tokens)
+
+    def _shared_start(self, body: dict[str, Any]) -> _SharedStart | None:
+        """Return a prompt's longest shared start. One that is short, or has the user's own cache markers, has none."""
+        # A place locates one part of a message, and a marker says in which part a shared start ends.
         places = [] if is_short(body) else places_of(body["messages"])
-        if not all(is_plain(parts[at]) for _, parts, at in places):
-            return 0, 0
-        if not (markers := self._starts.markers(None, places, may_divide=True)):
-            return 0, 0
+        parts = [message_parts[index] for _, message_parts, index in places]
+        if not all(map(is_plain, parts)):
+            return None
+        markers = self._starts.markers(None, places, may_divide=True)
+        if not markers:
+            return None
         end = markers[-1]
-        shared = next(count for count, place in enumerate(places, 1) if place is end.place)
-        *texts, last = (str(parts[at].get("text", "")) for _, parts, at in places[:shared])
-        tokens = estimate_text_tokens("".join(texts) + last[: end.chars])
-        # Whole requests get no breakpoints, so only their system text is found.
-        is_unmarked = self._rules.breakpoints and given.request is not None and end.place[0] == "user"
-        if tokens < self._rules.cache_tokens or is_unmarked:
-            return 0, 0
-        if (self._rules.breakpoints or self._backend != OPENAI) and end.prefix not in self._written:
-            self._written.add(end.prefix)
-            return 0, tokens
-        return tokens, 0
+        last_role, _, _ = end.place
+        shared_parts = next(count for count, place in enumerate(places, 1) if place is end.place)
+        *whole_texts, last_text = (str(part.get("text", "")) for part in parts[:shared_parts])
+        tokens = estimate_text_tokens("".join(whole_texts) + last_text[: end.chars])
+        return _SharedStart(end.prefix, tokens, last_role)
 
     def _is_chat(self, given: ModelInput) -> bool:
         return bool(self._backend) and (given.request is None or given.request.url == CHAT)

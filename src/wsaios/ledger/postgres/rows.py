@@ -1,4 +1,7 @@
-"""Build the PostgreSQL statements and parameters for each family of a commit, with one array per column."""
+"""Build the PostgreSQL statements and parameters that write a commit, with one array per column.
+
+`MAKERS` has a function for each list in `Commit`. The statements are named queries in the folder `queries`.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -30,7 +33,7 @@ def _array(values: Sequence[int | str | None]) -> str:
     return f"{{{as_json(values)[1:-1]}}}"
 
 
-def _bytes(name: str, payloads: Sequence[Payload | StageAdvance]) -> list[Write]:
+def _payload_writes(name: str, payloads: Sequence[Payload | StageAdvance]) -> list[Write]:
     columns = {
         "ids": _array([item.id for item in payloads]),
         "codecs": _array([item.codec for item in payloads]),
@@ -39,7 +42,7 @@ def _bytes(name: str, payloads: Sequence[Payload | StageAdvance]) -> list[Write]
     return [Write(name, columns)]
 
 
-def _tasks(tasks: Sequence[Task]) -> dict[str, str]:
+def _task_columns(tasks: Sequence[Task]) -> dict[str, str]:
     return {
         "ids": _array([task.id for task in tasks]),
         "shards": _array([task.shard for task in tasks]),
@@ -52,9 +55,9 @@ def _tasks(tasks: Sequence[Task]) -> dict[str, str]:
     }
 
 
-def _shards(batch: Commit) -> list[Write]:
+def _shard_writes(commit: Commit) -> list[Write]:
     names = ("ids", "lanes", "tenants", "handlers", "batches", "concurrency_keys", "grades", "accounts")
-    return [Write("shards_add", _columns(names, [msgspec.structs.astuple(shard) for shard in batch.shards]))]
+    return [Write("shards_add", _columns(names, [msgspec.structs.astuple(shard) for shard in commit.shards]))]
 
 
 _BATCH_COLUMNS: Final = (
@@ -74,69 +77,70 @@ _BATCH_COLUMNS: Final = (
 )
 
 
-def _batches(batch: Commit) -> list[Write]:
+def _batch_writes(commit: Commit) -> list[Write]:
     # A statement may change a row only once, so keep only the last version of each batch.
-    latest = {row.id: row for row in batch.batches}
-    return [Write("batches_put", _columns(_BATCH_COLUMNS, [_batch(row) for row in latest.values()]))]
+    latest = {batch.id: batch for batch in commit.batches}
+    return [Write("batches_put", _columns(_BATCH_COLUMNS, [_batch_row(batch) for batch in latest.values()]))]
 
 
-def _batch(row: Batch) -> tuple[object, ...]:
+def _batch_row(batch: Batch) -> tuple[object, ...]:
     return (
-        row.id,
-        row.state,
-        row.handler,
-        row.tenant,
-        row.created_us,
-        row.sealed_us,
-        row.rows,
-        row.keep,
-        None if row.key is None else row.key.encode(),
-        as_json(row.ranges),
-        as_json(row.ended),
-        as_json(row.meta),
-        row.state == BatchState.STAGING or sum(row.ended.values()) < row.rows,
+        batch.id,
+        batch.state,
+        batch.handler,
+        batch.tenant,
+        batch.created_us,
+        batch.sealed_us,
+        batch.rows,
+        batch.keep,
+        None if batch.key is None else batch.key.encode(),
+        as_json(batch.ranges),
+        as_json(batch.ended),
+        as_json(batch.meta),
+        batch.state == BatchState.STAGING or sum(batch.ended.values()) < batch.rows,
     )
 
 
-def _accepted(batch: Commit) -> list[Write]:
-    grown = growth((task.shard for task in batch.accepted), 1)
+def _new_task_writes(commit: Commit) -> list[Write]:
+    grown = growth((task.shard for task in commit.accepted), 1)
     return [
-        Write("tasks_add", _tasks(batch.accepted)),
+        Write("tasks_add", _task_columns(commit.accepted)),
         Write("shards_grow", grown, len(grown["ids"]), "the shard of a new task"),
     ]
 
 
-def _passed(batch: Commit) -> list[Write]:
-    moves = [(one.id, one.stored_fence, one.was, one.shard) for one in batch.passed]
-    grown = Counter([one.shard for one in batch.passed])
-    grown.subtract([one.was for one in batch.passed])
-    columns = _columns(("ids", "stored_fences", "were", "shards"), moves)
-    growth = {"ids": list(grown), "tasks": list(grown.values())}
+def _next_stage_writes(commit: Commit) -> list[Write]:
+    """Move rows to the queue of their next handler, with new arguments and without their checkpoints."""
+    moves = [(move.id, move.stored_fence, move.was, move.shard) for move in commit.passed]
+    grown = Counter([move.shard for move in commit.passed])
+    grown.subtract([move.was for move in commit.passed])
+    columns = _columns(("ids", "stored_fences", "old_shards", "shards"), moves)
+    counts = {"ids": list(grown), "tasks": list(grown.values())}
     return [
         Write("tasks_pass", columns, len(moves), PASSED),
-        Write("shards_grow", growth, len(grown), "the shard of a task that moves to its next handler"),
-        *_bytes("payloads_change", batch.passed),
+        Write("shards_grow", counts, len(grown), "the shard of a task that moves to its next handler"),
+        *_payload_writes("payloads_change", commit.passed),
         Write(CHECKPOINTS_REMOVE, columns),
     ]
 
 
-def _replayed(batch: Commit) -> list[Write]:
-    columns = _tasks(batch.replayed)
+def _replay_writes(commit: Commit) -> list[Write]:
+    columns = _task_columns(commit.replayed)
     return [
-        Write("outcomes_recall", columns, len(batch.replayed), "the outcome of a replayed task"),
+        Write("outcomes_recall", columns, len(commit.replayed), "the outcome of a replayed task"),
         Write("tasks_add", columns),
     ]
 
 
-def _updated(batch: Commit) -> list[Write]:
-    columns = _tasks(batch.updated)
-    columns["stored_fences"] = _array([task.stored_fence for task in batch.updated])
-    return [Write("tasks_change", columns, len(batch.updated), "the stored fence of a changed task")]
+def _changed_task_writes(commit: Commit) -> list[Write]:
+    columns = _task_columns(commit.updated)
+    columns["stored_fences"] = _array([task.stored_fence for task in commit.updated])
+    return [Write("tasks_change", columns, len(commit.updated), "the stored fence of a changed task")]
 
 
-def _ended(batch: Commit) -> list[Write]:
-    outcomes = batch.ended
-    results = {item.id: item.data for item in batch.results}
+def _outcome_writes(commit: Commit) -> list[Write]:
+    outcomes = commit.ended
+    results = {item.id: item.data for item in commit.results}
     ids = [outcome.id for outcome in outcomes]
     columns = {
         "ids": _array(ids),
@@ -148,49 +152,49 @@ def _ended(batch: Commit) -> list[Write]:
         "keys": _array([outcome.key for outcome in outcomes]),
         "expires_us": _array([outcome.expires_us for outcome in outcomes]),
         "codecs": _array([outcome.codec for outcome in outcomes]),
-        "failures": _array([_failed(outcome.failure) for outcome in outcomes]),
+        "failures": _array([_failure_json(outcome.failure) for outcome in outcomes]),
         "bodies": _array([as_json(outcome.body) for outcome in outcomes]),
         "results": [results.get(task_id) for task_id in ids],
     }
     return [
         Write("outcomes_add", columns, len(outcomes), "the stored fence of a finished task"),
-        *(_bytes("payloads_change", batch.erased) if batch.erased else ()),
+        *(_payload_writes("payloads_change", commit.erased) if commit.erased else ()),
         Write("tasks_remove", {"ids": ids}),
         Write(CHECKPOINTS_REMOVE, {"ids": ids}),
     ]
 
 
-def _spilled(batch: Commit) -> list[Write]:
-    return [Write("history_add", _columns(("tasks", "parts", "entries"), batch.spilled))]
+def _history_writes(commit: Commit) -> list[Write]:
+    return [Write("history_add", _columns(("tasks", "parts", "entries"), commit.spilled))]
 
 
-def _links(name: str, links: Sequence[tuple[int, int]]) -> list[Write]:
+def _link_writes(name: str, links: Sequence[tuple[int, int]]) -> list[Write]:
     return [Write(name, _columns(("parents", "children"), links))]
 
 
-def _keys(batch: Commit) -> list[Write]:
+def _idempotency_key_writes(commit: Commit) -> list[Write]:
     # Merge duplicate entries. If two different tasks claim one key in the same commit, the statement fails.
-    latest = {(row.tenant, row.key, row.task if row.digest else 0): row for row in batch.keys}
+    latest = {(row.tenant, row.key, row.task if row.digest else 0): row for row in commit.keys}
     rows = [(row.tenant.encode(), row.key.encode(), row.task, row.digest, row.until_us) for row in latest.values()]
     columns: dict[str, object] = {**_columns(("tenants", "keys", "tasks", "digests", "until_us"), rows)}
-    columns["now_us"] = batch.now_us
+    columns["now_us"] = commit.now_us
     return [Write("keys_put", columns, len(rows), "an idempotency key that is still in force")]
 
 
-def _facts(batch: Commit) -> list[Write]:
+def _fact_writes(commit: Commit) -> list[Write]:
     rows = [
         (component.encode(), key.encode(), None if value is None else as_json(value))
-        for component, key, value in batch.facts
+        for component, key, value in commit.facts
     ]
     columns: dict[str, object] = {**_columns(("components", "keys", "texts"), rows)}
-    columns["now_us"] = batch.now_us
+    columns["now_us"] = commit.now_us
     put = Write("facts_put", columns)
     return [put, Write("facts_remove", columns)] if any(row[2] is None for row in rows) else [put]
 
 
-def _records(batch: Commit) -> list[Write]:
+def _record_writes(commit: Commit) -> list[Write]:
     writes = []
-    for name, changes in zip(("records_put", "records_remove"), record_changes(batch), strict=True):
+    for name, changes in zip(("records_put", "records_remove"), record_changes(commit), strict=True):
         if rows := [
             (change.collection.encode(), change.key.encode(), change.expires_us, change.value) for change in changes
         ]:
@@ -198,7 +202,7 @@ def _records(batch: Commit) -> list[Write]:
     return writes
 
 
-def _entries(batch: Commit) -> list[Write]:
+def _answer_index_writes(commit: Commit) -> list[Write]:
     names = (
         "batches",
         "tasks",
@@ -211,15 +215,15 @@ def _entries(batch: Commit) -> list[Write]:
         "contents",
     )
     writes = []
-    for name, entries in entry_changes(batch):
+    for name, entries in entry_changes(commit):
         columns = _columns(names, [msgspec.structs.astuple(entry) for entry in entries])
         columns["completions"] = [entry.completion and as_json(entry.completion) for entry in entries]
         writes.append(Write(name, columns))
     return writes
 
 
-def _definitions(batch: Commit) -> list[Write]:
-    latest = {definition.version: definition for definition in batch.definitions}
+def _definition_writes(commit: Commit) -> list[Write]:
+    latest = {definition.version: definition for definition in commit.definitions}
     rows = [
         (definition.version, definition.name, definition.created_us, definition.content)
         for definition in latest.values()
@@ -244,55 +248,56 @@ _RUN_COLUMNS: Final = (
 )
 
 
-def _runs(batch: Commit) -> list[Write]:
-    latest = {run.id: run for run in batch.runs}
-    rows = [(*msgspec.structs.astuple(run)[:-2], _failed(run.failure), run.callback) for run in latest.values()]
+def _run_writes(commit: Commit) -> list[Write]:
+    latest = {run.id: run for run in commit.runs}
+    rows = [(*msgspec.structs.astuple(run)[:-2], _failure_json(run.failure), run.callback) for run in latest.values()]
     return [Write("runs_put", _columns(_RUN_COLUMNS, rows))]
 
 
 _STEP_COLUMNS: Final = ("runs", "numbers", "items", "tasks", "states", "at_us", "datas", "failures")
 
 
-def _steps(batch: Commit) -> list[Write]:
-    latest = {step.key: step for step in batch.steps}
+def _step_writes(commit: Commit) -> list[Write]:
+    latest = {step.key: step for step in commit.steps}
     rows = [
-        (*step.key, step.task, step.state, step.at_us, step.data, _failed(step.failure)) for step in latest.values()
+        (*step.key, step.task, step.state, step.at_us, step.data, _failure_json(step.failure))
+        for step in latest.values()
     ]
     return [Write("steps_put", _columns(_STEP_COLUMNS, rows))]
 
 
-def _failed(failure: Failure | None) -> str | None:
+def _failure_json(failure: Failure | None) -> str | None:
     return None if failure is None else as_json(failure)
 
 
-def _taken(batch: Commit) -> list[Write]:
-    return [Write("intake_remove", {"places": list(batch.taken)}, len(batch.taken), "a row of the intake")]
+def _intake_writes(commit: Commit) -> list[Write]:
+    return [Write("intake_remove", {"places": list(commit.taken)}, len(commit.taken), "a row of the intake")]
 
 
 MAKERS: Final[Makers] = {
-    "shards": _shards,
-    "batches": _batches,
-    "replayed": _replayed,
-    "accepted": _accepted,
-    "payloads": lambda batch: _bytes("payloads_add", batch.payloads),
-    "passed": _passed,
-    "updated": _updated,
-    "spilled": _spilled,
-    "saved": lambda batch: _bytes("checkpoints_put", list({item.id: item for item in batch.saved}.values())),
-    "ended": _ended,
-    "results": lambda _: [],
-    "links": lambda batch: _links("links_add", batch.links),
-    "links_done": lambda batch: _links("links_remove", batch.links_done),
-    "releases": lambda batch: [Write("releases_add", {"ids": list(batch.releases)})],
-    "releases_done": lambda batch: [Write("releases_remove", {"ids": list(batch.releases_done)})],
-    "keys": _keys,
-    "facts": _facts,
-    "records": _records,
-    "entries": _entries,
-    "definitions": _definitions,
-    "runs": _runs,
-    "steps_gone": lambda batch: [Write("steps_remove", _columns(("runs", "numbers", "items"), batch.steps_gone))],
-    "steps": _steps,
-    "taken": _taken,
-    "purged": lambda _: [],
+    "shards": _shard_writes,
+    "batches": _batch_writes,
+    "replayed": _replay_writes,
+    "accepted": _new_task_writes,
+    "payloads": lambda commit: _payload_writes("payloads_add", commit.payloads),
+    "passed": _next_stage_writes,
+    "updated": _changed_task_writes,
+    "spilled": _history_writes,
+    "saved": lambda commit: _payload_writes("checkpoints_put", list({item.id: item for item in commit.saved}.values())),
+    "ended": _outcome_writes,
+    "results": lambda _: [],  # written with their outcomes
+    "links": lambda commit: _link_writes("links_add", commit.links),
+    "links_done": lambda commit: _link_writes("links_remove", commit.links_done),
+    "releases": lambda commit: [Write("releases_add", {"ids": list(commit.releases)})],
+    "releases_done": lambda commit: [Write("releases_remove", {"ids": list(commit.releases_done)})],
+    "keys": _idempotency_key_writes,
+    "facts": _fact_writes,
+    "records": _record_writes,
+    "entries": _answer_index_writes,
+    "definitions": _definition_writes,
+    "runs": _run_writes,
+    "steps_gone": lambda commit: [Write("steps_remove", _columns(("runs", "numbers", "items"), commit.steps_gone))],
+    "steps": _step_writes,
+    "taken": _intake_writes,
+    "purged": lambda _: [],  # `CommitWriter` deletes these rows itself
 }

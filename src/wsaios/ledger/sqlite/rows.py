@@ -29,17 +29,17 @@ def _bytes(name: str, payloads: Sequence[Payload | StageAdvance]) -> list[Write]
     return [Write(name, {"rows": as_json(rows), "data": _joined([item.data for item in payloads])})]
 
 
-def _accepted(batch: Commit) -> list[Write]:
-    shards = Counter([task.shard for task in batch.accepted])
+def _accepted(commit: Commit) -> list[Write]:
+    shards = Counter([task.shard for task in commit.accepted])
     return [
-        *_rows("tasks_add", batch.accepted),
+        *_rows("tasks_add", commit.accepted),
         *_rows("shards_grow", list(shards.items()), "the shard of a new task"),
     ]
 
 
-def _passed(batch: Commit) -> list[Write]:
-    rows = batch.passed
-    grown = Counter([one.shard for one in batch.passed])
+def _passed(commit: Commit) -> list[Write]:
+    rows = commit.passed
+    grown = Counter([one.shard for one in commit.passed])
     grown.subtract([one.was for one in rows])
     return [
         *_rows("tasks_pass", [(one.id, one.stored_fence, one.was, one.shard) for one in rows], PASSED),
@@ -49,19 +49,21 @@ def _passed(batch: Commit) -> list[Write]:
     ]
 
 
-def _replayed(batch: Commit) -> list[Write]:
+def _replayed(commit: Commit) -> list[Write]:
     return [
-        *_rows("outcomes_recall", batch.replayed, "the outcome of a replayed task"),
-        *_rows("tasks_add", batch.replayed),
+        *_rows("outcomes_recall", commit.replayed, "the outcome of a replayed task"),
+        *_rows("tasks_add", commit.replayed),
     ]
 
 
-def _ended(batch: Commit) -> list[Write]:
-    outcomes = batch.ended
+def _ended(commit: Commit) -> list[Write]:
+    outcomes = commit.ended
     ids = {"ids": as_json([outcome.id for outcome in outcomes])}
     return [
-        Write("outcomes_add", _outcomes(outcomes, batch.results), len(outcomes), "the stored fence of a finished task"),
-        *(_bytes("payloads_change", batch.erased) if batch.erased else ()),
+        Write(
+            "outcomes_add", _outcomes(outcomes, commit.results), len(outcomes), "the stored fence of a finished task"
+        ),
+        *(_bytes("payloads_change", commit.erased) if commit.erased else ()),
         Write("tasks_remove", ids),
         Write(CHECKPOINTS_REMOVE, ids),
     ]
@@ -101,34 +103,34 @@ def _outcomes(outcomes: Sequence[Outcome], results: Sequence[Payload]) -> dict[s
     return {"rows": as_json(rows), "data": _joined(chunks)}
 
 
-def _definitions(batch: Commit) -> list[Write]:
+def _definitions(commit: Commit) -> list[Write]:
     rows = []
     offset = 0
-    for definition in batch.definitions:
+    for definition in commit.definitions:
         rows.append((definition.version, definition.name, definition.created_us, offset, len(definition.content)))
         offset += len(definition.content)
     return [
-        Write("definitions_add", {"rows": as_json(rows), "data": _joined([one.content for one in batch.definitions])})
+        Write("definitions_add", {"rows": as_json(rows), "data": _joined([one.content for one in commit.definitions])})
     ]
 
 
-def _runs(batch: Commit) -> list[Write]:
-    return [Write("runs_put", asdict(run) | {"failure": run.failure and as_json(run.failure)}) for run in batch.runs]
+def _runs(commit: Commit) -> list[Write]:
+    return [Write("runs_put", asdict(run) | {"failure": run.failure and as_json(run.failure)}) for run in commit.runs]
 
 
-def _keys(batch: Commit) -> list[Write]:
-    rows = {"rows": as_json(batch.keys), "now_us": batch.now_us}
-    return [Write("keys_put", rows, len(batch.keys), "an idempotency key that is still in force")]
+def _keys(commit: Commit) -> list[Write]:
+    rows = {"rows": as_json(commit.keys), "now_us": commit.now_us}
+    return [Write("keys_put", rows, len(commit.keys), "an idempotency key that is still in force")]
 
 
-def _facts(batch: Commit) -> list[Write]:
-    rows = [(component, key, None if value is None else as_json(value)) for component, key, value in batch.facts]
-    put = Write("facts_put", {"rows": as_json(rows), "now_us": batch.now_us})
+def _facts(commit: Commit) -> list[Write]:
+    rows = [(component, key, None if value is None else as_json(value)) for component, key, value in commit.facts]
+    put = Write("facts_put", {"rows": as_json(rows), "now_us": commit.now_us})
     return [put, *(_rows("facts_remove", rows) if any(row[2] is None for row in rows) else ())]
 
 
-def _records(batch: Commit) -> list[Write]:
-    stored, deleted = record_changes(batch)
+def _records(commit: Commit) -> list[Write]:
+    stored, deleted = record_changes(commit)
     rows = []
     values = [change.value or b"" for change in stored]
     offset = 0
@@ -139,9 +141,9 @@ def _records(batch: Commit) -> list[Write]:
     return put + (_rows("records_remove", [(change.collection, change.key) for change in deleted]) if deleted else [])
 
 
-def _entries(batch: Commit) -> list[Write]:
+def _entries(commit: Commit) -> list[Write]:
     writes = []
-    for name, entries in entry_changes(batch):
+    for name, entries in entry_changes(commit):
         rows = []
         offset = 0
         for e in entries:
@@ -159,29 +161,29 @@ def _joined(chunks: list[bytes]) -> bytes:
 
 
 MAKERS: Final[Makers] = {
-    "shards": lambda batch: _rows("shards_add", batch.shards),
-    "batches": lambda batch: _rows("batches_put", batch.batches),
+    "shards": lambda commit: _rows("shards_add", commit.shards),
+    "batches": lambda commit: _rows("batches_put", commit.batches),
     "replayed": _replayed,
     "accepted": _accepted,
-    "payloads": lambda batch: _bytes("payloads_add", batch.payloads),
+    "payloads": lambda commit: _bytes("payloads_add", commit.payloads),
     "passed": _passed,
-    "updated": lambda batch: _rows("tasks_change", batch.updated, "the stored fence of a changed task"),
-    "spilled": lambda batch: _rows("history_add", batch.spilled),
-    "saved": lambda batch: _bytes("checkpoints_put", batch.saved),
+    "updated": lambda commit: _rows("tasks_change", commit.updated, "the stored fence of a changed task"),
+    "spilled": lambda commit: _rows("history_add", commit.spilled),
+    "saved": lambda commit: _bytes("checkpoints_put", commit.saved),
     "ended": _ended,
     "results": lambda _: [],
-    "links": lambda batch: _rows("links_add", batch.links),
-    "links_done": lambda batch: _rows("links_remove", batch.links_done),
-    "releases": lambda batch: _ids("releases_add", batch.releases),
-    "releases_done": lambda batch: _ids("releases_remove", batch.releases_done),
+    "links": lambda commit: _rows("links_add", commit.links),
+    "links_done": lambda commit: _rows("links_remove", commit.links_done),
+    "releases": lambda commit: _ids("releases_add", commit.releases),
+    "releases_done": lambda commit: _ids("releases_remove", commit.releases_done),
     "keys": _keys,
     "facts": _facts,
     "records": _records,
     "entries": _entries,
     "definitions": _definitions,
     "runs": _runs,
-    "steps_gone": lambda batch: _rows("steps_remove", batch.steps_gone),
-    "steps": lambda batch: _rows("steps_put", batch.steps),
+    "steps_gone": lambda commit: _rows("steps_remove", commit.steps_gone),
+    "steps": lambda commit: _rows("steps_put", commit.steps),
     # SQLite has no intake: clients submit through a socket, and the commit itself acknowledges their work.
     "taken": lambda _: [],
     "purged": lambda _: [],

@@ -328,9 +328,9 @@ class Dispatcher:
         """
         service = self._service
         if isinstance(request, ResultOf):
-            return result_of(await service.waits.ended(request.task, timeout_s))
+            return result_of(await service.waits.wait_for_task(request.task, timeout_s))
         if isinstance(request, BatchEnd):
-            return await service.waits.batch_end(request.batch, timeout_s)
+            return await service.waits.wait_for_batch(request.batch, timeout_s)
         if isinstance(request, RunEnd):
             return await service.workflows.ended(request.run, timeout_s)
         return msgspec.json.encode(await service.workflows.result(request.run, timeout_s))
@@ -348,7 +348,7 @@ class Dispatcher:
         if type(request) is SubmitOne:
             return self._start_submit(request), _first
         if type(request) is ResultOf:
-            return self._service.waits.end_soon(request.task), _result_of
+            return self._service.waits.outcome_future(request.task), _result_of
         return None
 
     def abort_idle_uploads(self, idle_s: float) -> None:
@@ -491,7 +491,7 @@ class Dispatcher:
         if sum(length for _, length in request.ranges) > _MAX_FOLLOWED:
             raise InvalidInput("ranges", f"at most {_MAX_FOLLOWED} tasks can be followed at once")
         handle = self._new_handle(self._streams)
-        self._streams[handle] = CompletionStream(self._service.waits.ended_of(request.ranges))
+        self._streams[handle] = CompletionStream(self._service.waits.as_completed(request.ranges))
         return handle
 
     async def _follow_next(self, request: FollowNext) -> Ranges:

@@ -1,26 +1,15 @@
 """Waiting for tasks and batches, and reading their results."""
 
 import asyncio
-from collections.abc import (
-    AsyncGenerator,
-    AsyncIterator,
-    Iterator,
-    Sequence,
-)
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from typing import Any, Final, TypeVar
 
 import msgspec
 
 from wsaios.kernel.blobs import STORED_RESULT
-from wsaios.kernel.errors import (
-    LedgerUnavailable,
-    TaskFailed,
-    UnknownTask,
-)
+from wsaios.kernel.errors import LedgerUnavailable, TaskFailed, UnknownTask
 from wsaios.kernel.ids import IdRange, encode
-from wsaios.kernel.ports.events import (
-    Closed,
-)
+from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.kernel.views import BatchView
@@ -36,10 +25,10 @@ from wsaios.scheduler.service.result_loader import ResultLoader
 from wsaios.scheduler.service.timeouts import wait_with_timeout
 
 T = TypeVar("T")
-_PAGE: Final = 5000
+_IDS_PER_PAGE: Final = 5000
 _OUTAGE_POLL_S: Final = 0.5
-_OUTCOMES: Final = 500
-_NEAR: Final = 100 << 22  # the span of ids that are generated in 0.1 s
+_OUTCOMES_PER_PAGE: Final = 500
+_MAX_MERGED_GAP: Final = 100 << 22  # the span of ids that are generated in 0.1 s
 
 
 class WaitService:
@@ -49,7 +38,7 @@ class WaitService:
         self._loop = loop
         self._reads = reads
         self._inspector = inspector
-        self._ends = ResultLoader(reads)
+        self._stored_outcomes = ResultLoader(reads)
         self._blobs = BlobReader(reads)
 
     async def result(self, task_id: int, timeout_s: float | None = None) -> Any:
@@ -60,34 +49,41 @@ class WaitService:
             TimeoutError: the task has not finished in time; it is not cancelled.
             UnknownTask: no task has this id.
         """
-        closed = await (self._end_of(task_id) if timeout_s is None else self.ended(task_id, timeout_s))
+        # Most calls have no timeout and need one wait, so they skip the coroutine of `wait_for_task`.
+        closed = await (
+            self._wait_once_for_task(task_id) if timeout_s is None else self.wait_for_task(task_id, timeout_s)
+        )
         if closed is None:
-            closed = await self.ended(task_id)
+            closed = await self.wait_for_task(task_id)
         return unpack(closed.outcome, closed.result)
 
-    async def ended(self, task_id: int, timeout_s: float | None = None) -> Closed:
+    async def wait_for_task(self, task_id: int, timeout_s: float | None = None) -> Closed:
         """Wait for a task to finish and return its outcome."""
         if timeout_s is not None:
             return await wait_with_timeout(
-                timeout_s, lambda: self.ended(task_id), lambda: self._ends.of(task_id), encode(task_id)
+                timeout_s,
+                lambda: self.wait_for_task(task_id),
+                lambda: self._stored_outcomes.of(task_id),
+                encode(task_id),
             )
-        while (end := await self._end_of(task_id)) is None:
-            pass
-        return end
+        closed = None
+        while closed is None:
+            closed = await self._wait_once_for_task(task_id)
+        return closed
 
-    def end_soon(self, task_id: int) -> "asyncio.Future[Closed | None]":
+    def outcome_future(self, task_id: int) -> "asyncio.Future[Closed | None]":
         """Return a future for a task's outcome, without the cost of a coroutine.
 
-        If it resolves to None, call `ended`, which waits. Cancel the future when it is no longer needed.
+        If it resolves to None, call `wait_for_task`, which waits. Cancel the future when it is no longer needed.
         """
         waiters = self._loop.waiters
         if not self._loop.running() or not (self._loop.will_end(task_id) or self._loop.rebuilding()):
-            return self._ends.of(task_id)
+            return self._stored_outcomes.of(task_id)
         future = waiters.task(task_id)
         future.add_done_callback(lambda done: waiters.drop(task_id, done) if done.cancelled() else None)
         return future
 
-    async def batch_end(self, batch_id: int, timeout_s: float | None = None) -> BatchView:
+    async def wait_for_batch(self, batch_id: int, timeout_s: float | None = None) -> BatchView:
         """Wait for all rows of a batch to finish, and return the batch.
 
         Raises:
@@ -101,18 +97,24 @@ class WaitService:
                 return view if view.finished else None
 
             return await wait_with_timeout(
-                timeout_s, lambda: self.batch_end(batch_id), check, encode(batch_id, "batch")
+                timeout_s, lambda: self.wait_for_batch(batch_id), check, encode(batch_id, "batch")
             )
-        while (end := await self._finish_of(batch_id)) is None:
-            pass
-        return end
+        view = None
+        while view is None:
+            view = await self._wait_once_for_batch(batch_id)
+        return view
 
-    async def _end_of(self, task_id: int) -> Closed | None:
+    async def _wait_once_for_task(self, task_id: int) -> Closed | None:
+        """Wait for a task's outcome. Return None if it may have been missed, so that the caller has to try again.
+
+        That happens when the core is rebuilt, or the ledger cannot be read.
+        """
+        # Register before the read, because the task may finish during it.
         future = self._loop.waiters.task(task_id)
         try:
             if not self._loop.will_end(task_id) and not self._loop.rebuilding():
                 try:
-                    closed = await self._ends.of(task_id)
+                    closed = await self._stored_outcomes.of(task_id)
                 except LedgerUnavailable as error:
                     return await self._wait_during_outage(future, error)
                 if closed is not None and not future.done():
@@ -122,7 +124,8 @@ class WaitService:
         finally:
             self._loop.waiters.drop(task_id, future)
 
-    async def _finish_of(self, batch_id: int) -> BatchView | None:
+    async def _wait_once_for_batch(self, batch_id: int) -> BatchView | None:
+        """Wait for a batch to finish. Return None if the caller has to try again, as for a task."""
         future = self._loop.waiters.batch(batch_id)
         try:
             if not self._loop.rebuilding():
@@ -154,7 +157,7 @@ class WaitService:
         if not future.done() and not self._loop.running():
             raise self._loop.not_running()
 
-    async def ended_of(self, ranges: Sequence[tuple[int, int]]) -> AsyncGenerator[tuple[int, int], None]:
+    async def as_completed(self, ranges: Sequence[tuple[int, int]]) -> AsyncGenerator[tuple[int, int], None]:
         """Yield (id, state) once for each task in these (first id, length) ranges, as it finishes.
 
         Tasks that have already finished come first. Uses one bit of memory per task. A slow consumer does not delay the
@@ -174,7 +177,7 @@ class WaitService:
                 if buffer.must_read_ledger():
                     if has_read and not self._loop.running():
                         raise self._loop.not_running()
-                    async for task_id, state in self._ended_pages(parts):
+                    async for task_id, state in self._read_finished(parts):
                         if ids.mark(task_id):
                             yield task_id, state
                     if not has_read:
@@ -183,17 +186,17 @@ class WaitService:
                 for task_id, state in buffer.take():
                     yield task_id, state
                 if ids.left and not buffer.more():
-                    await self._signalled(buffer.signal)
+                    await self._wait_for_signal(buffer.signal)
         finally:
             stop()
 
     async def _refuse_missing(self, ids: IdSet) -> None:
         """Raise UnknownTask for a task that is not in the ledger, which would otherwise be awaited forever."""
         asked = list(ids.first_left())
-        for start in range(0, len(asked), _PAGE):
+        for start in range(0, len(asked), _IDS_PER_PAGE):
             core = self._loop.core
             tasks = {} if core is None else core.table.tasks
-            not_in_memory = [task_id for task_id in asked[start : start + _PAGE] if task_id not in tasks]
+            not_in_memory = [task_id for task_id in asked[start : start + _IDS_PER_PAGE] if task_id not in tasks]
             _, missing = (
                 await read_with_retry(self._loop, self._reads.ends, not_in_memory) if not_in_memory else ((), ())
             )
@@ -205,7 +208,7 @@ class WaitService:
         for part in (IdRange(*item) for item in ranges):
             first = part.first
             while part.length:
-                page = await read_with_retry(self._loop, self._reads.outcomes, first, part.last, _OUTCOMES)
+                page = await read_with_retry(self._loop, self._reads.outcomes, first, part.last, _OUTCOMES_PER_PAGE)
                 for outcome, result in page:
                     if part.place_of(outcome.id) is None:
                         continue
@@ -213,27 +216,27 @@ class WaitService:
                         yield outcome, await read_with_retry(self._loop, self._blobs.result, result)
                     else:
                         yield outcome, result
-                if len(page) < _OUTCOMES:
+                if len(page) < _OUTCOMES_PER_PAGE:
                     break
                 first = page[-1][0].id + 1
 
-    async def _ended_pages(self, parts: Sequence[IdRange]) -> AsyncIterator[tuple[int, int]]:
+    async def _read_finished(self, parts: Sequence[IdRange]) -> AsyncIterator[tuple[int, int]]:
         for span in _spans(parts):
             first = span[0]
             while True:
                 try:
-                    page = await read_with_retry(self._loop, self._reads.ended_ids, first, span[1], _PAGE)
+                    page = await read_with_retry(self._loop, self._reads.ended_ids, first, span[1], _IDS_PER_PAGE)
                 except LedgerUnavailable as error:
                     if self._loop.running():
                         raise
                     raise self._loop.not_running() from error
                 for item in page:
                     yield item
-                if len(page) < _PAGE:
+                if len(page) < _IDS_PER_PAGE:
                     break
                 first = page[-1][0] + 1
 
-    async def _signalled(self, signal: asyncio.Event) -> None:
+    async def _wait_for_signal(self, signal: asyncio.Event) -> None:
         if self._loop.ended is not None or not self._loop.running():
             raise self._loop.not_running()
         await signal.wait()
@@ -243,7 +246,7 @@ def _spans(parts: Sequence[IdRange]) -> Iterator[tuple[int, int]]:
     """Yield (first, last) id spans that cover the ranges. Close ranges are merged: extra ids are cheap to read."""
     spans: list[tuple[int, int]] = []
     for part in sorted(part for part in parts if part.length):
-        if spans and part.first - spans[-1][1] <= _NEAR:
+        if spans and part.first - spans[-1][1] <= _MAX_MERGED_GAP:
             spans[-1] = (spans[-1][0], max(spans[-1][1], part.last))
         else:
             spans.append((part.first, part.last))

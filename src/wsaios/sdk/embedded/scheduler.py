@@ -659,7 +659,7 @@ class Scheduler(
     async def _finished_of(self, tasks: Batch | list[Task]) -> AsyncIterator[int]:
         ranges = ranges_of(tasks)
         keeps_slot = await keeps_slot_for(FollowOpen(ranges))
-        ends = self._service.waits.ended_of(ranges)
+        ends = self._service.waits.as_completed(ranges)
         while True:
             with releasing_slot(to_models=keeps_slot):
                 end = await anext(ends, None)

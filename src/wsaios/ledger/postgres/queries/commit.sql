@@ -80,9 +80,9 @@ INSERT INTO payload (id, codec, data) SELECT * FROM unnest(:ids::text::bigint[],
 
 -- name: tasks_pass
 -- Move live tasks to the shard of their next handler. Only rows that still have the stored fence change.
--- Parameters: ids, stored_fences, were, shards
+-- Parameters: ids, stored_fences, old_shards, shards
 UPDATE live SET shard = given.shard
-FROM unnest(:ids::bigint[], :stored_fences::bigint[], :were::bigint[], :shards::bigint[]) AS given (id, stored_fence, was, shard)
+FROM unnest(:ids::bigint[], :stored_fences::bigint[], :old_shards::bigint[], :shards::bigint[]) AS given (id, stored_fence, was, shard)
 WHERE live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.was;
 
 -- name: payloads_change
