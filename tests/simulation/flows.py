@@ -148,7 +148,7 @@ class Flows:
             if row.number == EARLY:
                 continue
             plan_ = self._by_version[self._tables.runs[row.run].version]
-            if row.state == StepState.TOLD:
+            if row.state == StepState.EVENT_RECEIVED:
                 self._tasks.pop(row.key, None)
             if row.state == StepState.TASK:
                 self._forget_failed(row)
@@ -342,7 +342,7 @@ class Flows:
 
 def _taken(row: StepRow) -> int:
     """The number of the event that a row has taken, or that it keeps; 0: none."""
-    if row.data is None or row.state not in {StepState.TOLD, StepState.TASK, StepState.SUCCEEDED}:
+    if row.data is None or row.state not in {StepState.EVENT_RECEIVED, StepState.TASK, StepState.SUCCEEDED}:
         return 0
     said = msgspec.json.decode(row.data)
     if row.number == EARLY:

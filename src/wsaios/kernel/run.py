@@ -51,14 +51,14 @@ class StepState(IntEnum):
         TASK: The step has the state of its task.
         LIST: The step fans out to one task per item.
         WAITING: The step is waiting for its event.
-        TOLD: The event has arrived, but the rest of the step has not started.
+        EVENT_RECEIVED: The event has arrived, but the rest of the step has not started.
     """
 
     PENDING = 0
     TASK = 1
     LIST = 2
     WAITING = 3
-    TOLD = 4
+    EVENT_RECEIVED = 4
     SUCCEEDED = 6
     FAILED = 7
     CANCELLED = 8

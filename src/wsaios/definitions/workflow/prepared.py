@@ -96,7 +96,7 @@ class PreparedStep:
             raise ExpressionFailed(self._foreach.source, f"foreach needs a list, not {type(value).__name__}")
         return value
 
-    def heard(self, data: JsonValue) -> JsonValue:
+    def event_context(self, data: JsonValue) -> JsonValue:
         """Return the value of the variable `event` for an awaited event that carries `data`."""
         wait_for = self.step.wait_for
         return {"name": "" if wait_for is None else wait_for.event, "data": data}

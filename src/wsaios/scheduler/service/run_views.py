@@ -94,7 +94,7 @@ def item_view(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> StepItem:
 
 def _state_word(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> str:
     state = state_of(row)
-    if state == StepState.TOLD:
+    if state == StepState.EVENT_RECEIVED:
         return "pending"
     if row.task in tasks and state < _ENDED:
         return State(tasks[row.task].state).word

@@ -65,8 +65,8 @@ def test_arguments_condition_and_items_are_those_of_the_definition() -> None:
         "file": {"size": 1},
         "label": "0 of run_1",
     }
-    assert step("ask").takes({**CONTEXT, "event": step("ask").heard({"run": "run_1"})})
-    assert not step("ask").takes({**CONTEXT, "event": step("ask").heard({"run": "run_2"})})
+    assert step("ask").takes({**CONTEXT, "event": step("ask").event_context({"run": "run_1"})})
+    assert not step("ask").takes({**CONTEXT, "event": step("ask").event_context({"run": "run_2"})})
     assert step("tell").arguments(CONTEXT) == {
         "url": "https://example.org/docs",
         "method": "POST",

@@ -104,7 +104,7 @@ class EventWaits:
                 return
             if takes:
                 del live_run.early[item]
-                self._steps.remove((live_run.run.id, EARLY, item))
+                self._steps.delete_row((live_run.run.id, EARLY, item))
                 self._deliver(live_run, step_index, early.data)
                 return
 
@@ -140,8 +140,8 @@ class EventWaits:
             assert wait_for is not None  # the step is waiting
             self._leave(live_run, step_index)
             why = f"no event {wait_for.event!r} came within {wait_for.timeout_s:g} s"
-            self._steps.put(live_run, step_index, StepState.FAILED, failure=Failure("TimedOut", why))
-            self._steps.over(live_run, step_index, StepState.FAILED, why)
+            self._steps.write_row(live_run, step_index, StepState.FAILED, failure=Failure("TimedOut", why))
+            self._steps.finish_step(live_run, step_index, StepState.FAILED, why)
 
     def signal(self, event: Signal) -> None:
         """Deliver a signal to the steps that wait for it, after earlier signals for the same run.
@@ -331,7 +331,7 @@ class EventWaits:
             return
         item = next(reversed(live_run.early), -1) + 1
         early = live_run.early[item] = BufferedEvent(event.event, event.step, event.data)
-        self._steps.put(live_run, EARLY, StepState.TOLD, item, data=msgspec.json.encode(early).decode())
+        self._steps.write_row(live_run, EARLY, StepState.EVENT_RECEIVED, item, data=msgspec.json.encode(early).decode())
         self._acknowledge(event, 0)
 
     def _acknowledge(self, event: Signal, took: int) -> None:
@@ -406,7 +406,7 @@ class EventWaits:
             context, missing = steps.read(live_run, prepared.filter_reads, fetched)
             if missing:
                 return missing
-            context["event"] = prepared.heard(data)
+            context["event"] = prepared.event_context(data)
             return prepared.takes(context)
         finally:
             self.matcher.spent(_FILTER_COST + steps.spent - before)
@@ -416,15 +416,15 @@ class EventWaits:
         step = live_run.plan.steps[step_index]
         self._leave(live_run, step_index)
         if handler_of(step):
-            live_run.states[step_index] = StepState.TOLD
+            live_run.states[step_index] = StepState.EVENT_RECEIVED
             live_run.events[step_index] = data
-            self._steps.put(live_run, step_index, StepState.TOLD, data=data)
+            self._steps.write_row(live_run, step_index, StepState.EVENT_RECEIVED, data=data)
             self._steps.offer(live_run, step_index)
         else:
             live_run.data[step_index] = data
             live_run.sizes[step_index] = len(data)
-            self._steps.put(live_run, step_index, StepState.SUCCEEDED, data=data)
-            self._steps.over(live_run, step_index, StepState.SUCCEEDED)
+            self._steps.write_row(live_run, step_index, StepState.SUCCEEDED, data=data)
+            self._steps.finish_step(live_run, step_index, StepState.SUCCEEDED)
 
     def _leave(self, live_run: LiveRun, step_index: int) -> None:
         wait_for = live_run.plan.steps[step_index].wait_for

@@ -52,8 +52,8 @@ class ResultCache:
         self._kept[task] = result
         self._room -= len(result) + _ENTRY_OVERHEAD_BYTES
         while self._room < 0:
-            _, gone = self._kept.popitem(last=False)
-            self._room += len(gone) + _ENTRY_OVERHEAD_BYTES
+            _, evicted = self._kept.popitem(last=False)
+            self._room += len(evicted) + _ENTRY_OVERHEAD_BYTES
 
     def get(self, task: int) -> bytes | None:
         """Return a task's cached result, or None."""
@@ -62,9 +62,9 @@ class ResultCache:
     def drop(self, tasks: Iterator[int]) -> None:
         """Evict the results of these tasks."""
         for task in tasks:
-            gone = self._kept.pop(task, None)
-            if gone is not None:
-                self._room += len(gone) + _ENTRY_OVERHEAD_BYTES
+            evicted = self._kept.pop(task, None)
+            if evicted is not None:
+                self._room += len(evicted) + _ENTRY_OVERHEAD_BYTES
 
 
 _ENTRY_OVERHEAD_BYTES: Final = 200
@@ -148,19 +148,24 @@ class FanOut:
     """The progress of a `foreach` step. `todo` holds the indexes of the items that have no task yet.
 
     The items of a step that is a batch first move from there to `drafted`, and get their tasks all at once.
+
+    Attributes:
+        tasks: By item, the id of its task. An item that has failed or was skipped has no entry.
+        live: The same, for only the unfinished tasks.
+        queued: Whether the step is already queued to start more items.
     """
 
     __slots__ = (
-        "bad",
         "context",
-        "done",
         "draft",
         "drafted",
         "event",
+        "failed_items",
+        "finished_items",
         "items",
         "live",
         "queued",
-        "skipped",
+        "skipped_items",
         "tasks",
         "todo",
     )
@@ -171,9 +176,9 @@ class FanOut:
         self.todo: deque[int] = deque(range(len(items))) if todo is None else todo
         self.tasks: dict[int, int] = {}
         self.live: dict[int, int] = {}
-        self.done = 0
-        self.bad = 0
-        self.skipped = 0
+        self.finished_items = 0
+        self.failed_items = 0
+        self.skipped_items = 0
         self.draft: Draft | None = None
         self.drafted: list[int] = []
         self.queued = False
@@ -189,7 +194,7 @@ class LiveRun:
     """An unfinished workflow run. Steps are identified by their number in the plan.
 
     Attributes:
-        left: For each step, the number of its dependencies that have not finished.
+        unmet_dependencies: For each step, the number of its dependencies that have not finished.
         tasks: The task id of each step without `foreach`.
         data: The JSON results of steps that have no task.
         events: The events delivered to waiting steps.
@@ -200,8 +205,8 @@ class LiveRun:
         warned_of_null: The steps that have warned of a null in their text.
         sizes: The size of each step's results, in bytes.
         heights: The longest path from each step to the end, in µs. Computed when the first task is created.
-        open: The number of unfinished tasks.
-        over: Whether only the run's outcome remains to be recorded.
+        held: The steps that are ready, but wait while the run is paused.
+        is_finishing: Whether only the run's outcome remains to be recorded.
     """
 
     def __init__(self, run: Run, compiled: CompiledWorkflow) -> None:
@@ -210,7 +215,7 @@ class LiveRun:
         self.plan = plan = compiled.plan
         self.name = encode(run.id, "run")
         self.states = bytearray(len(plan.steps))
-        self.left = [len(parents) for parents in plan.parents]
+        self.unmet_dependencies = [len(parents) for parents in plan.parents]
         self.tasks: dict[int, int] = {}
         self.fan_outs: dict[int, FanOut] = {}
         self.data: dict[int, str] = {}
@@ -222,9 +227,9 @@ class LiveRun:
         self.warned_of_null: set[int] = set()
         self.sizes: dict[int, int] = {}
         self.held: dict[int, None] = {}
-        self.ended = 0
-        self.open = 0
-        self.over = False
+        self.finished_steps = 0
+        self.unfinished_tasks = 0
+        self.is_finishing = False
         self._context: dict[str, Any] | None = None
         self.heights: list[float] = []
 
@@ -261,7 +266,7 @@ class LiveRun:
         return sorted([*alone, *(task for fan_out in self.fan_outs.values() for task in fan_out.live.values())])
 
     def all_tasks(self) -> Iterator[int]:
-        """Yield the ids of all the run's tasks."""
+        """Yield the ids of the run's tasks, except those of failed items."""
         yield from self.tasks.values()
         for fan_out in self.fan_outs.values():
             yield from fan_out.tasks.values()
@@ -275,11 +280,11 @@ class LiveRun:
         own = self.fan_outs.get(step_index)
         for name in prepared.reads:
             other = self.fan_outs.get(self.plan.index[name])
-            if other is None or not (other.bad or other.skipped):
+            if other is None or not (other.failed_items or other.skipped_items):
                 continue
             if own is None or len(own.items) != len(other.items):
                 missing.add(name)
-            elif other.tasks.get(context["index"], 0) <= 0:
+            elif context["index"] not in other.tasks:
                 aligned.add(name)
         return bool(missing or aligned) and prepared.needs_missing(context, missing | aligned, aligned=aligned)
 
@@ -311,7 +316,7 @@ class LiveRun:
             value = None
             if fan_out is not None:
                 indexes = range(len(fan_out.items))
-                value = [result(fan_out.tasks[item]) if fan_out.tasks.get(item, 0) > 0 else None for item in indexes]
+                value = [result(fan_out.tasks[item]) if item in fan_out.tasks else None for item in indexes]
             elif state == StepState.SUCCEEDED:
                 encoded = self.data.get(step_index)
                 value = result(self.tasks[step_index]) if encoded is None else msgspec.json.decode(encoded)

@@ -37,7 +37,7 @@ def restore(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]
         if row.task:
             live_run.tasks[step_index] = row.task
             live_run.sizes[step_index] = row.size
-            live_run.open += not row.ended
+            live_run.unfinished_tasks += not row.ended
             if row.data is not None:
                 live_run.events[step_index] = row.data
         elif state == StepState.LIST:
@@ -45,7 +45,7 @@ def restore(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]
             live_run.fan_outs[step_index] = FanOut(stored["items"], stored.get("event"))
         elif state == StepState.WAITING:
             waiting.append((step_index, row.at_us))
-        elif state == StepState.TOLD:
+        elif state == StepState.EVENT_RECEIVED:
             live_run.events[step_index] = row.data or "null"
         elif state == StepState.SUCCEEDED:
             live_run.data[step_index] = row.data or "null"
@@ -74,34 +74,34 @@ def _restore_items(live_run: LiveRun, rows: list[StepRow]) -> None:
         begun.setdefault(row.number, set()).add(row.item)
         if state == StepState.TASK:
             fan_out.tasks[row.item] = fan_out.live[row.item] = row.task
-            live_run.open += 1
+            live_run.unfinished_tasks += 1
             continue
-        fan_out.done += 1
-        fan_out.bad += state in UNSUCCESSFUL
-        fan_out.skipped += state == StepState.SKIPPED
+        fan_out.finished_items += 1
+        fan_out.failed_items += state in UNSUCCESSFUL
+        fan_out.skipped_items += state == StepState.SKIPPED
         if row.task:
-            fan_out.tasks[row.item] = -row.task if state in UNSUCCESSFUL else row.task
+            if state not in UNSUCCESSFUL:
+                fan_out.tasks[row.item] = row.task
             live_run.sizes[row.number] = live_run.sizes.get(row.number, 0) + row.size
     for step_index, fan_out in live_run.fan_outs.items():
         started = begun.get(step_index, set())
         fan_out.todo = deque(item for item in range(len(fan_out.items)) if item not in started)
-        if fan_out.done == len(fan_out.items):
-            live_run.states[step_index] = StepState.FAILED if fan_out.bad else StepState.SUCCEEDED
+        if fan_out.finished_items == len(fan_out.items):
+            live_run.states[step_index] = StepState.FAILED if fan_out.failed_items else StepState.SUCCEEDED
 
 
 def _count(live_run: LiveRun) -> None:
     """Recompute the dependency counters and the run's failure from the states of its steps."""
     steps = live_run.plan.steps
-    left = live_run.left
     for step_index, state in enumerate(live_run.states):
         if state < ENDED:
             continue
-        live_run.ended += 1
+        live_run.finished_steps += 1
         for child in live_run.plan.children[step_index]:
-            left[child] -= 1
+            live_run.unmet_dependencies[child] -= 1
     for step_index, state in enumerate(live_run.states):
         fan_out = live_run.fan_outs.get(step_index)
-        failed = state in UNSUCCESSFUL or (fan_out is not None and fan_out.bad)
+        failed = state in UNSUCCESSFUL or (fan_out is not None and fan_out.failed_items)
         if failed and steps[step_index].on_failure == "fail" and live_run.failure is None:
             word = StepState(state).word if state in UNSUCCESSFUL else StepState.FAILED.word
             # Needed only for runs stored by a version that recorded the failure when the run finished.
@@ -114,8 +114,8 @@ def ready_again(live_run: LiveRun) -> list[int]:
     for step_index, state in enumerate(live_run.states):
         fan_out = live_run.fan_outs.get(step_index)
         if (
-            (state == StepState.PENDING and not live_run.left[step_index])
-            or state == StepState.TOLD
+            (state == StepState.PENDING and not live_run.unmet_dependencies[step_index])
+            or state == StepState.EVENT_RECEIVED
             or (state == StepState.LIST and fan_out is not None and fan_out.todo)
         ):
             ready.append(step_index)

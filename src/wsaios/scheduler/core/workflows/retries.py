@@ -51,7 +51,7 @@ def rows_to_keep(
         if row.number not in failed or state_of(row) not in UNSUCCESSFUL:
             kept.append(row)
         elif row.item == WHOLE and row.data is not None:
-            kept.append(StepRow(row.run, row.number, WHOLE, 0, StepState.TOLD, row.at_us, row.data))
+            kept.append(StepRow(row.run, row.number, WHOLE, 0, StepState.EVENT_RECEIVED, row.at_us, row.data))
     return kept
 
 

@@ -20,7 +20,7 @@ def update_risky_tasks(steps: Steps, control: TaskControl, live_run: LiveRun) ->
     """Pause the waiting tasks of a run's risky steps if `steps.risky_held` is set, and resume them if it is not."""
     tasks = live_run.live_tasks()
     if tasks and any(step.risky for step in live_run.plan.steps):
-        steps.each_task(tasks, partial(_update, steps, control, live_run))
+        steps.for_each_task(tasks, partial(_update, steps, control, live_run))
 
 
 def _update(steps: Steps, control: TaskControl, live_run: LiveRun, task: Task) -> None:

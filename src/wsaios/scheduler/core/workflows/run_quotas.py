@@ -68,7 +68,7 @@ class RunQuotas:
             return []
         released: list[ReadyStep] = []
         for tenant, held in list(self._held.items()):
-            while held and (held[0][0].over or held[0][0].stopping):
+            while held and (held[0][0].is_finishing or held[0][0].stopping):
                 held.popleft()
             if table.quotas is None or table.quotas.has_room(tenant):
                 released += (held.popleft() for _ in range(min(len(held), _RELEASED_AT_ONCE)))

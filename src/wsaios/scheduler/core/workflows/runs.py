@@ -55,7 +55,7 @@ _FREE_OUTPUT_BYTES: Final = 64 << 10
 """An output up to this size is stored even if the tenant's quota is used up, since the work for it is done."""
 _LOADS_PER_STEP: Final = 32
 _ALL: Final = 1 << 40
-_TOLD: Final = int(StepState.TOLD)
+_EVENT_RECEIVED: Final = int(StepState.EVENT_RECEIVED)
 
 
 class Runs:
@@ -78,7 +78,7 @@ class Runs:
         self._waits = EventWaits(table, self._steps, self._live_runs, self._absent)
         self.matcher = self._waits.matcher
         self.event_listener = RunEventListener(self._waits, lambda: bool(self._deferred))
-        self._touched = self._steps.touched
+        self._touched = self._steps.changed_runs
         self.accounts = self._steps.accounts
         self._definitions: dict[str, StoredDefinition] = {}
         self._loading: deque[Run] = deque()
@@ -280,7 +280,12 @@ class Runs:
         if self._effects is not table.effects:
             self._effects = table.effects
             self._outcomes_seen = 0
-        if not self._live_runs and not self._recovered and not self._steps.more() and not self._steps.quotas.retry_us:
+        if (
+            not self._live_runs
+            and not self._recovered
+            and not self._steps.has_queued()
+            and not self._steps.quotas.retry_us
+        ):
             self._outcomes_seen = len(table.effects.closed)
             return
         if not self._deferred:
@@ -302,7 +307,7 @@ class Runs:
             live_run = self._live_runs.get(step[0]) if step is not None else None
             if live_run is not None and step is not None:
                 end.step = live_run.id_of(step[1])
-                self._steps.ended(live_run, end.outcome, end.result)
+                self._steps.record_outcome(live_run, end.outcome, end.result)
             if step is not None and end.handler == WORKFLOW_HANDLER:
                 self.end(end.outcome.id, f"its step in {encode(step[0], 'run')} has ended")
 
@@ -323,7 +328,7 @@ class Runs:
 
     def next_us(self) -> int | None:
         """Return when the runs next need a core step if no event arrives, or None."""
-        if self._steps.more() or self._loading or self.matcher.more():
+        if self._steps.has_queued() or self._loading or self.matcher.more():
             return self._table.now_us
         times = (self._waits.next_us(), self._steps.quotas.retry_us)
         return min((time_us for time_us in times if time_us is not None), default=None)
@@ -339,9 +344,9 @@ class Runs:
         if self._touched:
             commit.runs.extend(self._touched.values())
             self._touched.clear()
-        if self._steps.gone:
-            commit.steps_gone.extend(self._steps.gone)
-            self._steps.gone = []
+        if self._steps.deleted_rows:
+            commit.steps_gone.extend(self._steps.deleted_rows)
+            self._steps.deleted_rows = []
         if rows:
             commit.steps.extend(rows.values())
             self._steps.rows = {}
@@ -350,7 +355,7 @@ class Runs:
     def _has_work(self) -> bool:
         """Return whether a later core step has anything to do for runs, even if no event concerns them."""
         runs = self._live_runs or self._recovered or self._deferred or self._deferred_signals or self._keys
-        return bool(runs or self._steps.more() or self._steps.quotas.retry_us) or not self.matcher.idle()
+        return bool(runs or self._steps.has_queued() or self._steps.quotas.retry_us) or not self.matcher.idle()
 
     def _start_child(self, event: StartRun, answer: Answer) -> None:
         """Start the child run of a ``workflow`` step, unless it already exists.
@@ -473,7 +478,7 @@ class Runs:
                 self._steps.offer(live_run, step_index)
             # A crash may have come between the commit of a pause or resume and the commit that applies it to the tasks.
             switch = self._pause if live_run.paused else self._resume
-            self._steps.each_task(live_run.live_tasks(), partial(switch, reason=_pause_reason(live_run.run)))
+            self._steps.for_each_task(live_run.live_tasks(), partial(switch, reason=_pause_reason(live_run.run)))
             update_risky_tasks(self._steps, self._control, live_run)
             for step_index, _ in waiting:
                 self._waits.check_buffer(live_run, step_index)
@@ -532,7 +537,7 @@ class Runs:
         """Leave an unreadable run unchanged until it is cancelled or a later owner can read it."""
         live_run = self._live_runs.get(run.id)
         if live_run is not None:
-            live_run.over = True
+            live_run.is_finishing = True
             self._forget(live_run)
         self._parked[run.id] = why
         if run.state == RunState.CANCELLING:
@@ -599,7 +604,7 @@ class Runs:
         else:
             stored = {row.key: row for row in rows}
             self._steps.rows.update((row.key, row) for row in kept if stored.pop(row.key, None) != row)
-            self._steps.gone += stored
+            self._steps.deleted_rows += stored
             self._touched[run.id] = alive
             self.accounts.note_retry(run.id)
             if event.scope.name:
@@ -628,7 +633,11 @@ class Runs:
             before, rows, after, self._steps.language, tolerated=start is None and succeeded, start=start
         )
         ran = {row.key for row in rows if row.number != EARLIER_CHILDREN}
-        if succeeded and after.plan.version == run.version and ran <= {row.key for row in kept if row.state != _TOLD}:
+        if (
+            succeeded
+            and after.plan.version == run.version
+            and ran <= {row.key for row in kept if row.state != _EVENT_RECEIVED}
+        ):
             raise NotPossible("retry", name, word, "name a step to begin from")
         return kept, after
 
@@ -669,13 +678,13 @@ class Runs:
             return
         self._set_state(live_run, RunState.PAUSED if paused else RunState.RUNNING)
         if paused:
-            self._steps.each_task(live_run.live_tasks(), partial(self._pause, reason=reason))
+            self._steps.for_each_task(live_run.live_tasks(), partial(self._pause, reason=reason))
         else:
             held = live_run.held
             live_run.held = {}
             for step_index in held:
                 self._steps.offer(live_run, step_index)
-            self._steps.each_task(live_run.live_tasks(), partial(self._resume, reason=reason))
+            self._steps.for_each_task(live_run.live_tasks(), partial(self._resume, reason=reason))
             update_risky_tasks(self._steps, self._control, live_run)
         self._table.reply(event.token, live_run.run.state)
 
@@ -731,11 +740,11 @@ class Runs:
         self._finish(live_run, {**(before or {}), **dict.fromkeys(missing, b"null"), **results})
 
     def _end(self, live_run: LiveRun, state: RunState, failure: Failure | None) -> None:
-        live_run.over = True
+        live_run.is_finishing = True
         if state == RunState.SUCCEEDED:
             # A failed or cancelled run keeps its buffered events, because it may be retried.
             for item in live_run.early:
-                self._steps.remove((live_run.run.id, EARLY, item))
+                self._steps.delete_row((live_run.run.id, EARLY, item))
         self._close(live_run.run, state, failure)
         self._forget(live_run)
 

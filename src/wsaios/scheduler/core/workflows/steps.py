@@ -55,6 +55,7 @@ _TASK: Final = int(StepState.TASK)
 _SUCCEEDED: Final = int(State.SUCCEEDED)
 _encode: Final = msgspec.json.Encoder().encode
 FetchedResults = dict[int, bytes] | None
+"""By task id, the results that were read from the ledger for a step."""
 
 
 class NoLanguage:
@@ -72,7 +73,20 @@ class NoLanguage:
 
 
 class Steps:
-    """Advances runs: records finished tasks and starts the steps that depend on them."""
+    """Advances runs: records finished tasks and starts the steps that depend on them.
+
+    `offer` queues a step whose dependencies have finished, and `run` evaluates it and creates its tasks.
+    `record_outcome` takes each task's outcome. After the last one, `finish_step` offers the steps that follow.
+
+    An `item` is an index in the list of a `foreach` step, or `WHOLE` for the step itself. A "core step" is one call of
+    `Core.step`, and `room` is the number of steps and items that may still start in it.
+
+    Attributes:
+        risky_held: Why the tasks of risky steps are paused; empty if they may run.
+        rows: The step rows that the next commit writes, by run, step and item.
+        deleted_rows: The keys of the step rows that it deletes.
+        changed_runs: The runs that it writes.
+    """
 
     def __init__(
         self,
@@ -104,8 +118,8 @@ class Steps:
         self.accounts = RunAccounts(table)
         self._templates = StepTemplates(table, self.accounts, self.quotas, self.traces)
         self.rows: dict[tuple[int, int, int], StepRow] = {}
-        self.gone: list[tuple[int, int, int]] = []
-        self.touched: dict[int, Run] = {}
+        self.deleted_rows: list[tuple[int, int, int]] = []
+        self.changed_runs: dict[int, Run] = {}
         self._ready: deque[tuple[LiveRun, int, FetchedResults]] = deque()
         self._awaiting_results: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
         self._bytes_moved = 0
@@ -129,7 +143,7 @@ class Steps:
         else:
             self._ready.append((live_run, step_index, None))
 
-    def more(self) -> bool:
+    def has_queued(self) -> bool:
         """Return whether any steps are queued to start."""
         return bool(self._ready)
 
@@ -143,12 +157,12 @@ class Steps:
             live_run, step_index, fetched = ready.popleft()
             if live_run.paused:
                 live_run.held[step_index] = None
-            elif not live_run.stopping and not live_run.over:
+            elif not live_run.stopping and not live_run.is_finishing:
                 room -= self._advance(live_run, step_index, fetched, room)
         if self._awaiting_results:
             self._fetch_results()
 
-    def ended(self, live_run: LiveRun, outcome: Outcome, result: bytes) -> None:
+    def record_outcome(self, live_run: LiveRun, outcome: Outcome, result: bytes) -> None:
         """Record the outcome of a step's task."""
         step = outcome.body.step
         assert step is not None  # checked by the caller
@@ -157,29 +171,30 @@ class Steps:
         if item == WHOLE:
             if live_run.tasks.get(step_index) != outcome.id or live_run.states[step_index] != _TASK:
                 return
-            live_run.open -= 1
+            live_run.unfinished_tasks -= 1
             self._cache_result(live_run, step_index, outcome, result)
-            self.over(live_run, step_index, AS_ENDED[outcome.state], str(outcome.failure or outcome.body.reason or ""))
+            self.finish_step(
+                live_run, step_index, AS_ENDED[outcome.state], str(outcome.failure or outcome.body.reason or "")
+            )
         elif fan_out is not None and fan_out.live.get(item) == outcome.id:
             del fan_out.live[item]
-            live_run.open -= 1
-            fan_out.done += 1
+            live_run.unfinished_tasks -= 1
+            fan_out.finished_items += 1
             self._cache_result(live_run, step_index, outcome, result)
             if outcome.state != _SUCCEEDED:
-                fan_out.bad += 1
-                fan_out.tasks[item] = -outcome.id
+                fan_out.failed_items += 1
+                del fan_out.tasks[item]
             self._item_finished(live_run, step_index, fan_out, outcome)
 
-    def over(self, live_run: LiveRun, step_index: int, state: StepState, why: str = "") -> None:
+    def finish_step(self, live_run: LiveRun, step_index: int, state: StepState, why: str = "") -> None:
         """Mark a step as finished, fail the run if required, and queue the steps that become ready."""
         live_run.states[step_index] = state
-        live_run.ended += 1
+        live_run.finished_steps += 1
         if state in {StepState.FAILED, StepState.CANCELLED} and live_run.plan.steps[step_index].on_failure == "fail":
             self._fail_run(live_run, step_index, state, why)
-        left = live_run.left
         for child in live_run.plan.children[step_index]:
-            left[child] -= 1
-            if not left[child]:
+            live_run.unmet_dependencies[child] -= 1
+            if not live_run.unmet_dependencies[child]:
                 self.offer(live_run, child)
         self.finish_if_done(live_run)
 
@@ -189,7 +204,7 @@ class Steps:
             return
         summary = f"step {live_run.id_of(step_index)!r} {state.word}"
         live_run.run.failure = Failure("StepFailed", f"{summary}: {why}" if why else summary)
-        self.touched[live_run.run.id] = live_run.run
+        self.changed_runs[live_run.run.id] = live_run.run
         reason = f"{live_run.name} failed at step {live_run.id_of(step_index)!r}"
         # Cancel in-memory tasks now, or one of them would take the freed slot before the ledger answers for the rest.
         for task in filter(None, map(self._table.tasks.get, live_run.live_tasks())):
@@ -198,20 +213,22 @@ class Steps:
 
     def finish_if_done(self, live_run: LiveRun) -> None:
         """Finish the run if it has no work left."""
-        if not live_run.over and (live_run.ended == len(live_run.states) or (live_run.stopping and not live_run.open)):
-            live_run.over = True
+        if not live_run.is_finishing and (
+            live_run.finished_steps == len(live_run.states) or (live_run.stopping and not live_run.unfinished_tasks)
+        ):
+            live_run.is_finishing = True
             self._finished(live_run)
 
     def stop(self, live_run: LiveRun, reason: str, *, running: bool) -> None:
         """Cancel a run's waiting steps and unstarted tasks and, with `running`, its running tasks too."""
         for step_index, state in enumerate(live_run.states):
             if state == StepState.WAITING:
-                self.put(live_run, step_index, StepState.CANCELLED)
+                self.write_row(live_run, step_index, StepState.CANCELLED)
                 live_run.states[step_index] = StepState.CANCELLED
-                live_run.ended += 1
-        self.each_task(live_run.live_tasks(), lambda task: self._cancel_task(task, reason, running=running))
+                live_run.finished_steps += 1
+        self.for_each_task(live_run.live_tasks(), lambda task: self._cancel_task(task, reason, running=running))
 
-    def each_task(self, tasks: list[int], act: Callable[[Any], None]) -> None:
+    def for_each_task(self, tasks: list[int], act: Callable[[Any], None]) -> None:
         """Load these tasks in chunks and call `act` on each one that is unfinished."""
 
         def tasks_found(answer: Answer) -> None:
@@ -221,23 +238,23 @@ class Steps:
         for first in range(0, len(tasks), _CHUNK):
             self._table.ask(ById(tuple(tasks[first : first + _CHUNK])), tasks_found)
 
-    def put(self, live_run: LiveRun, step_index: int, state: StepState, item: int = WHOLE, **fields: Any) -> None:
+    def write_row(self, live_run: LiveRun, step_index: int, state: StepState, item: int = WHOLE, **fields: Any) -> None:
         """Write the row of a step that has no task."""
         row = StepRow(live_run.run.id, step_index, item, 0, int(state), self._table.now_us, **fields)
         self.rows[row.key] = row
 
-    def remove(self, key: tuple[int, int, int]) -> None:
+    def delete_row(self, key: tuple[int, int, int]) -> None:
         """Delete the step row with this key."""
         if self.rows.pop(key, None) is None:
-            self.gone.append(key)
+            self.deleted_rows.append(key)
 
     def _refuse_step(self, live_run: LiveRun, step_index: int, why: str) -> None:
         """Fail a step that cannot start. For a `foreach` step, fail each unstarted item in its own row."""
         fan_out = live_run.fan_outs.get(step_index)
         if fan_out is None:
             event = live_run.events.get(step_index)
-            self.put(live_run, step_index, StepState.FAILED, failure=Failure("StepFailed", why), data=event)
-            self.over(live_run, step_index, StepState.FAILED, why)
+            self.write_row(live_run, step_index, StepState.FAILED, failure=Failure("StepFailed", why), data=event)
+            self.finish_step(live_run, step_index, StepState.FAILED, why)
             return
         fan_out.todo.extendleft(reversed(fan_out.drafted))
         fan_out.draft = None
@@ -285,8 +302,8 @@ class Steps:
             item = outcome.body.step[2] if outcome.body.step else 0
             why = str(outcome.failure or outcome.body.reason or "")
             self._fail_run(live_run, step_index, AS_ENDED[outcome.state], f"item {item}: {why}")
-        if fan_out.done == len(fan_out.items):
-            self.over(live_run, step_index, StepState.FAILED if fan_out.bad else StepState.SUCCEEDED)
+        if fan_out.finished_items == len(fan_out.items):
+            self.finish_step(live_run, step_index, StepState.FAILED if fan_out.failed_items else StepState.SUCCEEDED)
         elif fan_out.todo and not fan_out.queued:
             fan_out.queued = True
             self.offer(live_run, step_index)
@@ -294,25 +311,25 @@ class Steps:
 
     def _fetch_results(self) -> None:
         """Query the results that are not in memory, for as many steps as fit in one read."""
-        wanting: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
+        readers: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
         tasks: dict[int, None] = {}
-        room = 2 * READ_BYTES
+        bytes_left = 2 * READ_BYTES
         for live_run, step_index, missing, before in self._awaiting_results:
             reads = live_run.compiled.prepared(step_index, self.language).reads
-            room -= live_run.size_of(reads)
-            if wanting and room < 0:
+            bytes_left -= live_run.size_of(reads)
+            if readers and bytes_left < 0:
                 self._ready.append((live_run, step_index, before))
             else:
-                wanting.append((live_run, step_index, missing, before))
+                readers.append((live_run, step_index, missing, before))
                 tasks.update(dict.fromkeys(missing))
         self._awaiting_results = []
 
         def on_loaded(answer: Answer) -> None:
             fetched = {payload.id: payload.data for payload in answer.results}
-            for live_run, step_index, missing, before in wanting:
+            for live_run, step_index, missing, before in readers:
                 # Keep the results fetched earlier, which the cache may not hold.
-                mine = {task: fetched.get(task, b"null") for task in missing}
-                self._ready.appendleft((live_run, step_index, {**(before or {}), **mine}))
+                own_results = {task: fetched.get(task, b"null") for task in missing}
+                self._ready.appendleft((live_run, step_index, {**(before or {}), **own_results}))
 
         self._table.ask(ResultsOf(tuple(sorted(tasks))), on_loaded)
 
@@ -329,24 +346,24 @@ class Steps:
                 step = live_run.plan.steps[step_index]
                 payload = compiled.payloads[step_index] = self._encode_arguments(step, step.args)
             if payload is not None:
-                self._start_whole(live_run, step_index, payload, None)
+                self._start_single_task(live_run, step_index, payload, None)
                 return 1
             prepared = compiled.prepared(step_index, self.language)
             if state == StepState.LIST:
                 return self._start_items(live_run, step_index, prepared, fetched, room)
-            return self._begin(live_run, step_index, prepared, fetched, room)
+            return self._evaluate_step(live_run, step_index, prepared, fetched, room)
         except StepRefused as refused:
-            self._refuse_step(live_run, step_index, f"{self._where(live_run, step_index)}{refused}")
+            self._refuse_step(live_run, step_index, f"{self._error_prefix(live_run, step_index)}{refused}")
         except NoRoom:
             self.quotas.hold((live_run, step_index, fetched))
         except (InvalidExpression, MissingExtra, QuotaExceeded) as error:
-            self._refuse_step(live_run, step_index, f"{self._where(live_run, step_index)}{error}")
+            self._refuse_step(live_run, step_index, f"{self._error_prefix(live_run, step_index)}{error}")
         return 1
 
-    def _where(self, live_run: LiveRun, step_index: int) -> str:
+    def _error_prefix(self, live_run: LiveRun, step_index: int) -> str:
         return f"step {live_run.id_of(step_index)!r}, "
 
-    def _begin(
+    def _evaluate_step(
         self, live_run: LiveRun, step_index: int, prepared: PreparedStep, fetched: FetchedResults, room: int
     ) -> int:
         """Start a step that has expressions, once the results that they read are loaded."""
@@ -355,9 +372,8 @@ class Steps:
             self._awaiting_results.append((live_run, step_index, missing, fetched))
             return 1
         # A step that has received its event passed its condition before it began to wait.
-        if live_run.states[step_index] != StepState.TOLD and self._skip_or_wait(
-            live_run, step_index, prepared, context
-        ):
+        has_event = live_run.states[step_index] == StepState.EVENT_RECEIVED
+        if not has_event and self._skip_or_wait(live_run, step_index, prepared, context):
             return 1
         event_json = live_run.events.get(step_index)
         if event_json is not None:
@@ -369,8 +385,8 @@ class Steps:
             return 1
         if not items:
             live_run.data[step_index] = "[]"
-            self.put(live_run, step_index, StepState.SUCCEEDED, data="[]")
-            self.over(live_run, step_index, StepState.SUCCEEDED)
+            self.write_row(live_run, step_index, StepState.SUCCEEDED, data="[]")
+            self.finish_step(live_run, step_index, StepState.SUCCEEDED)
             return 1
         fan_out = self._store_items(live_run, step_index, prepared, items)
         # The items can use this context only if their arguments read the same results as the step.
@@ -387,7 +403,7 @@ class Steps:
             return True
         if prepared.step.wait_for is None:
             return False
-        self.put(live_run, step_index, StepState.WAITING)
+        self.write_row(live_run, step_index, StepState.WAITING)
         live_run.states[step_index] = StepState.WAITING
         self._begin_wait(live_run, step_index)
         return True
@@ -402,7 +418,7 @@ class Steps:
         self.quotas.take(live_run.run, 0, len(data))
         fan_out = live_run.fan_outs[step_index] = FanOut(items, event_json)
         live_run.states[step_index] = StepState.LIST
-        self.put(live_run, step_index, StepState.LIST, data=data.decode())
+        self.write_row(live_run, step_index, StepState.LIST, data=data.decode())
         return fan_out
 
     def _start_items(
@@ -421,9 +437,9 @@ class Steps:
             if fan_out.event is not None:
                 context["event"] = _decode_event(prepared, fan_out.event)
             fan_out.context = context
-        return self._start_next(live_run, step_index, prepared, fan_out.context, room)
+        return self._start_next_items(live_run, step_index, prepared, fan_out.context, room)
 
-    def _start_next(
+    def _start_next_items(
         self, live_run: LiveRun, step_index: int, prepared: PreparedStep, shared: dict[str, Any], room: int
     ) -> int:
         """Start as many `foreach` items as `max_parallel` and the budget allow. `shared` is their common context."""
@@ -450,7 +466,11 @@ class Steps:
                 return begun + 1
             except (StepRefused, QuotaExceeded) as refused:
                 self._refuse_item(
-                    live_run, step_index, fan_out, item, f"{self._where(live_run, step_index)}item {item}, {refused}"
+                    live_run,
+                    step_index,
+                    fan_out,
+                    item,
+                    f"{self._error_prefix(live_run, step_index)}item {item}, {refused}",
                 )
             begun += 1
             if live_run.stopping:
@@ -488,7 +508,7 @@ class Steps:
         else:
             payload = self._payload(live_run, step_index, item, prepared, context)
             draft = None if prepared.batch is None else self._draft(live_run, step_index, prepared.batch, context)
-            self._start_whole(live_run, step_index, payload, draft)
+            self._start_single_task(live_run, step_index, payload, draft)
 
     def _warn_of_null(self, live_run: LiveRun, step_index: int, source: str) -> None:
         if step_index in live_run.warned_of_null:
@@ -520,7 +540,7 @@ class Steps:
             )
         return self._encode_arguments(step, arguments)
 
-    def _start_whole(self, live_run: LiveRun, step_index: int, payload: bytes, draft: Draft | None) -> None:
+    def _start_single_task(self, live_run: LiveRun, step_index: int, payload: bytes, draft: Draft | None) -> None:
         """Create the task of a step without `foreach`, by itself or as the only row of a batch such as `draft`."""
         event_json = live_run.events.get(step_index)
         if draft is None and self._templates.is_indexed(live_run, live_run.plan.steps[step_index]):
@@ -533,15 +553,15 @@ class Steps:
         self._accept_batch(live_run, step_index, [WHOLE], draft, event_json)
 
     def _skip(self, live_run: LiveRun, step_index: int, item: int) -> None:
-        self.put(live_run, step_index, StepState.SKIPPED, item)
+        self.write_row(live_run, step_index, StepState.SKIPPED, item)
         if item == WHOLE:
-            self.over(live_run, step_index, StepState.SKIPPED)
+            self.finish_step(live_run, step_index, StepState.SKIPPED)
             return
         fan_out = live_run.fan_outs[step_index]
-        fan_out.done += 1
-        fan_out.skipped += 1
-        if fan_out.done == len(fan_out.items):
-            self.over(live_run, step_index, StepState.FAILED if fan_out.bad else StepState.SUCCEEDED)
+        fan_out.finished_items += 1
+        fan_out.skipped_items += 1
+        if fan_out.finished_items == len(fan_out.items):
+            self.finish_step(live_run, step_index, StepState.FAILED if fan_out.failed_items else StepState.SUCCEEDED)
 
     def _draft(
         self, live_run: LiveRun, step_index: int, options: PreparedBatch | None, context: dict[str, Any]
@@ -565,16 +585,16 @@ class Steps:
             row.body = replace(row.body, step=(live_run.run.id, step_index, item), history=list(row.body.history))
             self._note_task(live_run, step_index, item, row.id, event_json)
         if live_run.plan.steps[step_index].risky and self.risky_held:
-            self.each_task([row.id for row in rows], lambda task: self._control.pause(task, self.risky_held))
+            self.for_each_task([row.id for row in rows], lambda task: self._control.pause(task, self.risky_held))
 
     def _refuse_item(self, live_run: LiveRun, step_index: int, fan_out: FanOut, item: int, why: str) -> None:
-        self.put(live_run, step_index, StepState.FAILED, item, failure=Failure("StepFailed", why))
-        fan_out.done += 1
-        fan_out.bad += 1
+        self.write_row(live_run, step_index, StepState.FAILED, item, failure=Failure("StepFailed", why))
+        fan_out.finished_items += 1
+        fan_out.failed_items += 1
         if live_run.plan.steps[step_index].on_failure == "fail":
             self._fail_run(live_run, step_index, StepState.FAILED, why)
-        if fan_out.done == len(fan_out.items):
-            self.over(live_run, step_index, StepState.FAILED)
+        if fan_out.finished_items == len(fan_out.items):
+            self.finish_step(live_run, step_index, StepState.FAILED)
         self.finish_if_done(live_run)
 
     def _encode_arguments(self, step: Step, arguments: dict[str, Any], *, is_call: bool = True) -> bytes:
@@ -612,7 +632,7 @@ class Steps:
         self._note_task(live_run, step_index, item, task, event_json)
 
     def _note_task(self, live_run: LiveRun, step_index: int, item: int, task: int, event_json: str | None) -> None:
-        live_run.open += 1
+        live_run.unfinished_tasks += 1
         if item == WHOLE:
             live_run.tasks[step_index] = task
             live_run.states[step_index] = _TASK
@@ -647,7 +667,7 @@ def _decode_event(prepared: PreparedStep, event_json: str) -> Any:
         StepRefused: The stored event is not valid JSON.
     """
     try:
-        return prepared.heard(msgspec.json.decode(event_json))
+        return prepared.event_context(msgspec.json.decode(event_json))
     except msgspec.DecodeError as error:
         raise StepRefused(f"the event that it received is damaged in the ledger: {error}") from error
 
