@@ -190,10 +190,17 @@ def test_fields_only_does_not_repeat_a_nested_list_in_every_row(run, provider):
     assert pq.read_table("out.parquet").to_pylist()[0]["bill"]["vendor"]["name"] == "Nord AS"
 
 
-@pytest.mark.parametrize("source", ["bills", "tables"])
-def test_fields_only_files_in_the_input_folder_are_not_read_as_input(run, command, provider, source):
+def test_a_fields_only_file_among_tables_is_skipped_by_its_own_command_and_named_by_others(run):
     Path("tables").mkdir()
     Path("tables/march.csv").write_text("text\nbill 1\nbill 2\nbill 3\n")
+    for _ in range(2):
+        run(*SHORT, "--fields-only", "--keep-columns", source="tables", out="tables/first.csv")
+    assert len(read("tables/first.csv")) == 3
+    assert "'first.csv' may be the output of a batch" in run(*SHORT, source="tables")
+
+
+def test_fields_only_files_among_documents_are_not_read_as_input(run, command, provider):
+    source = "bills"
     columns = ["--fields-only", "--keep-columns"]
     batch = run(*SHORT, *columns, "--verbatim", "title", "--json", source=source, out=f"{source}/first.xlsx")["id"]
     command("batch", "export", batch, *columns, "--out", f"{source}/export.csv")
@@ -209,6 +216,9 @@ def test_tables_that_resemble_fields_only_files_are_read(run):
         "c.csv": "id,text,source_file\n1,bill 1,a.csv",
         "d.csv": "row,id,state,failure,text\n1,7,open,none,bill 1",
         "e.csv": "id,text\nelsewhere.pdf,bill 1",
+        "f.csv": "id,source_file,text\n1,a.csv,bill 1",
+        "g.csv": "source_file,row,error,text\na.csv,1,late,bill 1",
+        "h.csv": "row,id,state,failure,text\n1,task_7,open,none,bill 1",
     }
     Path("tables").mkdir()
     for name, content in tables.items():

@@ -13,9 +13,10 @@ from wsaios.kernel.message import option
 from wsaios.tables.content import Content
 from wsaios.tables.documents.document import MAX_DOCUMENT_BYTES, ReadingOptions
 from wsaios.tables.documents.reading import DOCUMENT_SUFFIXES, suffix_of
+from wsaios.tables.file_notes import file_list
 from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable, DocumentUse
 from wsaios.tables.files.listing import Listing
-from wsaios.tables.files.own_output import is_own_output
+from wsaios.tables.files.own_output import is_own_output, may_be_own_output
 from wsaios.tables.files.saved_pages import page_files
 from wsaios.tables.files.texts import Texts
 from wsaios.tables.formats.header import folded
@@ -45,6 +46,7 @@ class FileSet(Source):
         self._options = options
         self._names = listing.names
         self._are_tables = options.format != "documents"
+        self._possible_results: list[str] = []
         if options.format is None:
             self._choose()
         if not self._names:
@@ -101,6 +103,9 @@ class FileSet(Source):
             table = DocumentTable(self, self._texts, self._use, options, wanted, needs_text=needs_text)
         if self._listing.note:
             table.findings.add("skipped", self._listing.note)
+        if names := file_list([repr(name) for name in self._possible_results]):
+            note = f"{names} may be the output of a batch, but will be read as input; keep output in another folder"
+            table.findings.add("possible_results", note)
         return table
 
     def _measure(self) -> None:
@@ -119,7 +124,13 @@ class FileSet(Source):
     def _choose(self) -> None:
         """Decide between tables and documents by the extensions, and drop the files that are neither or our own."""
         tables = [name for name in self._names if suffix_of(name) in _TABLE_SUFFIXES]
-        results = {name for name in tables if is_own_output(name, self._first_row(name), tables, self._names)}
+        results = set()
+        for name in tables:
+            first_row = self._first_row(name)
+            if is_own_output(name, first_row, self._names):
+                results.add(name)
+            elif may_be_own_output(name, first_row, tables):
+                self._possible_results.append(name)
         # If there is nothing but results, those are meant.
         if results and len(results) < len(self._names):
             for name in results:
