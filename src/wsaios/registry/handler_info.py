@@ -20,7 +20,7 @@ from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler, WsaiosError
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.reuse import split_serving
-from wsaios.kernel.task import MODEL, ModelSpec
+from wsaios.kernel.task import MODEL, Batch, ModelSpec
 from wsaios.registry.argument_types import annotation_of, named_types, types_in_schema
 from wsaios.registry.registry import Registry, is_built_in
 
@@ -80,9 +80,15 @@ def describe_for_batch(registry: Registry, name: str, offer: "Offer | None") -> 
     return describe(registry, name, offer)
 
 
-def restore_built_in(registry: Registry, log: Log, name: str) -> None:
-    """Add the handler that tasks of an earlier scheduler wait for, if it is a built-in model that runs here."""
-    if registry.runs_locally(name):
+def restore_built_in(registry: Registry, log: Log, batch: Batch, name: str) -> None:
+    """Add the handler that a batch waits for, if an earlier scheduler has described it as a built-in model.
+
+    Other tasks keep waiting, because the program may yet add its own model of that name.
+    """
+    revisions = batch.meta.get("revisions")
+    # A built-in model's revision is its name.
+    was_built_in = isinstance(revisions, dict) and revisions.get(name) == DESCRIBED + name.removeprefix(MODEL)
+    if was_built_in and registry.runs_locally(name):
         try:
             _add_if_built_in(registry, name)
         except WsaiosError as error:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Final
 
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.task import Batch
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.explain import Blocker, missing_handlers_and_lanes, missing_resources, unserved_shards
 
@@ -19,15 +20,15 @@ class MissingHandlerLog:
 
     Attributes:
         expects_worker: Returns whether this process is starting a worker. Tasks that wait for one are not logged then.
-        provide: Is called once with the name of each handler that tasks wait for, and may register it.
+        provide: Is called once with each batch and each handler that its rows wait for, and may register that.
     """
 
     def __init__(self, loop: Loop, log: Log) -> None:
         self._loop = loop
         self._log = log
         self.expects_worker: Callable[[], bool] = lambda: False
-        self.provide: Callable[[str], None] = lambda _: None
-        self._requested: set[str] = set()
+        self.provide: Callable[[Batch, str], None] = lambda _batch, _handler: None
+        self._requested: set[tuple[int, str]] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._seen: set[Blocker] = set()
         self._logged: set[Blocker] = set()
@@ -57,6 +58,8 @@ class MissingHandlerLog:
         self._seen = missing
         self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self._check)
         if core is not None:
-            for handler in {shard.handler for shard in unserved_shards(core)} - self._requested:
-                self._requested.add(handler)
-                self.provide(handler)
+            waiting = {(shard.batch, shard.handler) for shard in unserved_shards(core)}
+            for batch_id, handler in waiting - self._requested:
+                if (batch := core.table.batches.get(batch_id)) is not None:
+                    self._requested.add((batch_id, handler))
+                    self.provide(batch, handler)
