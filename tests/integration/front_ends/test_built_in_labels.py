@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 import wsaios
+from tests.acceptance.model_service import model_service
 from tests.integration.front_ends.ways import finished, rest
 from tests.integration.weights import required_weights
 from wsaios.cli.workflow.notes import _row_lines
@@ -142,3 +143,11 @@ async def test_a_service_learns_from_examples_and_marks_rows(request, server):
     english, chinese = server.http.get(f"/batches/{batch}/results").json()["items"]
     assert (english["result"], chinese["prompt_warning"]) == ("B", "unreadable")
     assert 0 < english["margin"] < 1
+
+
+def test_a_server_keeps_its_model_with_the_name_of_the_multilingual_one(monkeypatch):
+    with model_service() as server:
+        monkeypatch.setenv("OPENAI_API_KEY", server.environment["OPENAI_API_KEY"])
+        (row,) = wsaios.map([{"text": "tea"}], model=MULTILINGUAL, base_url=server.url, prompt="{text}", quiet=True)
+    assert row["error"] is None
+    assert [request.body["model"] for request in server.requests] == [MULTILINGUAL]
