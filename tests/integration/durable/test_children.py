@@ -13,7 +13,7 @@ from wsaios import AsyncClient, Context, GiveUp, Scheduler, Settings, Workflow, 
 from wsaios.kernel.durable import FUNCTIONS, KEPT, SIGNALS, STEPS
 from wsaios.kernel.ids import decode
 from wsaios.scheduler.api.requests import ScanRecords
-from wsaios.scheduler.core.tasks import reports
+from wsaios.scheduler.core.dispatch import provider_failures
 from wsaios.sdk.embedded.scheduler import view_of
 
 
@@ -226,7 +226,7 @@ async def test_a_client_can_give_a_max_cost(url):
 
 
 async def test_a_model_call_waits_out_an_outage_and_keeps_no_copy_of_the_conversation(scheduler, service, monkeypatch):
-    monkeypatch.setattr(reports, "refused_wait_s", lambda *_: 0.0)
+    monkeypatch.setattr(provider_failures, "refused_wait_s", lambda *_: 0.0)
     service.script = lambda _: error(502, "bad gateway") if len(service.requests) <= 12 else None
 
     @scheduler.handler()
