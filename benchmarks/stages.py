@@ -28,7 +28,7 @@ from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.reports import Reports
@@ -39,7 +39,7 @@ STAGES: Final[list[tuple[str, type, str]]] = [
     ("encode arguments and results", JsonWriter, "write"),
     ("validate the call", TaskBuilder, "build"),
     ("admit: record, sort key, window", Admission, "submit"),
-    ("select and reserve", Cycle, "run"),
+    ("select and reserve", DispatchCycle, "run"),
     ("process events and timers", Core, "take"),
     ("collect changes", TaskTable, "finish"),
     ("refill windows", Core, "finish"),

@@ -13,7 +13,6 @@ from wsaios.kernel.durable import SIGNALS, STEPS
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import (
-    Answer,
     BatchById,
     ById,
     DefinitionOf,
@@ -34,6 +33,7 @@ from wsaios.kernel.ports.ledger import (
     PausedKeys,
     Payload,
     Query,
+    QueryResult,
     ReadyAfter,
     RecordsBetween,
     RecordsByKey,
@@ -54,113 +54,115 @@ _WAITING: Final = frozenset({State.PENDING, State.READY, State.RETRYING, State.P
 R = TypeVar("R", Task, Outcome, Batch, Run)
 
 
-def answer(tables: Tables, question: Query) -> Answer:
+def answer(tables: Tables, question: Query) -> QueryResult:
     """Answer a query from the current contents of the tables."""
     return _QUERY_HANDLERS[type(question)](tables, question)
 
 
-def _ready(tables: Tables, query: ReadyAfter) -> Answer:
+def _ready(tables: Tables, query: ReadyAfter) -> QueryResult:
     after = (query.key, query.id)
     rows = (t for t in _in(tables, {State.READY}) if t.shard == query.shard and (t.key, t.id) > after)
-    return Answer(tasks=_first(rows, query.limit, lambda task: (task.key, task.id)))
+    return QueryResult(tasks=_first(rows, query.limit, lambda task: (task.key, task.id)))
 
 
-def _due(tables: Tables, query: DueAfter) -> Answer:
+def _due(tables: Tables, query: DueAfter) -> QueryResult:
     after = (query.due_us, query.id)
     rows = ((t.due_us, t) for t in _in(tables, {State.PENDING, State.RETRYING}) if t.due_us is not None)
-    return Answer(tasks=_timed(((at, task) for at, task in rows if (at, task.id) > after), query.limit))
+    return QueryResult(tasks=_timed(((at, task) for at, task in rows if (at, task.id) > after), query.limit))
 
 
-def _expiring(tables: Tables, query: ExpiringAfter) -> Answer:
+def _expiring(tables: Tables, query: ExpiringAfter) -> QueryResult:
     after = (query.expires_us, query.id)
     rows = ((t.expires_us, t) for t in _in(tables, _WAITING) if t.expires_us is not None)
-    return Answer(tasks=_timed(((at, task) for at, task in rows if (at, task.id) > after), query.limit))
+    return QueryResult(tasks=_timed(((at, task) for at, task in rows if (at, task.id) > after), query.limit))
 
 
-def _live(tables: Tables, query: LiveAfter) -> Answer:
-    return Answer(tasks=_first((t for t in tables.live.values() if query.after < t.id <= query.upto), query.limit, _id))
+def _live(tables: Tables, query: LiveAfter) -> QueryResult:
+    return QueryResult(
+        tasks=_first((t for t in tables.live.values() if query.after < t.id <= query.upto), query.limit, _id)
+    )
 
 
-def _by_id(tables: Tables, query: ById) -> Answer:
-    return Answer(tasks=_among(tables.live, query.ids), outcomes=_among(tables.outcomes, query.ids))
+def _by_id(tables: Tables, query: ById) -> QueryResult:
+    return QueryResult(tasks=_among(tables.live, query.ids), outcomes=_among(tables.outcomes, query.ids))
 
 
-def _ended(tables: Tables, query: EndedAfter) -> Answer:
+def _ended(tables: Tables, query: EndedAfter) -> QueryResult:
     rows = (o for o in tables.outcomes.values() if query.after < o.id <= query.upto and o.state in query.states)
-    return Answer(outcomes=_first(rows, query.limit, _id))
+    return QueryResult(outcomes=_first(rows, query.limit, _id))
 
 
-def _dependents(tables: Tables, query: DependentsOf) -> Answer:
+def _dependents(tables: Tables, query: DependentsOf) -> QueryResult:
     links = nsmallest(query.limit, (link for link in tables.links if link[0] == query.parent))
-    return Answer(links=links, tasks=_among(tables.live, [child for _, child in links]))
+    return QueryResult(links=links, tasks=_among(tables.live, [child for _, child in links]))
 
 
-def _dependents_of_many(tables: Tables, query: DependentsOfMany) -> Answer:
+def _dependents_of_many(tables: Tables, query: DependentsOfMany) -> QueryResult:
     links = nsmallest(query.limit, (link for link in tables.links if link[0] in query.parents))
-    return Answer(links=links, tasks=_among(tables.live, sorted({child for _, child in links})))
+    return QueryResult(links=links, tasks=_among(tables.live, sorted({child for _, child in links})))
 
 
-def _keys(tables: Tables, query: IdempotencyOf) -> Answer:
+def _keys(tables: Tables, query: IdempotencyOf) -> QueryResult:
     keys = [tables.keys[pair] for pair in query.pairs if pair in tables.keys]
-    return Answer(keys=[row for row in keys if row.until_us > query.now_us])
+    return QueryResult(keys=[row for row in keys if row.until_us > query.now_us])
 
 
-def _batch(tables: Tables, query: BatchById) -> Answer:
-    return Answer(batches=_among(tables.batches, [query.id]))
+def _batch(tables: Tables, query: BatchById) -> QueryResult:
+    return QueryResult(batches=_among(tables.batches, [query.id]))
 
 
-def _runs(tables: Tables, query: RunsById) -> Answer:
-    return Answer(runs=_among(tables.runs, query.ids))
+def _runs(tables: Tables, query: RunsById) -> QueryResult:
+    return QueryResult(runs=_among(tables.runs, query.ids))
 
 
-def _runs_before(tables: Tables, query: RunsBefore) -> Answer:
+def _runs_before(tables: Tables, query: RunsBefore) -> QueryResult:
     rows = (r for r in tables.runs.values() if r.id < query.before and (not query.states or r.state in query.states))
     rows = (run for run in rows if query.tenant in {"", run.tenant} and query.workflow in {"", run.name})
     runs = _first(rows, query.limit, lambda run: -run.id)
     for run in runs:
         run.output = run.output and "null"
         run.input = run.input if query.with_input else "{}"
-    return Answer(runs=runs)
+    return QueryResult(runs=runs)
 
 
-def _steps(tables: Tables, query: StepsOf) -> Answer:
+def _steps(tables: Tables, query: StepsOf) -> QueryResult:
     after = (query.run, query.number, query.item)
     keys = nsmallest(query.limit, (key for key in tables.steps if key[0] == query.run and key > after))
     rows = [clone(tables.steps[key]) for key in keys]
     for row in rows:
         outcome = tables.outcomes.get(row.task)
         row.ended, row.size = (outcome.state, outcome.size) if outcome is not None else (0, 0)
-    return Answer(steps=rows)
+    return QueryResult(steps=rows)
 
 
-def _results(tables: Tables, query: ResultsOf) -> Answer:
+def _results(tables: Tables, query: ResultsOf) -> QueryResult:
     outcomes = (tables.outcomes[number] for number in sorted(set(query.ids)) if number in tables.outcomes)
     succeeded = [row.id for row in outcomes if row.state == State.SUCCEEDED and row.id in tables.results]
-    return Answer(results=[clone(tables.results[number]) for number in succeeded])
+    return QueryResult(results=[clone(tables.results[number]) for number in succeeded])
 
 
-def _definition(tables: Tables, query: DefinitionOf) -> Answer:
+def _definition(tables: Tables, query: DefinitionOf) -> QueryResult:
     found = tables.definitions.get(query.version)
-    return Answer(definitions=[] if found is None else [found])
+    return QueryResult(definitions=[] if found is None else [found])
 
 
-def _fact(tables: Tables, query: FactOf) -> Answer:
+def _fact(tables: Tables, query: FactOf) -> QueryResult:
     found = tables.facts.get((query.component, query.key))
-    return Answer(facts=[] if found is None else [msgspec.json.decode(found[0])])
+    return QueryResult(facts=[] if found is None else [msgspec.json.decode(found[0])])
 
 
-def _facts(tables: Tables, query: FactsOf) -> Answer:
+def _facts(tables: Tables, query: FactsOf) -> QueryResult:
     found = (fact for (component, _), fact in tables.facts.items() if component == query.component)
-    return Answer(facts=[msgspec.json.decode(fact[0]) for fact in found])
+    return QueryResult(facts=[msgspec.json.decode(fact[0]) for fact in found])
 
 
-def _fact_log(tables: Tables, query: FactLog) -> Answer:
+def _fact_log(tables: Tables, query: FactLog) -> QueryResult:
     rows = [row for place, row in sorted(tables.fact_log.items()) if place[:2] == (query.component, query.key)]
-    return Answer(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
+    return QueryResult(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
 
 
-def _paused(tables: Tables, _: PausedKeys) -> Answer:
-    return Answer(facts=sorted(key for component, key in tables.facts if component == "pause"))
+def _paused(tables: Tables, _: PausedKeys) -> QueryResult:
+    return QueryResult(facts=sorted(key for component, key in tables.facts if component == "pause"))
 
 
 def _unexpired(tables: Tables, query: RecordsByKey | RecordsBetween) -> list[Record]:
@@ -168,31 +170,31 @@ def _unexpired(tables: Tables, query: RecordsByKey | RecordsBetween) -> list[Rec
     return [row for _, row in rows if not 0 < row.expires_us <= query.now_us]
 
 
-def _records_by_key(tables: Tables, query: RecordsByKey) -> Answer:
-    return Answer(records=[row for row in _unexpired(tables, query) if row.key in query.keys])
+def _records_by_key(tables: Tables, query: RecordsByKey) -> QueryResult:
+    return QueryResult(records=[row for row in _unexpired(tables, query) if row.key in query.keys])
 
 
-def _records_between(tables: Tables, query: RecordsBetween) -> Answer:
+def _records_between(tables: Tables, query: RecordsBetween) -> QueryResult:
     rows = [row for row in _unexpired(tables, query) if query.low <= row.key < query.high]
-    return Answer(records=(rows[::-1] if query.descending else rows)[: query.limit])
+    return QueryResult(records=(rows[::-1] if query.descending else rows)[: query.limit])
 
 
-def _entries_of_rows(tables: Tables, query: EntriesOfRows) -> Answer:
+def _entries_of_rows(tables: Tables, query: EntriesOfRows) -> QueryResult:
     found = (tables.answers.get((query.batch, number, query.handler)) for number in query.ids)
-    return Answer(entries=[msgspec.structs.replace(each) for each in found if each is not None])
+    return QueryResult(entries=[msgspec.structs.replace(each) for each in found if each is not None])
 
 
-def _entries_of_requests(tables: Tables, query: EntriesOfRequests) -> Answer:
+def _entries_of_requests(tables: Tables, query: EntriesOfRequests) -> QueryResult:
     found = (each for each in tables.answers.values() if (each.digest, each.occurrence) in query.requests)
-    return Answer(entries=[msgspec.structs.replace(each) for each in found if each.completion or each.job])
+    return QueryResult(entries=[msgspec.structs.replace(each) for each in found if each.completion or each.job])
 
 
-def _last_occurrences(tables: Tables, query: LastOccurrences) -> Answer:
+def _last_occurrences(tables: Tables, query: LastOccurrences) -> QueryResult:
     own = (each for each in tables.answers.values() if each.batch == query.batch and each.digest in query.digests)
-    return Answer(occurrences=dict(sorted((each.digest, each.occurrence) for each in own)))
+    return QueryResult(occurrences=dict(sorted((each.digest, each.occurrence) for each in own)))
 
 
-_QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], Answer]]] = {
+_QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], QueryResult]]] = {
     ReadyAfter: _ready,
     DueAfter: _due,
     ExpiringAfter: _expiring,
@@ -297,7 +299,7 @@ class SimReads:
         """Return the id and state of each outcome with an id from `first` to `last`."""
         return [(row.id, row.state) for row, _ in self.outcomes(first, last, limit)]
 
-    def asked(self, question: Query) -> Answer:
+    def asked(self, question: Query) -> QueryResult:
         """Answer one of the core's queries."""
         return answer(self._read(), question)
 

@@ -33,7 +33,7 @@ from wsaios.scheduler.components.executor.prefetch import PrefetchAllowance
 from wsaios.scheduler.components.executor.slots import Slots
 from wsaios.scheduler.components.executor.values import Span
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.dispatch.filters import Filters
 from wsaios.scheduler.core.dispatch.parking import Parking
 from wsaios.scheduler.core.dispatch.quarantine import Quarantine
@@ -329,7 +329,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "a core that is held wakes all the time": (
         {Check.TIMERS},
         "ways",
-        _patched(Cycle, "next_us", _wakes_though_held),
+        _patched(DispatchCycle, "next_us", _wakes_though_held),
     ),
     "a commit is taken down when it is written": (
         {Check.MEMORY, Check.STEP, Check.HISTORY},

@@ -105,7 +105,7 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
     """
     needs = Needs(role="scheduler", ledger=ledger, flags={"server": True, "grpc": grpc_port is not None}, config=config)
     with reporting_errors(), naming_missing_extras(needs):
-        from wsaios.cli.workflow.follow import run_loop
+        from wsaios.cli.event_loop import run_loop
         from wsaios.config.cluster import check_url
         from wsaios.ledger.location import locate
         from wsaios.sdk.copies.application import Application

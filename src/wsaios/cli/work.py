@@ -92,7 +92,7 @@ def work(
 
     A MODULE:FUNCTION named by a workflow or trigger is imported on first use. Restart after changing its module.
     """
-    from wsaios.cli.workflow.follow import run_loop
+    from wsaios.cli.event_loop import run_loop
 
     flags = {"reload": reload, "workflows": watch or rules, "metrics": metrics_port is not None}
     needs = Needs(role="scheduler", ledger=ledger, flags=flags, config=config)

@@ -77,7 +77,7 @@ def start(
         from wsaios.system import features
 
         features.require(features.REMOTE_WORKER, "worker")
-        from wsaios.cli.workflow.follow import run_loop
+        from wsaios.cli.event_loop import run_loop
         from wsaios.sdk.embedded.signals import Signals
         from wsaios.sdk.worker import WorkerOptions, WorkerProgram, import_app, start_watchdog
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.commands import CommandOptions
+from wsaios.kernel.cli_work import CommandOptions
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.usage import NOTHING, Cap, Spend
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.accounts import Lineage
-from wsaios.kernel.commands import CommandOptions
+from wsaios.kernel.cli_work import CommandOptions
 from wsaios.kernel.task import DEFAULT_TENANT, Failure
 
 STEP_BYTES: Final = 16 << 20

@@ -19,7 +19,7 @@ from wsaios.kernel.ports.events import Effects, Event, Reported, Submit
 from wsaios.kernel.task import NO_OPTIONS, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.dispatch.limits import LIMITS
-from wsaios.simulation.lean import NEVER_US, LeanEngine, LeanLedger
+from wsaios.simulation.memory_adapters import NEVER_US, ReplayEngine, ReplayLedger
 from wsaios.simulation.trace import Progress, Trace, TraceJob
 
 LANE: Final = "default"
@@ -85,9 +85,9 @@ class Replay:
 
     def __init__(self, trace: Trace, ordering: Ordering, setting: ReplaySettings) -> None:
         self._jobs = trace.jobs
-        self._ledger = LeanLedger(linked=trace.linked)
+        self._ledger = ReplayLedger(linked=trace.linked)
         policy = ordering.policy
-        self._engine = LeanEngine(len(policy.quanta_ms) - 1 if isinstance(policy, Mlfq) else 0)
+        self._engine = ReplayEngine(len(policy.quanta_ms) - 1 if isinstance(policy, Mlfq) else 0)
         self._keys = setting.keys
         handlers = sorted({job.handler for job in trace.jobs})
         self._lanes = {LANE: setting.slots, **setting.lanes}

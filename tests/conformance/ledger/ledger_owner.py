@@ -5,7 +5,7 @@ from typing import Any, Protocol
 
 from msgspec.structs import replace
 
-from wsaios.kernel.ports.ledger import Answer, Commit, Committed, Ledger, Payload, Query, RecoveryState
+from wsaios.kernel.ports.ledger import Commit, Committed, Ledger, Payload, Query, QueryResult, RecoveryState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Body, Failure, Outcome, Shard, Task
 
@@ -38,7 +38,7 @@ class LedgerOwner:
         rows = [row.id for name in ("accepted", "batches", "runs") for row in families.get(name, [])]
         return self.ledger.commit(Commit(self.epoch, self.now_us, id_high=max(rows, default=0), **families))
 
-    def ask(self, question: Query) -> Answer:
+    def ask(self, question: Query) -> QueryResult:
         return self.ledger.commit(Commit(self.epoch, self.now_us, questions=[question])).answers[0]
 
     def add(self, *tasks: Task, **families: Any) -> list[Task]:

@@ -15,7 +15,7 @@ from tests.integration.models.backend import ask, loaded, question
 from wsaios import Scheduler
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.formats.thinking import split_thinking
-from wsaios.inference.openai.allowance import allowance_of
+from wsaios.inference.openai.rate_limit_headers import allowance_of
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import BrokenOffAnswer
 

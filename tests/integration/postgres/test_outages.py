@@ -18,7 +18,7 @@ from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings, Workflow
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
-from wsaios.kernel.ports.ledger import Answer, Query
+from wsaios.kernel.ports.ledger import Query, QueryResult
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.ledger import PostgresLedger
@@ -173,7 +173,7 @@ async def test_waits_that_begin_in_an_outage_sit_it_out(durable_postgres: Postgr
 async def test_the_result_of_a_run_is_read_again_when_its_session_was_ended(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def second_fails(self: PostgresReads, question: Query) -> Answer:
+    def second_fails(self: PostgresReads, question: Query) -> QueryResult:
         if next(looks) == 1:
             raise LedgerUnavailable("the ledger", "the connection to the server is lost")
         return asked(self, question)

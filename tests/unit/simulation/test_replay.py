@@ -12,7 +12,7 @@ from wsaios.kernel.policy import PROFILES, AnyPolicy, Facts, FairShare, Fcfs, Or
 from wsaios.kernel.ports.events import Effects
 from wsaios.scheduler.components.executor.ordering.timers import HIGH_WATER
 from wsaios.scheduler.core.core import Core
-from wsaios.simulation import lean
+from wsaios.simulation import memory_adapters
 from wsaios.simulation.figures import result, spread, waits
 from wsaios.simulation.page import page
 from wsaios.simulation.replay import Replay, ReplayResult, ReplaySettings
@@ -81,7 +81,7 @@ def test_the_order_is_that_of_brute_force(seed: int, policy: AnyPolicy) -> None:
 
 
 def test_a_backlog_that_does_not_fit_into_memory_keeps_its_order(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lean, "_SLACK", 100)
+    monkeypatch.setattr(memory_adapters, "_SLACK", 100)
     rng = Random(5)
     jobs = [TraceJob(START_US + place // 40, 1000, priority=rng.randrange(-40, 40)) for place in range(9000)]
     trace, policy = Trace("deep", "table", jobs), Priority()
@@ -194,7 +194,7 @@ def test_quanta_that_are_passed_over_change_no_order(seed: int, monkeypatch: pyt
         return [Replay(trace, Ordering(PROFILES["mlfq"]), setting).run() for setting in settings]
 
     passed = runs()
-    monkeypatch.setattr(lean.LeanEngine, "pass_over", lambda *_: None)
+    monkeypatch.setattr(memory_adapters.ReplayEngine, "pass_over", lambda *_: None)
     for run, each in zip(passed, runs(), strict=True):
         assert (run.start_us, run.end_us, run.yields) == (each.start_us, each.end_us, each.yields)
 

@@ -16,7 +16,7 @@ from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.supplied import Supplied
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.kernel.batch_progress import BatchProgress
-from wsaios.kernel.commands import OF_COMMAND
+from wsaios.kernel.cli_work import OF_COMMAND
 from wsaios.kernel.errors import LedgerOwned, WsaiosError
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope

@@ -3,16 +3,17 @@
 import asyncio
 import sys
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from contextlib import nullcontext, suppress
 from functools import partial
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 import typer
 
 from wsaios.batches.hosts.parents import as_parent
 from wsaios.cli.connect import warn_if_unowned
 from wsaios.cli.errors import reporting_errors
+from wsaios.cli.event_loop import run_loop
 from wsaios.cli.exit_codes import OK, SOME_FAILED, TRY_AGAIN
 from wsaios.cli.terminal.output import only_json, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
@@ -36,7 +37,6 @@ from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.workflow_command.host import WorkflowCommand, WorkflowHost
 
-T = TypeVar("T")
 _FRAME_S: Final = 0.25
 _PAUSE_FACTOR: Final = 10
 _LONGEST_PAUSE_S: Final = 5.0
@@ -108,14 +108,6 @@ def _exit_at_cap(view: RunView, ledger: str | None, out_flags: str = "") -> NoRe
     total = " (AMOUNT includes what is already spent)" if "AMOUNT" in how else ""
     print_stderr(f"paused: {view.stopped}; to continue: {how}{total}")
     raise typer.Exit(TRY_AGAIN)
-
-
-def run_loop(work: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine, on uvloop if it is installed."""
-    from wsaios.registry.event_loop import loop_factory
-
-    with asyncio.Runner(loop_factory=loop_factory()) as runner:
-        return runner.run(work)
 
 
 async def _run_and_follow(

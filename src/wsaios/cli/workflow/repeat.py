@@ -13,8 +13,8 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.edited_steps import name_edited_steps
 from wsaios.cli.workflow.killed_runs import KilledRuns
 from wsaios.definitions.workflow.plan import WorkflowPlan
+from wsaios.kernel.cli_work import CommandOptions, work_command
 from wsaios.kernel.codec.json_value import checked
-from wsaios.kernel.commands import CommandOptions, work_command
 from wsaios.kernel.errors import Forbidden, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import spell

@@ -57,7 +57,7 @@ def watch(
     If a file is invalid or deleted, its last valid version stays published.
     A definition that is already published is left unchanged, and so is its route.
     """
-    from wsaios.cli.workflow.follow import run_loop
+    from wsaios.cli.event_loop import run_loop
 
     with reporting_errors(as_json=as_json):
         run_loop(_watch(folder, ledger, as_json=as_json))

@@ -21,7 +21,7 @@ from wsaios.config.convert import key_path
 from wsaios.engines.celery import expiry
 from wsaios.engines.celery.app import new_app
 from wsaios.engines.celery.broker import is_amqp
-from wsaios.engines.celery.line import Line
+from wsaios.engines.celery.connection import BrokerConnection
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.local.tracker import Warn
@@ -61,9 +61,9 @@ class ExistingTasks:
         # With a backend, the sender would subscribe to each result, and nothing would read the subscription.
         self._sender = _app(broker, None)
         self._reader = _app(broker, backend)
-        self._line = Line(self._sender) if is_amqp(broker) else None
-        if self._line is not None:
-            weakref.finalize(self, self._line.discard)
+        self._connection = BrokerConnection(self._sender) if is_amqp(broker) else None
+        if self._connection is not None:
+            weakref.finalize(self, self._connection.discard)
         # One thread each keeps a revoke behind its send, and lets results arrive while the broker is down.
         self._sending = ThreadPoolExecutor(1, "wsaios-celery-send")
         self._reading = ThreadPoolExecutor(1, "wsaios-celery-read")
@@ -129,16 +129,16 @@ class ExistingTasks:
         send = partial(
             self._sender.send_task, task, kwargs=arguments, task_id=celery_id, queue=self._config.queue, headers=headers
         )
-        if self._line is None:
+        if self._connection is None:
             send()
             return
         # The application declares its queue: RabbitMQ refuses a second declaration with other arguments.
-        if self._line.is_open:
+        if self._connection.is_open:
             # A connection that broke while it was idle is replaced now, when nothing can be sent twice.
-            with suppress(*_UNREACHABLE), self._line.use() as connection:
+            with suppress(*_UNREACHABLE), self._connection.use() as connection:
                 connection.default_channel.queue_declare(self._config.queue, passive=True)
-        checked = self._line.is_open
-        with self._line.use() as connection:
+        checked = self._connection.is_open
+        with self._connection.use() as connection:
             if not checked:
                 connection.default_channel.queue_declare(self._config.queue, passive=True)
             send(connection=connection, declare=[])

@@ -9,7 +9,7 @@ from typing import Any, Final
 from kombu import Exchange, Queue
 
 from wsaios.engines.celery.broker import State, probe_interval_s, queue_of
-from wsaios.engines.celery.line import Line
+from wsaios.engines.celery.connection import BrokerConnection
 from wsaios.engines.remote.transport import Deliver
 
 QUEUE_EXPIRES_S: Final = 60.0
@@ -26,7 +26,7 @@ class RabbitMq:
 
     def __init__(self, app: Any, lane: str, kept_s: float) -> None:
         self._lane = lane
-        self._line = Line(app)
+        self._connection = BrokerConnection(app)
         self._probe_s = probe_interval_s(kept_s)
         self._exchange = Exchange(f"wsaios.{lane}.reports", "fanout")
         self._recent = Queue(self._exchange.name, self._exchange, queue_arguments=_CLASSIC)
@@ -44,8 +44,8 @@ class RabbitMq:
 
     def report(self, worker: str, message: bytes) -> None:
         """Publish to the exchange."""
-        declared = self._line.is_open
-        with self._line.use() as connection:
+        declared = self._connection.is_open
+        with self._connection.use() as connection:
             if not declared:
                 # The answer to a first heartbeat may come before Celery has declared the queue.
                 for queue in (self._recent, self.queue(worker)):
@@ -56,7 +56,7 @@ class RabbitMq:
         """Deliver the recent reports and then each new one, until `closed`."""
         while not closed.is_set():
             try:
-                with self._line.use() as connection:
+                with self._connection.use() as connection:
                     self._read(connection, deliver, closed, state)
             except Exception as error:  # noqa: BLE001  # py-amqp raises many unrelated classes for a lost connection
                 state(error)
@@ -65,7 +65,7 @@ class RabbitMq:
 
     def close(self) -> None:
         """Disconnect."""
-        self._line.close()
+        self._connection.close()
 
     def _read(self, connection: Any, deliver: Deliver, closed: threading.Event, state: State) -> None:
         token = secrets.token_hex(8)

@@ -13,8 +13,8 @@ from wsaios.config.convert import key_path
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.celery.app import lane_app
 from wsaios.engines.celery.broker import TASK, TIMEOUT_S, Broker, is_amqp
+from wsaios.engines.celery.connection import BrokerConnection
 from wsaios.engines.celery.consumer import CeleryWorker
-from wsaios.engines.celery.line import Line
 from wsaios.engines.celery.pieces import joining, split
 from wsaios.engines.celery.rabbitmq import RabbitMq
 from wsaios.engines.celery.redis_stream import RedisStream
@@ -71,7 +71,7 @@ class CelerySchedulerTransport(_End):
         """Start to follow the reports, and wait until the recent ones are delivered or the broker has failed."""
         self._app = lane_app(self._url)
         self._broker = self.connect()
-        self._line = Line(self._app)
+        self._connection = BrokerConnection(self._app)
         self._commands: deque[tuple[Any, bytes]] = deque()
         self._sender = Sender(self._state)
         self._closed = threading.Event()
@@ -94,7 +94,7 @@ class CelerySchedulerTransport(_End):
     def send(self, worker: str, message: bytes) -> None:
         """Publish a task to the worker's queue."""
         self._commands.extend((self._broker.queue(worker), piece) for piece in split(message))
-        self._sender.put(partial(_publish, self._app, self._line, self._commands))
+        self._sender.put(partial(_publish, self._app, self._connection, self._commands))
 
     def forget(self, worker: str) -> None:
         """Release the worker's queue."""
@@ -103,7 +103,7 @@ class CelerySchedulerTransport(_End):
     async def close(self) -> None:
         """Send what is queued, and disconnect."""
         self._closed.set()
-        await self._sender.close(partial(_disconnect, self._line, self._broker))
+        await self._sender.close(partial(_disconnect, self._connection, self._broker))
         self._app.close()
 
 
@@ -144,12 +144,12 @@ class CeleryWorkerTransport(_End):
         self._state(None)
 
 
-def _publish(app: Any, line: Line, commands: deque[tuple[Any, bytes]]) -> None:
+def _publish(app: Any, broker_connection: BrokerConnection, commands: deque[tuple[Any, bytes]]) -> None:
     """Publish a task for each pair of a queue and a message that is waiting. Redis takes them in one round trip."""
     waiting = [commands.popleft() for _ in range(len(commands))]
     if not waiting:
         return
-    with line.use() as connection:
+    with broker_connection.use() as connection:
         producer = connection.Producer(auto_declare=False)
         with producer.batch():
             for queue, message in waiting:
@@ -157,6 +157,6 @@ def _publish(app: Any, line: Line, commands: deque[tuple[Any, bytes]]) -> None:
                 app.send_task(TASK, (message,), queue=queue, declare=[], argsrepr="(...)", producer=producer)
 
 
-def _disconnect(line: Line, broker: Broker) -> None:
-    line.close()
+def _disconnect(broker_connection: BrokerConnection, broker: Broker) -> None:
+    broker_connection.close()
     broker.close()

@@ -8,7 +8,7 @@ from typing import Any
 
 from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.coroutine_lane import CoroutineLane
-from wsaios.engines.local.parking import Parking
+from wsaios.engines.local.parking import ParkedCalls
 from wsaios.engines.local.plain_waits import PlainWaits
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.ports.component_calls import ComponentCall
@@ -35,7 +35,7 @@ class LocalOwner:
         self._thread = threading.get_ident()
         tracker.thread_waits = self._blocked = BlockedCalls(tracker)
         self._plain_waits = PlainWaits(tracker)
-        self._parking = Parking(tracker)
+        self._parking = ParkedCalls(tracker)
 
     def ask(self, attempts: Sequence[Attempt], request: Request[A], *, keeps_slot: bool = False) -> Future[A]:
         """Send a request to the dispatcher."""

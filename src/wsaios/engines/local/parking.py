@@ -17,7 +17,7 @@ class _Change(NamedTuple):
     is_parked: bool
 
 
-class Parking:
+class ParkedCalls:
     """Stops the timeout of a parked call. It starts anew when the call resumes, as it would after a suspension.
 
     Any thread may use this.

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from wsaios.engines.invoke.owner import Answer, encoded_request
 from wsaios.engines.local.blocked_calls import BlockedCalls
-from wsaios.engines.local.parking import Parking
+from wsaios.engines.local.parking import ParkedCalls
 from wsaios.engines.local.plain_waits import PlainWaits
 from wsaios.engines.local.tracker import Tracker
 from wsaios.engines.remote.request_messages import Answers, CallRequest, Poll, Requests
@@ -56,7 +56,7 @@ class Channel:
         self._tracker = tracker
         self._plain_waits = PlainWaits(tracker)
         self._blocked = BlockedCalls(tracker)
-        self._parking = Parking(tracker)
+        self._parking = ParkedCalls(tracker)
         self._send = send
         self._keep_alive = keep_alive
         self._thread = threading.get_ident()

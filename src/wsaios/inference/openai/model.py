@@ -22,8 +22,8 @@ from wsaios.inference.openai.cut_prompts import CutPrompts, may_cut
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.failover import CauseOf, Failover, Warn, answered_by, origin_of
 from wsaios.inference.openai.forwarding import Forwarder
+from wsaios.inference.openai.name_fallback import ModelNameFallback
 from wsaios.inference.openai.providers import PROVIDERS
-from wsaios.inference.openai.readings import EitherReading
 from wsaios.inference.openai.responses import ResponsesApi
 from wsaios.inference.openai.server import Server, endpoints_of, for_online_calls, server_of
 from wsaios.inference.openai.stream_options import CountedStreams
@@ -95,7 +95,7 @@ class OpenAiModel(Backend, Instance):
             return instance
         written.key_function = self.key_function
         written.on_allowance = self.on_allowance
-        return EitherReading(instance, await written.create(0), self.may_lack_key, written.report_reading)
+        return ModelNameFallback(instance, await written.create(0), self.may_lack_key, written.report_reading)
 
     def may_lack_key(self) -> bool:
         """Return whether no key is set, or the declared one may only be in the wrong header for the server."""

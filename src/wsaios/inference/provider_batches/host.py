@@ -22,9 +22,9 @@ from wsaios.inference.provider_batches.anthropic_api import AnthropicBatches
 from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.provider_batches.gemini_api import KEY_HEADER, GeminiBatches
 from wsaios.inference.provider_batches.http import BatchHttp
+from wsaios.inference.provider_batches.name_fallback import BatchNameFallback
 from wsaios.inference.provider_batches.openai_api import OpenAiBatches
 from wsaios.inference.provider_batches.queue_quota import QueueQuotas
-from wsaios.inference.provider_batches.readings import Readings
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of, stops_at_spent_budget
@@ -80,7 +80,7 @@ class Host:
         self.stopping = False
         self.quotas = QueueQuotas(records)
         self.http = BatchHttp()
-        self.readings = Readings(log)
+        self.readings = BatchNameFallback(log)
         self._models = models
         self._renewed_keys: dict[str, ApiKey] = {}
         self._changed = asyncio.Event()

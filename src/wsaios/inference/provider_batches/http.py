@@ -10,8 +10,8 @@ import aiohttp
 import msgspec
 
 from wsaios.inference.openai.client import HttpClient
-from wsaios.inference.openai.documents import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.errors import ApiError
+from wsaios.inference.openai.response_body import NOT_SUCCESSFUL, document_of
 from wsaios.inference.openai.server import Server
 
 SILENCE_S: Final = 120.0

@@ -11,8 +11,8 @@ from urllib.parse import quote
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.inference.openai.documents import NOT_SUCCESSFUL
 from wsaios.inference.openai.errors import ApiError
+from wsaios.inference.openai.response_body import NOT_SUCCESSFUL
 from wsaios.inference.openai.server import AZURE_URL, DEPLOYMENT, Server
 from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, enclosed, error_of
 from wsaios.inference.provider_batches.http import BatchHttp

@@ -19,7 +19,7 @@ from wsaios.definitions.fields import field_types
 from wsaios.definitions.json_schema import Mismatch, parse_answer, schema_cost
 from wsaios.definitions.labels import labels_in
 from wsaios.definitions.loose_answers import repaired_fields
-from wsaios.engines.turns import in_turn, turn
+from wsaios.engines.tenant_threads import in_turn, turn
 from wsaios.system import processes
 
 CHECK_CPU_S: Final = 2.0

@@ -156,7 +156,7 @@ class FactLog(msgspec.Struct, frozen=True, tag=True):
 
 
 class PausedKeys(msgspec.Struct, frozen=True, tag=True):
-    """A query for the sorted keys of the paused scopes (batches, lanes or everything), returned in `Answer.facts`."""
+    """A query for the sorted keys of the paused scopes (batches, lanes or everything), in `QueryResult.facts`."""
 
 
 class RecordsByKey(msgspec.Struct, frozen=True, tag=True):
@@ -237,7 +237,7 @@ class IdempotencyRow(msgspec.Struct, frozen=True, array_like=True):
     until_us: int
 
 
-class Answer(msgspec.Struct):
+class QueryResult(msgspec.Struct):
     """The result of one query, in the query's order. Only the lists that apply to the query are filled.
 
     `unindexed` says that the ledger has no index of answers, because no owner of this release has opened it yet.
@@ -401,7 +401,7 @@ class Committed(msgspec.Struct):
         purged_rows: How many rows `Commit.purged` deleted.
     """
 
-    answers: list[Answer] = []
+    answers: list[QueryResult] = []
     shards: list[Shard] = []
     payloads: dict[int, Payload] = {}
     saved: dict[int, Payload] = {}
@@ -531,7 +531,7 @@ class Reads(Protocol):
     def ended_ids(self, first: int, last: int, limit: int) -> list[tuple[int, int]]:
         """Return the (id, state) of the outcomes with `first` ≤ id ≤ `last`, by id."""
 
-    def asked(self, question: Query) -> Answer:
+    def asked(self, question: Query) -> QueryResult:
         """Answer one of the core's queries as of the latest commit."""
 
     def latest_us(self) -> int:

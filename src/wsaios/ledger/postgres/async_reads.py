@@ -8,7 +8,6 @@ from msgspec.structs import asdict
 from wsaios.kernel.codec.vectors import unpacked
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import (
-    Answer,
     ById,
     EndedAfter,
     Ends,
@@ -16,6 +15,7 @@ from wsaios.kernel.ports.ledger import (
     PausedKeys,
     Payload,
     Query,
+    QueryResult,
     TaskView,
     Totals,
 )
@@ -108,7 +108,7 @@ async def unknown(session: Session, ids: Sequence[int]) -> list[int]:
     return [task_id for (task_id,) in await session.rows("unknown_ids", ids=list(ids))]
 
 
-async def asked(session: Session, query: Query) -> Answer:
+async def asked(session: Session, query: Query) -> QueryResult:
     """Answer a ledger query as of the last commit."""
     return await _in_snapshot(session, _answer, query)
 
@@ -139,7 +139,7 @@ async def _in_snapshot(session: Session, read: Callable[..., Awaitable[T]], *giv
         await rollback(session)
 
 
-async def _answer(session: Session, query: Query) -> Answer:
+async def _answer(session: Session, query: Query) -> QueryResult:
     return await PostgresLookups(session).answer(query)
 
 
@@ -191,7 +191,7 @@ async def _scan(
 ) -> tuple[list[TaskView], int | None]:
     ids, edge = await _scan_ids(session, where, cursor, limit, rows)
     low, high = where.bounds(cursor, edge)
-    answer = await PostgresLookups(session).answer(ById(tuple(ids))) if ids else Answer()
+    answer = await PostgresLookups(session).answer(ById(tuple(ids))) if ids else QueryResult()
     views = [TaskView(shard=_PLACEHOLDER_SHARD, live=task) for task in answer.tasks]
     views += [TaskView(shard=_PLACEHOLDER_SHARD, outcome=outcome) for outcome in answer.outcomes]
     views = await _with_shards(session, views)

@@ -9,7 +9,6 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.ports.ledger import (
-    Answer,
     BatchById,
     ById,
     DefinitionOf,
@@ -29,6 +28,7 @@ from wsaios.kernel.ports.ledger import (
     PausedKeys,
     Payload,
     Query,
+    QueryResult,
     ReadyAfter,
     RecordsBetween,
     RecordsByKey,
@@ -53,7 +53,7 @@ class PostgresLookups:
         self._session = session
 
     @singledispatchmethod
-    async def answer(self, query: Query) -> Answer:
+    async def answer(self, query: Query) -> QueryResult:
         """Answer a query from the current state of the ledger."""
         raise TypeError(f"{type(query).__name__} is not a ledger query")
 
@@ -61,7 +61,7 @@ class PostgresLookups:
         """Return arguments, results or checkpoints by task id; `name` is the statement that selects them."""
         return records.payloads_of(await self._session.rows(name, ids=ids))
 
-    async def shards(self, queries: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
+    async def shards(self, queries: Sequence[Query], answers: Sequence[QueryResult]) -> list[Shard]:
         """Return the shards of the tasks and outcomes in `answers`, skipping answers to `ReadyAfter`."""
         shard_ids: set[int] = set()
         for query, answer in zip(queries, answers, strict=True):
@@ -75,139 +75,141 @@ class PostgresLookups:
         )
 
     @answer.register
-    async def _(self, query: ReadyAfter) -> Answer:
-        return Answer(tasks=await self._tasks("ready_after", **asdict(query)))
+    async def _(self, query: ReadyAfter) -> QueryResult:
+        return QueryResult(tasks=await self._tasks("ready_after", **asdict(query)))
 
     @answer.register
-    async def _(self, query: DueAfter) -> Answer:
-        return Answer(tasks=await self._tasks("due_after", **asdict(query)))
+    async def _(self, query: DueAfter) -> QueryResult:
+        return QueryResult(tasks=await self._tasks("due_after", **asdict(query)))
 
     @answer.register
-    async def _(self, query: ExpiringAfter) -> Answer:
-        return Answer(tasks=await self._tasks("expiring_after", **asdict(query)))
+    async def _(self, query: ExpiringAfter) -> QueryResult:
+        return QueryResult(tasks=await self._tasks("expiring_after", **asdict(query)))
 
     @answer.register
-    async def _(self, query: LiveAfter) -> Answer:
-        return Answer(tasks=await self._tasks("live_after", **asdict(query)))
+    async def _(self, query: LiveAfter) -> QueryResult:
+        return QueryResult(tasks=await self._tasks("live_after", **asdict(query)))
 
     @answer.register
-    async def _(self, query: ById) -> Answer:
+    async def _(self, query: ById) -> QueryResult:
         tasks = await self._tasks("tasks_by_id", ids=query.ids)
-        return Answer(
+        return QueryResult(
             tasks=tasks, outcomes=records.outcomes_of(await self._session.rows("outcomes_by_id", ids=query.ids))
         )
 
     @answer.register
-    async def _(self, query: EndedAfter) -> Answer:
+    async def _(self, query: EndedAfter) -> QueryResult:
         name = "ended_after" if State.SUCCEEDED in query.states else "unsuccessful_after"
-        return Answer(outcomes=records.outcomes_of(await self._session.rows(name, **asdict(query))))
+        return QueryResult(outcomes=records.outcomes_of(await self._session.rows(name, **asdict(query))))
 
     @answer.register
-    async def _(self, query: DependentsOf) -> Answer:
+    async def _(self, query: DependentsOf) -> QueryResult:
         return await self._linked("links_of", **asdict(query))
 
     @answer.register
-    async def _(self, query: DependentsOfMany) -> Answer:
+    async def _(self, query: DependentsOfMany) -> QueryResult:
         return await self._linked("links_of_many", **asdict(query))
 
     @answer.register
-    async def _(self, query: IdempotencyOf) -> Answer:
+    async def _(self, query: IdempotencyOf) -> QueryResult:
         tenants = [pair[0].encode() for pair in query.pairs]
         keys = [pair[1].encode() for pair in query.pairs]
         rows = await self._session.rows("keys_of", tenants=tenants, keys=keys, now_us=query.now_us)
-        return Answer(keys=records.keys_of(rows))
+        return QueryResult(keys=records.keys_of(rows))
 
     @answer.register
-    async def _(self, query: BatchById) -> Answer:
-        return Answer(batches=records.batches_of(await self._session.rows("batch_by_id", id=query.id)))
+    async def _(self, query: BatchById) -> QueryResult:
+        return QueryResult(batches=records.batches_of(await self._session.rows("batch_by_id", id=query.id)))
 
     @answer.register
-    async def _(self, query: RunsById) -> Answer:
-        return Answer(runs=records.runs_of(await self._session.rows("runs_by_id", ids=query.ids)))
+    async def _(self, query: RunsById) -> QueryResult:
+        return QueryResult(runs=records.runs_of(await self._session.rows("runs_by_id", ids=query.ids)))
 
     @answer.register
-    async def _(self, query: RunsBefore) -> Answer:
-        return Answer(runs=records.runs_of(await self._session.rows("runs_before", **asdict(query))))
+    async def _(self, query: RunsBefore) -> QueryResult:
+        return QueryResult(runs=records.runs_of(await self._session.rows("runs_before", **asdict(query))))
 
     @answer.register
-    async def _(self, query: StepsOf) -> Answer:
+    async def _(self, query: StepsOf) -> QueryResult:
         # Two statements instead of a join, so that the server scans only the outcome partitions that can hold these
         # tasks.
         rows = await self._session.rows("steps_of", **asdict(query))
         tasks = [row[3] for row in rows if row[3]]
-        return Answer(steps=records.steps_of(rows, await self._session.rows("ends_of_steps", ids=tasks)))
+        return QueryResult(steps=records.steps_of(rows, await self._session.rows("ends_of_steps", ids=tasks)))
 
     @answer.register
-    async def _(self, query: ResultsOf) -> Answer:
+    async def _(self, query: ResultsOf) -> QueryResult:
         payloads = records.payloads_of(await self._session.rows("results_of", ids=query.ids))
-        return Answer(results=[payloads[task_id] for task_id in sorted(payloads)])
+        return QueryResult(results=[payloads[task_id] for task_id in sorted(payloads)])
 
     @answer.register
-    async def _(self, query: DefinitionOf) -> Answer:
+    async def _(self, query: DefinitionOf) -> QueryResult:
         rows = await self._session.rows("definition_of", **asdict(query))
-        return Answer(definitions=[StoredDefinition(*row) for row in rows])
+        return QueryResult(definitions=[StoredDefinition(*row) for row in rows])
 
     @answer.register
-    async def _(self, query: FactLog) -> Answer:
+    async def _(self, query: FactLog) -> QueryResult:
         rows = await self._session.rows("fact_log_of", component=query.component.encode(), key=query.key.encode())
-        return Answer(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
+        return QueryResult(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
 
     @answer.register
-    async def _(self, query: FactsOf) -> Answer:
+    async def _(self, query: FactsOf) -> QueryResult:
         rows = await self._session.rows("facts_of", component=query.component.encode())
-        return Answer(facts=[msgspec.json.decode(text) for (text,) in rows])
+        return QueryResult(facts=[msgspec.json.decode(text) for (text,) in rows])
 
     @answer.register
-    async def _(self, query: FactOf) -> Answer:
+    async def _(self, query: FactOf) -> QueryResult:
         given = {"component": query.component.encode(), "key": query.key.encode()}
-        return Answer(facts=[msgspec.json.decode(text) for (text,) in await self._session.rows("fact_of", **given)])
+        return QueryResult(
+            facts=[msgspec.json.decode(text) for (text,) in await self._session.rows("fact_of", **given)]
+        )
 
     @answer.register
-    async def _(self, _: PausedKeys) -> Answer:
-        return Answer(facts=[key.decode() for (key,) in await self._session.rows("paused_keys")])
+    async def _(self, _: PausedKeys) -> QueryResult:
+        return QueryResult(facts=[key.decode() for (key,) in await self._session.rows("paused_keys")])
 
     @answer.register
-    async def _(self, query: RecordsByKey) -> Answer:
+    async def _(self, query: RecordsByKey) -> QueryResult:
         return await self._records("records_by_key", query, keys=[key.encode() for key in query.keys])
 
     @answer.register
-    async def _(self, query: RecordsBetween) -> Answer:
+    async def _(self, query: RecordsBetween) -> QueryResult:
         name = "records_between_descending" if query.descending else "records_between"
         return await self._records(name, query, low=query.low.encode(), high=query.high.encode(), limit=query.limit)
 
     @answer.register
-    async def _(self, query: EntriesOfRows) -> Answer:
+    async def _(self, query: EntriesOfRows) -> QueryResult:
         return await self._entries("answers_of_rows", **asdict(query))
 
     @answer.register
-    async def _(self, query: EntriesOfRequests) -> Answer:
+    async def _(self, query: EntriesOfRequests) -> QueryResult:
         digests = [request[0] for request in query.requests]
         occurrences = [request[1] for request in query.requests]
         return await self._entries("answers_of_requests", digests=digests, occurrences=occurrences)
 
     @answer.register
-    async def _(self, query: LastOccurrences) -> Answer:
+    async def _(self, query: LastOccurrences) -> QueryResult:
         rows = await self._session.rows("answers_last_occurrences", **asdict(query))
-        return Answer(occurrences={digest: last for digest, last in rows if last is not None})
+        return QueryResult(occurrences={digest: last for digest, last in rows if last is not None})
 
-    async def _entries(self, name: str, **given: Any) -> Answer:
+    async def _entries(self, name: str, **given: Any) -> QueryResult:
         try:
-            return Answer(entries=entries_of(await self._session.rows(name, **given)))
+            return QueryResult(entries=entries_of(await self._session.rows(name, **given)))
         except asyncpg.UndefinedTableError:
-            return Answer(unindexed=True)
+            return QueryResult(unindexed=True)
 
-    async def _records(self, name: str, query: RecordsByKey | RecordsBetween, **given: Any) -> Answer:
+    async def _records(self, name: str, query: RecordsByKey | RecordsBetween, **given: Any) -> QueryResult:
         try:
             rows = await self._session.rows(name, collection=query.collection.encode(), now_us=query.now_us, **given)
         except asyncpg.UndefinedTableError:
             # No owner has migrated this ledger yet, so it has no records.
-            return Answer()
-        return Answer(records=[Record(key.decode(), value, expires_us) for key, value, expires_us in rows])
+            return QueryResult()
+        return QueryResult(records=[Record(key.decode(), value, expires_us) for key, value, expires_us in rows])
 
     async def _tasks(self, name: str, **given: Any) -> list[Task]:
         return records.tasks_of(await self._session.rows(name, **given))
 
-    async def _linked(self, name: str, **given: Any) -> Answer:
+    async def _linked(self, name: str, **given: Any) -> QueryResult:
         links = [(parent, child) for parent, child in await self._session.rows(name, **given)]
         children = sorted({child for _, child in links})
-        return Answer(links=links, tasks=await self._tasks("tasks_by_id", ids=children))
+        return QueryResult(links=links, tasks=await self._tasks("tasks_by_id", ids=children))

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
-from wsaios.kernel.ports.ledger import Answer, Ends, Payload, Query, TaskView, Totals
+from wsaios.kernel.ports.ledger import Ends, Payload, Query, QueryResult, TaskView, Totals
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.ledger.postgres import async_reads
 from wsaios.ledger.postgres.driver.address import PostgresAddress
@@ -85,7 +85,7 @@ class PostgresReads:
         """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
         return self._run(lambda session: async_reads.ended_ids(session, first, last, limit))
 
-    def asked(self, query: Query) -> Answer:
+    def asked(self, query: Query) -> QueryResult:
         """Answer a ledger query as of the last commit."""
         return self._run(lambda session: async_reads.asked(session, query))
 

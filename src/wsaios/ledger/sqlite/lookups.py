@@ -9,7 +9,6 @@ import msgspec
 from msgspec.structs import asdict
 
 from wsaios.kernel.ports.ledger import (
-    Answer,
     BatchById,
     ById,
     DefinitionOf,
@@ -30,6 +29,7 @@ from wsaios.kernel.ports.ledger import (
     PausedKeys,
     Payload,
     Query,
+    QueryResult,
     ReadyAfter,
     RecordsBetween,
     RecordsByKey,
@@ -83,7 +83,7 @@ class SqliteLookups:
         self._sql = sql
 
     @singledispatchmethod
-    def answer(self, query: Query) -> Answer:
+    def answer(self, query: Query) -> QueryResult:
         """Answer a query from the current state of the ledger."""
         raise TypeError(f"{type(query).__name__} is not a ledger query")
 
@@ -98,7 +98,7 @@ class SqliteLookups:
                 offset += size
         return payloads
 
-    def shards(self, queries: Sequence[Query], answers: Sequence[Answer]) -> list[Shard]:
+    def shards(self, queries: Sequence[Query], answers: Sequence[QueryResult]) -> list[Shard]:
         """Return the shards of the tasks and outcomes in `answers`, skipping answers to `ReadyAfter`."""
         shard_ids: set[int] = set()
         for query, answer in zip(queries, answers, strict=True):
@@ -110,134 +110,136 @@ class SqliteLookups:
         )
 
     @answer.register
-    def _(self, query: ReadyAfter) -> Answer:
-        return Answer(tasks=self._tasks("ready_after", asdict(query)))
+    def _(self, query: ReadyAfter) -> QueryResult:
+        return QueryResult(tasks=self._tasks("ready_after", asdict(query)))
 
     @answer.register
-    def _(self, query: DueAfter) -> Answer:
-        return Answer(tasks=self._tasks("due_after", asdict(query)))
+    def _(self, query: DueAfter) -> QueryResult:
+        return QueryResult(tasks=self._tasks("due_after", asdict(query)))
 
     @answer.register
-    def _(self, query: ExpiringAfter) -> Answer:
-        return Answer(tasks=self._tasks("expiring_after", asdict(query)))
+    def _(self, query: ExpiringAfter) -> QueryResult:
+        return QueryResult(tasks=self._tasks("expiring_after", asdict(query)))
 
     @answer.register
-    def _(self, query: LiveAfter) -> Answer:
-        return Answer(tasks=self._tasks("live_after", asdict(query)))
+    def _(self, query: LiveAfter) -> QueryResult:
+        return QueryResult(tasks=self._tasks("live_after", asdict(query)))
 
     @answer.register
-    def _(self, query: ById) -> Answer:
+    def _(self, query: ById) -> QueryResult:
         ids = {"ids": as_json(query.ids)}
-        return Answer(
+        return QueryResult(
             tasks=self._tasks("tasks_by_id", ids), outcomes=_OUTCOMES.decode(self._one("outcomes_by_id", ids))
         )
 
     @answer.register
-    def _(self, query: EndedAfter) -> Answer:
+    def _(self, query: EndedAfter) -> QueryResult:
         name = "ended_after" if State.SUCCEEDED in query.states else "unsuccessful_after"
         parameters = asdict(query) | {"states": as_json(query.states)}
-        return Answer(outcomes=_OUTCOMES.decode(self._one(name, parameters)))
+        return QueryResult(outcomes=_OUTCOMES.decode(self._one(name, parameters)))
 
     @answer.register
-    def _(self, query: DependentsOf) -> Answer:
+    def _(self, query: DependentsOf) -> QueryResult:
         links = _LINKS.decode(self._one("links_of", asdict(query)))
         children = {"ids": as_json([child for _, child in links])}
-        return Answer(links=links, tasks=self._tasks("tasks_by_id", children))
+        return QueryResult(links=links, tasks=self._tasks("tasks_by_id", children))
 
     @answer.register
-    def _(self, query: DependentsOfMany) -> Answer:
+    def _(self, query: DependentsOfMany) -> QueryResult:
         parameters = {"parents": as_json(query.parents), "limit": query.limit}
         links = _LINKS.decode(self._one("links_of_many", parameters))
         children = {"ids": as_json(sorted({child for _, child in links}))}
-        return Answer(links=links, tasks=self._tasks("tasks_by_id", children))
+        return QueryResult(links=links, tasks=self._tasks("tasks_by_id", children))
 
     @answer.register
-    def _(self, query: IdempotencyOf) -> Answer:
+    def _(self, query: IdempotencyOf) -> QueryResult:
         parameters = {"pairs": as_json(query.pairs), "now_us": query.now_us}
-        return Answer(keys=_KEYS.decode(self._one("keys_of", parameters)))
+        return QueryResult(keys=_KEYS.decode(self._one("keys_of", parameters)))
 
     @answer.register
-    def _(self, query: BatchById) -> Answer:
-        return Answer(batches=_BATCHES.decode(self._one("batch_by_id", asdict(query))))
+    def _(self, query: BatchById) -> QueryResult:
+        return QueryResult(batches=_BATCHES.decode(self._one("batch_by_id", asdict(query))))
 
     @answer.register
-    def _(self, query: RunsById) -> Answer:
-        return Answer(runs=runs_of(self._cursor.execute(self._sql["runs_by_id"], {"ids": as_json(query.ids)})))
+    def _(self, query: RunsById) -> QueryResult:
+        return QueryResult(runs=runs_of(self._cursor.execute(self._sql["runs_by_id"], {"ids": as_json(query.ids)})))
 
     @answer.register
-    def _(self, query: RunsBefore) -> Answer:
+    def _(self, query: RunsBefore) -> QueryResult:
         parameters = asdict(query) | {"states": as_json(query.states)}
-        return Answer(runs=runs_of(self._cursor.execute(self._sql["runs_before"], parameters)))
+        return QueryResult(runs=runs_of(self._cursor.execute(self._sql["runs_before"], parameters)))
 
     @answer.register
-    def _(self, query: StepsOf) -> Answer:
-        return Answer(steps=_STEPS.decode(self._one("steps_of", asdict(query))))
+    def _(self, query: StepsOf) -> QueryResult:
+        return QueryResult(steps=_STEPS.decode(self._one("steps_of", asdict(query))))
 
     @answer.register
-    def _(self, query: ResultsOf) -> Answer:
-        return Answer(results=list(self.payloads("results_of", query.ids).values()))
+    def _(self, query: ResultsOf) -> QueryResult:
+        return QueryResult(results=list(self.payloads("results_of", query.ids).values()))
 
     @answer.register
-    def _(self, query: DefinitionOf) -> Answer:
+    def _(self, query: DefinitionOf) -> QueryResult:
         rows = list(self._cursor.execute(self._sql["definition_of"], asdict(query)))
-        return Answer(definitions=[StoredDefinition(*row) for row in rows])
+        return QueryResult(definitions=[StoredDefinition(*row) for row in rows])
 
     @answer.register
-    def _(self, query: FactLog) -> Answer:
+    def _(self, query: FactLog) -> QueryResult:
         rows = self._cursor.execute(self._sql["fact_log_of"], asdict(query))
-        return Answer(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
+        return QueryResult(facts=[(msgspec.json.decode(text or "null"), at_us) for text, at_us in rows])
 
     @answer.register
-    def _(self, query: FactsOf) -> Answer:
+    def _(self, query: FactsOf) -> QueryResult:
         rows = self._cursor.execute(self._sql["facts_of"], asdict(query))
-        return Answer(facts=[msgspec.json.decode(text) for (text,) in rows])
+        return QueryResult(facts=[msgspec.json.decode(text) for (text,) in rows])
 
     @answer.register
-    def _(self, query: FactOf) -> Answer:
+    def _(self, query: FactOf) -> QueryResult:
         rows = self._cursor.execute(self._sql["fact_of"], asdict(query))
-        return Answer(facts=[msgspec.json.decode(text) for (text,) in rows])
+        return QueryResult(facts=[msgspec.json.decode(text) for (text,) in rows])
 
     @answer.register
-    def _(self, _: PausedKeys) -> Answer:
-        return Answer(facts=msgspec.json.decode(self._one("paused_keys", {})))
+    def _(self, _: PausedKeys) -> QueryResult:
+        return QueryResult(facts=msgspec.json.decode(self._one("paused_keys", {})))
 
     @answer.register
-    def _(self, query: RecordsByKey) -> Answer:
+    def _(self, query: RecordsByKey) -> QueryResult:
         return self._records("records_by_key", asdict(query) | {"keys": as_json(query.keys)})
 
     @answer.register
-    def _(self, query: RecordsBetween) -> Answer:
+    def _(self, query: RecordsBetween) -> QueryResult:
         return self._records("records_between_descending" if query.descending else "records_between", asdict(query))
 
     @answer.register
-    def _(self, query: EntriesOfRows) -> Answer:
+    def _(self, query: EntriesOfRows) -> QueryResult:
         return self._entries("answers_of_rows", asdict(query) | {"ids": as_json(query.ids)})
 
     @answer.register
-    def _(self, query: EntriesOfRequests) -> Answer:
+    def _(self, query: EntriesOfRequests) -> QueryResult:
         return self._entries("answers_of_requests", {"requests": as_json(query.requests)})
 
     @answer.register
-    def _(self, query: LastOccurrences) -> Answer:
+    def _(self, query: LastOccurrences) -> QueryResult:
         encoded = self._one("answers_last_occurrences", {"batch": query.batch, "digests": as_json(query.digests)})
-        return Answer(occurrences={digest: last for digest, last in _OCCURRENCES.decode(encoded) if last is not None})
+        return QueryResult(
+            occurrences={digest: last for digest, last in _OCCURRENCES.decode(encoded) if last is not None}
+        )
 
-    def _entries(self, name: str, parameters: Mapping[str, Any]) -> Answer:
+    def _entries(self, name: str, parameters: Mapping[str, Any]) -> QueryResult:
         try:
-            return Answer(entries=entries_of(self._cursor.execute(self._sql[name], parameters)))
+            return QueryResult(entries=entries_of(self._cursor.execute(self._sql[name], parameters)))
         except apsw.SQLError:
             if self._cursor.connection.table_exists("main", "answer_entry"):
                 raise
-            return Answer(unindexed=True)
+            return QueryResult(unindexed=True)
 
-    def _records(self, name: str, parameters: Mapping[str, Any]) -> Answer:
+    def _records(self, name: str, parameters: Mapping[str, Any]) -> QueryResult:
         try:
-            return Answer(records=[Record(*row) for row in self._cursor.execute(self._sql[name], parameters)])
+            return QueryResult(records=[Record(*row) for row in self._cursor.execute(self._sql[name], parameters)])
         except apsw.SQLError:
             if self._cursor.connection.table_exists("main", "record"):
                 raise
             # No owner has migrated this ledger yet, so it has no records.
-            return Answer()
+            return QueryResult()
 
     def _tasks(self, name: str, parameters: Mapping[str, Any]) -> list[Task]:
         return _TASKS.decode(self._one(name, parameters))

@@ -14,7 +14,6 @@ from wsaios.kernel.codec.vectors import MARK, unpacked
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import (
-    Answer,
     ById,
     EndedAfter,
     Ends,
@@ -22,6 +21,7 @@ from wsaios.kernel.ports.ledger import (
     PausedKeys,
     Payload,
     Query,
+    QueryResult,
     TaskView,
     Totals,
 )
@@ -150,7 +150,7 @@ class SqliteReads:
         """Return (id, state) for the outcomes with `first` ≤ id ≤ `last`, by id."""
         return _PAIRS.decode(self._one("ended_ids", {"first": first, "last": last, "limit": limit}))
 
-    def asked(self, query: Query) -> Answer:
+    def asked(self, query: Query) -> QueryResult:
         """Answer a ledger query as of the last commit."""
         with self._snapshot():
             return self._lookups.answer(query)

@@ -12,7 +12,7 @@ import msgspec
 from wsaios.kernel.alert import AlertList
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch, HandlerInfo
-from wsaios.kernel.commands import CommandOptions
+from wsaios.kernel.cli_work import CommandOptions
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.durable import ModelWait, SignalReceipt, StepPage, StepRecord, StepWait, TaskStep, WaitView
 from wsaios.kernel.goals.cycle import Cycle

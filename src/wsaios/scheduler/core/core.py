@@ -12,7 +12,7 @@ from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports import events as ev
 from wsaios.kernel.ports.components import CoreComponents
 from wsaios.kernel.ports.engine import AttemptRef, Report, Work
-from wsaios.kernel.ports.ledger import Answer, Committed, DueAfter, ExpiringAfter, ReadyAfter, RecoveryState
+from wsaios.kernel.ports.ledger import Committed, DueAfter, ExpiringAfter, QueryResult, ReadyAfter, RecoveryState
 from wsaios.kernel.retry import POISON_DEATHS, POISON_LOSSES, SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import WORKFLOW_HANDLER, BatchState, Failure, Flag, NewTask, Task, lane_of
@@ -25,7 +25,7 @@ from wsaios.scheduler.core.accounts.spared import SparedWork
 from wsaios.scheduler.core.accounts.upgrade import Upgrade
 from wsaios.scheduler.core.cascade.cascades import Cascades
 from wsaios.scheduler.core.degraded_mode import DegradedMode
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.dispatch.learning import learn_limits
 from wsaios.scheduler.core.dispatch.limits import LimitSettings
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
@@ -131,7 +131,7 @@ class Core:
             self._goal_loop = GoalLoop(table, admission, control, runs, catalog, rng, components, emit=emit)
 
         # Starting tasks, and taking their results.
-        self.cycle = cycle = Cycle(
+        self.cycle = cycle = DispatchCycle(
             table, control.replay, runs, self._goal_loop, self._look_up_kept_answers, earlier_answers=self
         )
         self.limit_settings = LimitSettings(table)
@@ -156,7 +156,7 @@ class Core:
             self.triggers.load(opening.facts)
         self._serves = recover
         self.changes = components.changes if components is not None else None
-        self._waiting: deque[list[tuple[Any, Callable[[Answer], None]]]] = deque()
+        self._waiting: deque[list[tuple[Any, Callable[[QueryResult], None]]]] = deque()
         self._opening: RecoveryState | None = opening if recover else None
         self._died = died
         self._stopping = any((component, key) == _STOPPING for component, key, _ in opening.facts)
@@ -690,7 +690,7 @@ class Core:
                 table.forget(task)
         self._shard_cleanup.sweep()
 
-    def _window_loaded(self, window: ShardWindow, limit: int, answer: Answer) -> None:
+    def _window_loaded(self, window: ShardWindow, limit: int, answer: QueryResult) -> None:
         tasks = answer.tasks
         executor = self.executor
         if executor.windows.get(window.shard.id) is not window:
@@ -713,7 +713,7 @@ class Core:
         executor.touch(window)
         executor.awake(window)
 
-    def _timers_loaded(self, timer: TimerWindow, answer: Answer) -> None:
+    def _timers_loaded(self, timer: TimerWindow, answer: QueryResult) -> None:
         tasks = answer.tasks
         bound = None
         if len(tasks) >= timer.refill:

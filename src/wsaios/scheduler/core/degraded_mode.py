@@ -9,7 +9,7 @@ from wsaios.kernel.alert import Degradation
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Degrade, Route
 from wsaios.kernel.views import moment
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.workflows.catalog import ALL, Catalog
 from wsaios.scheduler.core.workflows.risky_steps import HELD
@@ -37,7 +37,12 @@ class DegradedMode:
     """
 
     def __init__(
-        self, table: TaskTable, cycle: Cycle, runs: Runs, catalog: Catalog, facts: Sequence[tuple[str, str, Any]]
+        self,
+        table: TaskTable,
+        cycle: DispatchCycle,
+        runs: Runs,
+        catalog: Catalog,
+        facts: Sequence[tuple[str, str, Any]],
     ) -> None:
         self._table = table
         self._cycle = cycle

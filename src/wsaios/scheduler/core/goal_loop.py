@@ -12,7 +12,7 @@ from wsaios.kernel.goals.cycle import CYCLES, WINDOW, Cycle, cycle_key, recent
 from wsaios.kernel.goals.goal import Goal, Progress
 from wsaios.kernel.ports.components import PROGRESS, CoreComponents
 from wsaios.kernel.ports.events import Emit
-from wsaios.kernel.ports.ledger import Answer, RecordsBetween
+from wsaios.kernel.ports.ledger import QueryResult, RecordsBetween
 from wsaios.kernel.ports.search import Suggestion
 from wsaios.kernel.states import State
 from wsaios.kernel.usage import Cap, Spend
@@ -275,7 +275,7 @@ class GoalLoop:
         self._table.ask(query, partial(self._cycles_loaded, tracked))
         tracked.loaded = False
 
-    def _cycles_loaded(self, tracked: TrackedGoal, answer: Answer) -> None:
+    def _cycles_loaded(self, tracked: TrackedGoal, answer: QueryResult) -> None:
         earlier = [msgspec.json.decode(record.value, type=Cycle) for record in reversed(answer.records)]
         tracked.cycles = recent(cycle for cycle in (*earlier, *tracked.cycles) if cycle.number > tracked.progress.since)
         if len(tracked.cycles) < len(earlier) == WINDOW:

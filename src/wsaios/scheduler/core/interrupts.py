@@ -7,7 +7,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Act, Interrupt, Scope
 from wsaios.kernel.run import RunState
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
 from wsaios.scheduler.core.workflows.runs import Runs
@@ -18,7 +18,7 @@ _STOP: Final = Stop(INTERRUPTED, "its command was interrupted")
 class Interrupts:
     """Pauses a batch or run, with all that it has started, in a way that the repeated command undoes."""
 
-    def __init__(self, table: TaskTable, cycle: Cycle, runs: Runs) -> None:
+    def __init__(self, table: TaskTable, cycle: DispatchCycle, runs: Runs) -> None:
         self._table = table
         self._cycle = cycle
         self._runs = runs

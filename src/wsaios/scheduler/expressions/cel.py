@@ -11,7 +11,7 @@ from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInp
 from wsaios.kernel.expression import Expression, Reference
 from wsaios.scheduler.expressions.cost import MAX_LENGTH, MAX_STEPS, admit, check, reading, weigh
 from wsaios.scheduler.expressions.faults import fault_of, reason_of
-from wsaios.scheduler.expressions.picks import Picking
+from wsaios.scheduler.expressions.indexing import Picking
 from wsaios.scheduler.expressions.pieces import Piecewise, pipes_in
 from wsaios.scheduler.expressions.scan import Scan, scan
 from wsaios.scheduler.expressions.standard import Functions, standardized

@@ -7,7 +7,7 @@ from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Reference
 from wsaios.scheduler.expressions.cost import too_long
-from wsaios.scheduler.expressions.picks import unused
+from wsaios.scheduler.expressions.indexing import unused
 from wsaios.scheduler.expressions.scan import Scan
 
 _PIECE: Final = 32

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from wsaios.kernel import blobs
-from wsaios.kernel.ports.ledger import Answer, ById, Commit, Ledger, Query, RecordsBetween
+from wsaios.kernel.ports.ledger import ById, Commit, Ledger, Query, QueryResult, RecordsBetween
 from wsaios.kernel.record import Record, RecordChange
 
 _USES_PER_STEP: Final = 1000
@@ -70,7 +70,7 @@ class BlobSweep:
     def _page(self, collection: str, low: str) -> list[Record]:
         return self._ask(RecordsBetween(collection, low, _LAST_KEY, _USES_PER_STEP, descending=False, now_us=0)).records
 
-    def _ask(self, query: Query) -> Answer:
+    def _ask(self, query: Query) -> QueryResult:
         return self._ledger.commit(Commit(self._epoch, self._now_us, questions=[query])).answers[0]
 
     def _write(self, changes: list[RecordChange]) -> None:

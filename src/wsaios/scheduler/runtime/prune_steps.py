@@ -9,13 +9,13 @@ from wsaios.kernel import accounts
 from wsaios.kernel.durable import FUNCTIONS, KEPT, LATE, SIGNALS, STEPS, end_of, prefix_of
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.ledger import (
-    Answer,
     BatchById,
     ById,
     Commit,
     IdempotencyRow,
     Ledger,
     Query,
+    QueryResult,
     RecordsBetween,
     RecordsByKey,
     RunsById,
@@ -162,7 +162,7 @@ class StepSweep:
                 return
             low = page[-1].key + "\0"
 
-    def _ask(self, query: Query) -> Answer:
+    def _ask(self, query: Query) -> QueryResult:
         return self._ledger.commit(Commit(self._epoch, self._now_us, questions=[query])).answers[0]
 
     def _write(self, commit: Commit) -> None:

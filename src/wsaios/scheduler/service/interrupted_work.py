@@ -2,7 +2,7 @@
 
 import msgspec
 
-from wsaios.kernel.commands import COMMANDS, CommandWork, work_command
+from wsaios.kernel.cli_work import COMMANDS, CommandWork, work_command
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.ports.log import Log

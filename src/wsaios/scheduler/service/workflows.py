@@ -23,9 +23,9 @@ from wsaios.definitions.workflow.inputs import bind_input, with_run_options
 from wsaios.definitions.workflow.limits import MAX_ITEMS
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.cli_work import COMMANDS, CommandOptions, CommandWork
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.codec.json_value import JsonValue, checked
-from wsaios.kernel.commands import COMMANDS, CommandOptions, CommandWork
 from wsaios.kernel.errors import (
     IdempotencyConflict,
     InvalidInput,

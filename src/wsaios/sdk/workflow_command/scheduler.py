@@ -11,7 +11,7 @@ from wsaios.batches.hosts.driver import TICK_S
 from wsaios.batches.hosts.joined_runs import JoinedRuns, RunDispatcher
 from wsaios.batches.hosts.sharing import WORKFLOW_RUN
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.commands import work_command
+from wsaios.kernel.cli_work import work_command
 from wsaios.kernel.errors import LedgerOwned
 from wsaios.kernel.ports.events import Scope
 from wsaios.registry.working_dir import lanes_from, ledger_flag

@@ -6,7 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.calls import check_name
-from wsaios.engines.turns import turn
+from wsaios.engines.tenant_threads import turn
 from wsaios.kernel.errors import Forbidden, UnknownTrigger
 from wsaios.kernel.trigger import OnChange, Start, StartWorkflow, TriggerSpec, TriggerView
 from wsaios.scheduler.api import requests

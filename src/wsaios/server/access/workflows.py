@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.workflow.commands import LOCAL_ONLY
-from wsaios.engines.turns import turn
+from wsaios.engines.tenant_threads import turn
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownWorkflow
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.rollout import Rollout

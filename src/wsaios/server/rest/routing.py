@@ -20,7 +20,7 @@ from starlette.responses import Response
 from starlette.routing import Route, compile_path
 from starlette.types import Message, Receive, Scope, Send
 
-from wsaios.engines.turns import in_turn, turn
+from wsaios.engines.tenant_threads import in_turn, turn
 from wsaios.kernel.errors import Unacknowledged, WsaiosError
 from wsaios.server.access.catalog import Violation, refuse
 from wsaios.server.access.guard import Guard

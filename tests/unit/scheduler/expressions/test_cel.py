@@ -12,7 +12,7 @@ from wsaios.kernel.errors import ExpressionFailed, InvalidExpression
 from wsaios.kernel.expression import Expression, Expressions
 from wsaios.scheduler.expressions import Cel
 from wsaios.scheduler.expressions.cel import CelExpression, Chain, chain
-from wsaios.scheduler.expressions.picks import Picking
+from wsaios.scheduler.expressions.indexing import Picking
 
 CONTEXT: dict[str, JsonValue] = {
     "input": {"n": 3, "name": "käse", "tags": ["a", "b"], "empty": None},

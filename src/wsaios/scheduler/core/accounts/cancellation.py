@@ -8,7 +8,7 @@ from wsaios.kernel.accounts import LINEAGE, Lineage, kind_of, lineage_in
 from wsaios.kernel.durable import PARENT
 from wsaios.kernel.ids import EPOCH_MS, Prefix, decode, encode, join, millisecond_of
 from wsaios.kernel.ports.events import Act, Scope
-from wsaios.kernel.ports.ledger import Answer, ById, LiveAfter
+from wsaios.kernel.ports.ledger import ById, LiveAfter, QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task
 from wsaios.scheduler.core.accounts.spared import MarkChange, SparedWork, calls_model, has_model, reason_for
@@ -64,7 +64,7 @@ class _Covered(NamedTuple):
         return join(max(0, min(times_ms) - _CLOCK_SKEW_MS), 0, 0)
 
 
-def _outcomes_in(answer: Answer) -> _Outcomes:
+def _outcomes_in(answer: QueryResult) -> _Outcomes:
     records: list[Task | Outcome] = [*answer.tasks, *answer.outcomes]
     return {task.id: State.SUCCEEDED if task.body.flags & Flag.FOLLOW_UP else task.state for task in records}
 
@@ -228,7 +228,7 @@ class Cancellations:
             self._pass_on(encode(task.id), cause)
         self._control.cancel(task, cause.reason)
 
-    def _decide_tasks(self, answer: Answer) -> None:
+    def _decide_tasks(self, answer: QueryResult) -> None:
         self._shared.update(outcome.id for outcome in answer.outcomes if outcome.body.flags & Flag.SHARED)
         self._visit(self._table.adopt(answer.tasks), _outcomes_in(answer))
 
@@ -273,7 +273,7 @@ class Cancellations:
     def _scan(self, covered: _Covered, after: int, upto: int) -> None:
         self._table.ask(LiveAfter(after, upto, _CHUNK), partial(self._scanned, covered, upto))
 
-    def _scanned(self, covered: _Covered, upto: int, answer: Answer) -> None:
+    def _scanned(self, covered: _Covered, upto: int, answer: QueryResult) -> None:
         self._visit(self._table.adopt(task for task in answer.tasks if task.body.lineage is not None))
         if len(answer.tasks) >= _CHUNK:
             self._scan(covered, answer.tasks[-1].id, upto)
@@ -282,7 +282,7 @@ class Cancellations:
             # This query is answered after the one about the undecided tasks, which needs `pending`.
             self._table.ask(ById(tuple(sorted(heirs))), partial(self._complete, covered))
 
-    def _complete(self, covered: _Covered, heirs: Answer) -> None:
+    def _complete(self, covered: _Covered, heirs: QueryResult) -> None:
         self._scanning = False
         self._cancelled_batches.clear()
         self._spared.complete(covered.marks)

@@ -11,7 +11,7 @@ from wsaios.kernel.accounts import LINEAGE, Lineage, kind_of, lineage_in
 from wsaios.kernel.batch_definition import handlers_of
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Act, Scope
-from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.task import MODEL, Batch, BatchState, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
@@ -92,7 +92,7 @@ class SparedWork:
             elif (terms := self._runs.accounts.by_run.get(decode(name, "run"))) is not None:
                 self._continue_for(joiner, name, terms.lineage)
 
-    def _joined_task_loaded(self, joiner: Lineage, answer: Answer) -> None:
+    def _joined_task_loaded(self, joiner: Lineage, answer: QueryResult) -> None:
         for task in self._table.adopt(answer.tasks):
             self._continue_for(joiner, encode(task.id), self._table.lineages.of(task))
 

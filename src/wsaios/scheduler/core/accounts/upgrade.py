@@ -13,7 +13,7 @@ import msgspec
 from wsaios.kernel.accounts import LINEAGE, NO_LINEAGE, Lineage, put_lineage
 from wsaios.kernel.durable import LATE, STEPS, decode_late, decode_step, parent_of, prefix_of
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.ledger import Answer, ById, RecordsByKey
+from wsaios.kernel.ports.ledger import ById, QueryResult, RecordsByKey
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.task import Batch, Outcome, Task
 from wsaios.kernel.usage import BILLION, BY_BATCH, NOTHING, Spend, Subtotal
@@ -38,16 +38,18 @@ class Upgrade:
         listed = next((value for *key, value in facts if tuple(key) == _FACT), None)
         if listed is None:
             return
-        batches: list[tuple[Batch, list[Answer]]] = []
+        batches: list[tuple[Batch, list[QueryResult]]] = []
         for batch in table.batches.values():
             if (parent := parent_of(batch.meta)) is not None and LINEAGE not in batch.meta:
-                answers: list[Answer] = []
+                answers: list[QueryResult] = []
                 batches.append((batch, answers))
                 table.ask(records_of(BY_BATCH, Subtotal.prefix(batch.id)), answers.append)
                 table.ask(RecordsByKey(STEPS, (parent.step,), 0), answers.append)
         table.ask(ById(tuple(sorted(listed))), partial(self._convert, actions_in(facts), batches))
 
-    def _convert(self, actions: dict[int, Lineage], batches: list[tuple[Batch, list[Answer]]], listed: Answer) -> None:
+    def _convert(
+        self, actions: dict[int, Lineage], batches: list[tuple[Batch, list[QueryResult]]], listed: QueryResult
+    ) -> None:
         table = self._table
         table.commit.facts.append((*_FACT, None))
         work: list[Task | Outcome | Batch] = [
@@ -74,7 +76,7 @@ class Upgrade:
             if durable.budget is not None:
                 self.adopt_budget(task)
 
-    def _convert_batch(self, batch: Batch, subtotals: Answer, steps: Answer) -> None:
+    def _convert_batch(self, batch: Batch, subtotals: QueryResult, steps: QueryResult) -> None:
         parent = parent_of(batch.meta)
         assert parent is not None  # checked when it was chosen
         lineage = self._below(parent.task)
@@ -103,7 +105,7 @@ class Upgrade:
         self._table.touch(task)
         self._table.ask(records_of(LATE, prefix_of(task.id)), partial(self._move_late_usage, encode(task.id)))
 
-    def _move_late_usage(self, name: str, answer: Answer) -> None:
+    def _move_late_usage(self, name: str, answer: QueryResult) -> None:
         for record in answer.records:
             self._table.commit.records.append(RecordChange(LATE, record.key, None))
             self._charge([name], decode_late(record.value).spend)

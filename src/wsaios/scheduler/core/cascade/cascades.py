@@ -11,17 +11,17 @@ from wsaios.kernel.batch_definition import DEFINITION, Stop
 from wsaios.kernel.cascade import CASCADE, Cascade, CascadeRow, cascade_of
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Fitted
-from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.reuse import FoundRow
 from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
 from wsaios.scheduler.core.cascade.answers import label_in
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
 from wsaios.scheduler.core.cascade.rows import CascadeRows
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
 
-_NO_ANSWER: Final = Answer()
+_NO_ANSWER: Final = QueryResult()
 
 
 class _Run(msgspec.Struct):
@@ -43,7 +43,7 @@ class Cascades:
     would decide on only some of the rows.
     """
 
-    def __init__(self, table: TaskTable, cycle: Cycle, is_sweeping: Callable[[], bool]) -> None:
+    def __init__(self, table: TaskTable, cycle: DispatchCycle, is_sweeping: Callable[[], bool]) -> None:
         self._table = table
         self._cycle = cycle
         self._is_sweeping = is_sweeping
@@ -173,7 +173,7 @@ class Cascades:
             if window.shard.batch == batch.id and window.parked is Parked.CASCADE_STARTING:
                 self._table.executor.unpark(window)
 
-    def _advance(self, run: _Run, answer: Answer | None) -> None:
+    def _advance(self, run: _Run, answer: QueryResult | None) -> None:
         """Run a procedure until it needs the ledger or has to wait. The first call has no `answer`."""
         try:
             step = next(run.steps) if answer is None else run.steps.send(answer)
@@ -189,7 +189,7 @@ class Cascades:
         else:
             run.condition = step
 
-    def _answered(self, run: _Run, answer: Answer) -> None:
+    def _answered(self, run: _Run, answer: QueryResult) -> None:
         if self._runs.get(run.batch.id) is not run:
             return
         if self._is_current(run):

@@ -17,7 +17,7 @@ from wsaios.kernel.batch_definition import Stop, definition_of
 from wsaios.kernel.cascade import Cascade, CascadeRow, Phase, Place, TrainingRole
 from wsaios.kernel.classifier import Fit, Prediction
 from wsaios.kernel.ids import IdRange, walk
-from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.stage import queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure, Task
@@ -37,7 +37,7 @@ _CONFIRMS: Final = "the cheap model has given it a label whose recall is promise
 _TRAINS: Final = "a classifier learns from its answer"
 _TOO_SMALL: Final = "the batch is too small for it to pay for itself"
 Condition = Callable[[], bool]
-Steps = Generator[ById | Condition, Answer, None]
+Steps = Generator[ById | Condition, QueryResult, None]
 """A generator that yields either a ledger query, and is then sent its answer, or a condition to wait for."""
 
 
@@ -167,7 +167,7 @@ class Procedure:
             cascade.abandoned = "it agrees too rarely to pay for itself"
         self._enter("decided")
 
-    def _learn(self) -> Generator[ById | Condition, Answer, str]:
+    def _learn(self) -> Generator[ById | Condition, QueryResult, str]:
         """Get the answers that a classifier is trained on. Return why it is given up; empty if it is not."""
         cascade = self._cascade
         definition = self._definition
@@ -199,7 +199,7 @@ class Procedure:
         yield from self._ask_cheap(pool)
         return (yield from self._train_in_rounds(training, drawn, [*pool, *reused[:MAX_REUSED_ROWS]]))
 
-    def _survey(self) -> Generator[ById | Condition, Answer, _Survey]:
+    def _survey(self) -> Generator[ById | Condition, QueryResult, _Survey]:
         """Read what all rows bring to the training."""
         roles = dict[int, TrainingRole]()
         keys = dict[int, int]()
@@ -216,7 +216,7 @@ class Procedure:
 
     def _train_in_rounds(
         self, training: Training, drawn: list[int], pool: list[int]
-    ) -> Generator[ById | Condition, Answer, str]:
+    ) -> Generator[ById | Condition, QueryResult, str]:
         """Fit a classifier and buy more answers from the `pool`, in turn. Return why it is given up, if it is.
 
         The first rounds buy the rows that it is least sure of. The later ones search for rows with a rare label.
@@ -244,7 +244,7 @@ class Procedure:
             if not (yield from self._train_on(likely, "likely")):
                 return ""
 
-    def _train_on(self, ids: list[int], role: TrainingRole) -> Generator[ById | Condition, Answer, int]:
+    def _train_on(self, ids: list[int], role: TrainingRole) -> Generator[ById | Condition, QueryResult, int]:
         """Get the expensive model's answers for those of these rows that are held, and return their number."""
         asked: list[int] = []
 
@@ -279,7 +279,7 @@ class Procedure:
 
     def _fit(
         self, labels: dict[int, str], rows: list[int], checked: list[int], sought: Sequence[str] = ()
-    ) -> Generator[Condition, Answer, dict[int, Prediction]]:
+    ) -> Generator[Condition, QueryResult, dict[int, Prediction]]:
         """Have a classifier fitted outside the core, and return its predictions. See `Fit` for the arguments."""
         fit = Fit(self._batch.id, self._definition.cheap_handler or "", labels, rows, checked, list(sought))
         self._table.effects.fits.append(fit)
@@ -339,7 +339,7 @@ class Procedure:
 
     def _confirm(
         self, ranked: list[_Ranked], label_counts: Counter[str]
-    ) -> Generator[ById | Condition, Answer, set[int]]:
+    ) -> Generator[ById | Condition, QueryResult, set[int]]:
         """Have the expensive model answer rows whose cheap label has a target for recall, and return their ids."""
 
         def ask(task: Task, row: CascadeRow) -> None:

@@ -10,7 +10,7 @@ from wsaios.kernel.accounts import ACCOUNTS, kind_of, prefix_of, statement_of, s
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.durable import end_of
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.ports.ledger import Answer, BatchById, RecordsBetween
+from wsaios.kernel.ports.ledger import BatchById, QueryResult, RecordsBetween
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.task import Task
 from wsaios.kernel.usage import BY_BATCH, NOTHING, Cap, Spend, Subtotal
@@ -28,7 +28,7 @@ def records_of(collection: str, prefix: str) -> RecordsBetween:
     return RecordsBetween(collection, prefix, end_of(prefix), _ALL, descending=False, now_us=0)
 
 
-def total_of(subtotals: Answer) -> Spend:
+def total_of(subtotals: QueryResult) -> Spend:
     """Return the sum of a batch's or tenant's subtotals."""
     return sum((_decode_subtotal(record.value).spend for record in subtotals.records), NOTHING)
 
@@ -127,14 +127,14 @@ class Book:
     def _load(self, name: str, account: CapAccount) -> None:
         table = self._table
         kind = kind_of(name)
-        of_batch: list[Answer] = []
+        of_batch: list[QueryResult] = []
         if kind == "batch":
             table.ask(BatchById(decode(name, "batch")), of_batch.append)
             table.ask(records_of(BY_BATCH, Subtotal.prefix(decode(name, "batch"))), of_batch.append)
         if kind != "goal":
             table.ask(records_of(ACCOUNTS, prefix_of(name)), partial(self._loaded, name, account, of_batch))
 
-    def _loaded(self, name: str, account: CapAccount, of_batch: list[Answer], answer: Answer) -> None:
+    def _loaded(self, name: str, account: CapAccount, of_batch: list[QueryResult], answer: QueryResult) -> None:
         if self.loaded.get(name) is not account:
             return
         statement = statement_of(answer.records)

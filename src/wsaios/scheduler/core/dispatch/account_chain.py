@@ -115,7 +115,7 @@ class AccountChain:
     def run(self) -> None:
         """Fail the tasks that no cap will let start, and let the others and the paused runs try again.
 
-        `Core` calls this, not `Cycle`: it must come before the runs and goals advance, so that they see those failures.
+        `Core` calls this, not the cycle: it must precede the runs and goals advance, so that they see those failures.
         """
         table = self._table
         shard_ids = self.waiting | table.lineages.admitted

@@ -14,7 +14,7 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.limit import EACH
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.engine import Ended
-from wsaios.kernel.ports.ledger import Answer, RecordsBetween
+from wsaios.kernel.ports.ledger import QueryResult, RecordsBetween
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Failure, Flag, NewTask, Shard
 from wsaios.kernel.usage import (
@@ -373,13 +373,13 @@ def _unreported(handler: str, unit: str) -> Stop:
     return Stop("uncounted", f"{what}; call context.used({unit}=…) in it, with 0 for a row that is free")
 
 
-def _loaded(account: CapAccount, answer: Answer) -> None:
+def _loaded(account: CapAccount, answer: QueryResult) -> None:
     subtotals = [_decode(record.value) for record in answer.records]
     account.spent = sum((subtotal.spend for subtotal in subtotals), NOTHING)
     account.metered.update(subtotal.handler for subtotal in subtotals)
 
 
-def _add_below(account: CapAccount, answer: Answer) -> None:
+def _add_below(account: CapAccount, answer: QueryResult) -> None:
     account.spent = (account.spent or NOTHING) + statement_of(answer.records).below
 
 

@@ -23,7 +23,7 @@ from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 
-class Cycle:
+class DispatchCycle:
     """Starts every task that may start, in policy order.
 
     `LaneFiller` chooses a lane's next window, `Filters` says how many of its tasks may start, `Parking` parks it if

@@ -15,7 +15,7 @@ from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class FilterResult(msgspec.Struct, frozen=True):
     """How many of a window's first tasks may start now.
 
     Attributes:
@@ -30,7 +30,7 @@ class Verdict(msgspec.Struct, frozen=True):
     limit_rows: int = MANY
 
 
-_UNBOUNDED: Final = Verdict(MANY)
+_UNBOUNDED: Final = FilterResult(MANY)
 
 
 class _Cascades(Protocol):
@@ -84,14 +84,14 @@ class Filters:
         self._provider_rows = provider_rows
         self._provider_failures = provider_failures
 
-    def check(self, window: ShardWindow, stage_room: int) -> Verdict:
+    def check(self, window: ShardWindow, stage_room: int) -> FilterResult:
         """Run the checks that apply to a window. `stage_room` is the room in the next queue of its chain.
 
         Every task passes here, so a check is called only if it has something to decide.
         """
         shard = window.shard
         if reason := self._check_pauses(shard):
-            return Verdict(parked=reason)
+            return FilterResult(parked=reason)
         if shard.batch:
             verdict = self._check_batch(window, stage_room)
         elif shard.accounts or self._caps.quotas:
@@ -99,7 +99,7 @@ class Filters:
         else:
             verdict = _UNBOUNDED
         if verdict.rows and self._executor.unmet_demands and self._lacks_worker(window):
-            return Verdict(parked=Parked.NO_WORKER)
+            return FilterResult(parked=Parked.NO_WORKER)
         if self._executor.slots.lent and verdict.rows:
             verdict = self._check_kept_slots(window, verdict)
         # Limits come last, because a window that waits for a limit blocks the windows behind it.
@@ -118,50 +118,50 @@ class Filters:
             return Parked.DEGRADED_MODE
         return None
 
-    def _check_single_tasks(self, window: ShardWindow) -> Verdict:
+    def _check_single_tasks(self, window: ShardWindow) -> FilterResult:
         """Check tasks outside a batch against the caps of the work that started them, and their tenant's quota."""
         rows = self._rows_under_accounts(window) if window.shard.accounts else MANY
         if not rows:
-            return Verdict(parked=Parked.CAP)
-        return self._check_caps(window, rows) if self._caps.quotas else Verdict(rows)
+            return FilterResult(parked=Parked.CAP)
+        return self._check_caps(window, rows) if self._caps.quotas else FilterResult(rows)
 
-    def _check_batch(self, window: ShardWindow, stage_room: int) -> Verdict:
+    def _check_batch(self, window: ShardWindow, stage_room: int) -> FilterResult:
         """Check the rows of a batch. A row that may be answered without a call is not counted against any cap."""
         if self._earlier_answers.cascades.holds(window.shard):
-            return Verdict(parked=Parked.LOOKING_UP_ANSWERS)
+            return FilterResult(parked=Parked.LOOKING_UP_ANSWERS)
         looked_up = self._earlier_answers.reuse.rows_allowed(window)
         if not looked_up:
-            return Verdict(parked=Parked.LOOKING_UP_ANSWERS)
+            return FilterResult(parked=Parked.LOOKING_UP_ANSWERS)
         under_accounts = self._rows_under_accounts(window)
         if not under_accounts:
-            return Verdict(parked=Parked.CAP)
+            return FilterResult(parked=Parked.CAP)
         # Rows that go to a provider's batch API take no slot, so they are handed over here.
         online = self._provider_rows.online_rows(window, looked_up)
         if not online:
-            return Verdict(parked=Parked.PROVIDER_BATCH)
+            return FilterResult(parked=Parked.PROVIDER_BATCH)
         if not stage_room:
-            return Verdict(parked=Parked.NEXT_STAGE_FULL)
+            return FilterResult(parked=Parked.NEXT_STAGE_FULL)
         return self._check_provider_and_caps(window, min(looked_up, under_accounts, online, stage_room))
 
-    def _check_provider_and_caps(self, window: ShardWindow, rows: int) -> Verdict:
+    def _check_provider_and_caps(self, window: ShardWindow, rows: int) -> FilterResult:
         """Check rows that would call their provider now."""
         shard = window.shard
         rows = self._provider_failures.rows_allowed(shard, rows)
         if not rows:
-            return Verdict(parked=Parked.PROVIDER_FAILING)
-        return self._check_caps(window, rows) if self._caps.applies(shard) else Verdict(rows)
+            return FilterResult(parked=Parked.PROVIDER_FAILING)
+        return self._check_caps(window, rows) if self._caps.applies(shard) else FilterResult(rows)
 
     def _rows_under_accounts(self, window: ShardWindow) -> int:
         """Return how many rows the caps of the runs, goals and tasks that started this work allow."""
         accounts = self._table.lineages.accounts_of(window.shard)
         return self._caps.above.rows_allowed(window, accounts, MANY) if accounts else MANY
 
-    def _check_caps(self, window: ShardWindow, rows: int) -> Verdict:
+    def _check_caps(self, window: ShardWindow, rows: int) -> FilterResult:
         """Check the batch's own cap and the tenant's quota."""
         allowed, reason = self._caps.rows_allowed(window, rows)
-        return Verdict(allowed, reason)
+        return FilterResult(allowed, reason)
 
-    def _check_kept_slots(self, window: ShardWindow, verdict: Verdict) -> Verdict:
+    def _check_kept_slots(self, window: ShardWindow, verdict: FilterResult) -> FilterResult:
         """Keep all tasks but those of models out of the slots of calls that wait with `keep_slot`."""
         slots = self._executor.slots
         shard = window.shard
@@ -169,20 +169,20 @@ class Filters:
             return verdict
         calls = slots.room_beside_lent(window.lane, shard.priority_class)
         if not calls:
-            return Verdict(parked=Parked.KEPT_SLOTS)
-        return Verdict(min(verdict.rows, calls * self._executor.handlers[shard.handler].batch_size))
+            return FilterResult(parked=Parked.KEPT_SLOTS)
+        return FilterResult(min(verdict.rows, calls * self._executor.handlers[shard.handler].batch_size))
 
-    def _check_limits(self, window: ShardWindow, rows: int) -> Verdict:
+    def _check_limits(self, window: ShardWindow, rows: int) -> FilterResult:
         """Check the concurrency key, and the limits on running calls and rates."""
         executor = self._executor
         # Check the key first: checking the limits is expensive when many windows wait.
         if window.shard.concurrency_key and self._key_is_taken(window):
-            return Verdict(parked=Parked.CONCURRENCY_KEY)
+            return FilterResult(parked=Parked.CONCURRENCY_KEY)
         spec = executor.handlers[window.shard.handler]
         limit_rows = executor.arbiter.rows(window, spec, self._table.now_us, self._pauses.allows_window)
         if limit_rows > 0:
-            return Verdict(min(rows, limit_rows), limit_rows=limit_rows)
-        return Verdict(parked=None if limit_rows == NEVER else Parked.LIMIT, limit_rows=limit_rows)
+            return FilterResult(min(rows, limit_rows), limit_rows=limit_rows)
+        return FilterResult(parked=None if limit_rows == NEVER else Parked.LIMIT, limit_rows=limit_rows)
 
     def _lacks_worker(self, window: ShardWindow) -> bool:
         head = window.head()

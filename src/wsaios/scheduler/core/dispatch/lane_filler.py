@@ -8,7 +8,7 @@ from wsaios.kernel.task import Flag, Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.overtaking import WaitingCall, next_in_turn, overtaken_calls
 from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
-from wsaios.scheduler.core.dispatch.filters import Verdict
+from wsaios.scheduler.core.dispatch.filters import FilterResult
 from wsaios.scheduler.core.dispatch.parking import Parking
 from wsaios.scheduler.core.dispatch.pauses import Pauses
 from wsaios.scheduler.core.dispatch.probes import Probes
@@ -57,7 +57,7 @@ class LaneFiller:
             if not self._start_next(window, lane, verdict):
                 return
 
-    def _start_next(self, window: ShardWindow, lane: str, verdict: Verdict) -> bool:
+    def _start_next(self, window: ShardWindow, lane: str, verdict: FilterResult) -> bool:
         """Start the next calls of an admitted window. Return False if the lane can take no more."""
         executor = self._executor
         slots = executor.slots
@@ -87,7 +87,9 @@ class LaneFiller:
             self._start_call(window, head, lane, verdict, prefetch=prefetch)
         return True
 
-    def _start_several(self, window: ShardWindow, lane: str, verdict: Verdict, room: int, *, prefetch: bool) -> bool:
+    def _start_several(
+        self, window: ShardWindow, lane: str, verdict: FilterResult, room: int, *, prefetch: bool
+    ) -> bool:
         """Start a call for each task while the window stays first in its lane. Return whether any has started.
 
         This saves choosing the window and checking it again for each task.
@@ -105,7 +107,7 @@ class LaneFiller:
             self._arbiter.started(window)
         return True
 
-    def _start_call(self, window: ShardWindow, head: Task, lane: str, verdict: Verdict, *, prefetch: bool) -> None:
+    def _start_call(self, window: ShardWindow, head: Task, lane: str, verdict: FilterResult, *, prefetch: bool) -> None:
         """Start one call with the first task or micro-batch, unless it has expired or must wait for its key or rows."""
         table = self._table
         executor = self._executor
@@ -131,7 +133,7 @@ class LaneFiller:
         if self._limiters.any:
             self._arbiter.started(window)
 
-    def _take_turns(self, aged: ShardWindow, head: Task, verdict: Verdict, calls: list[WaitingCall]) -> None:
+    def _take_turns(self, aged: ShardWindow, head: Task, verdict: FilterResult, calls: list[WaitingCall]) -> None:
         """Fill one slot, so that aged tasks get at most every second one while online calls wait."""
         turn = next_in_turn(self._executor, calls, self._table.now_us)
         if turn is None:
@@ -147,7 +149,7 @@ class LaneFiller:
             self._start_call(window, turn.task, window.lane, online_verdict, prefetch=False)
         window.overtaken = False
 
-    def _may_prefetch(self, task: Task, shard: Shard, lane: str, verdict: Verdict) -> bool:
+    def _may_prefetch(self, task: Task, shard: Shard, lane: str, verdict: FilterResult) -> bool:
         """Return whether a short call may be prefetched, that is, dispatched before a slot or a worker is free.
 
         A task is not prefetched in these cases:

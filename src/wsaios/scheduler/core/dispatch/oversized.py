@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.ledger import Answer, LiveAfter
+from wsaios.kernel.ports.ledger import LiveAfter, QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, Task, lane_of
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -89,7 +89,7 @@ class OversizedTasks:
     def _scan(self, need: _Need, after: int) -> None:
         self._table.ask(LiveAfter(after, self._table.id_high, _CHUNK), partial(self._apply_chunk, need))
 
-    def _apply_chunk(self, need: _Need, answer: Answer) -> None:
+    def _apply_chunk(self, need: _Need, answer: QueryResult) -> None:
         for task in self._table.adopt(answer.tasks):
             if task.state == State.PAUSED and task.body.flags & Flag.AWAITS_WORKER:
                 self._resume_if_it_fits(task)

@@ -7,7 +7,7 @@ from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.values import Ref
-from wsaios.scheduler.core.dispatch.filters import Filters, Verdict
+from wsaios.scheduler.core.dispatch.filters import FilterResult, Filters
 from wsaios.scheduler.core.dispatch.oversized import OversizedTasks
 from wsaios.scheduler.core.dispatch.pauses import Pauses
 from wsaios.scheduler.core.state.table_listener import Key
@@ -45,7 +45,7 @@ class Parking:
         self.promised: dict[str, tuple[list[Ref], int]] = {}
         self.freed: dict[str, tuple[int, int]] = {}
 
-    def admit(self, window: ShardWindow) -> Verdict:
+    def admit(self, window: ShardWindow) -> FilterResult:
         """Return the filters' verdict on a window. If it allows no task, park the window."""
         stage_room = self.room_in_next_stage(window.shard) if window.shard.batch else MANY
         verdict = self._filters.check(window, stage_room)
@@ -53,7 +53,7 @@ class Parking:
             self._turn_away(window, verdict)
         return verdict
 
-    def _turn_away(self, window: ShardWindow, verdict: Verdict) -> None:
+    def _turn_away(self, window: ShardWindow, verdict: FilterResult) -> None:
         reason = verdict.parked
         if verdict.limit_rows == NEVER:
             self._pause_oversized(window)

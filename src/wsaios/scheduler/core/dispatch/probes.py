@@ -11,7 +11,7 @@ from wsaios.kernel.batch_definition import Stop, definition_of, handlers_of, pau
 from wsaios.kernel.cascade import Place, is_kept
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Verdict
-from wsaios.kernel.ports.ledger import Answer, ById, EndedAfter
+from wsaios.kernel.ports.ledger import ById, EndedAfter, QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.stored_response import stored_response
 from wsaios.kernel.task import MODEL, Batch, Codec, Failure, Outcome, Shard, Task
@@ -309,7 +309,7 @@ class Probes:
         else:
             self._go_on(series)
 
-    def _take_page(self, key: _Key, series: _Series, unread: list[_Span], answer: Answer) -> None:
+    def _take_page(self, key: _Key, series: _Series, unread: list[_Span], answer: QueryResult) -> None:
         page = answer.outcomes
         rest = [(page[-1].id, unread[0][1])] if len(page) == _PAGE_ROWS else []
         self._choose_request(key, series, page, [*rest, *unread[1:]])
@@ -323,7 +323,7 @@ class Probes:
         is_first_stage = stages_left == len(handlers_of(batch)) - 1
         return not (is_first_stage and is_kept(row.body.cascade))
 
-    def _stop(self, key: _Key, series: _Series, answer: Answer) -> None:
+    def _stop(self, key: _Key, series: _Series, answer: QueryResult) -> None:
         batch = self._table.batches.get(key[0])
         held = self._held_tasks(series)
         if batch is None or self.series.get(key) is not series or not held:

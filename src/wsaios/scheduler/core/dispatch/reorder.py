@@ -9,7 +9,7 @@ from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import AttemptRef
 from wsaios.kernel.ports.events import Reorder
-from wsaios.kernel.ports.ledger import Answer, LiveAfter
+from wsaios.kernel.ports.ledger import LiveAfter, QueryResult
 from wsaios.kernel.task import Batch, Flag
 from wsaios.scheduler.components.executor.values import SUSPENDED
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -93,7 +93,7 @@ class Reordering:
         else:
             self._table.commit.facts.append((*_MOVING, None))
 
-    def _apply_chunk(self, answer: Answer) -> None:
+    def _apply_chunk(self, answer: QueryResult) -> None:
         table = self._table
         for task in table.adopt(answer.tasks):
             shard = table.shards[task.shard]

@@ -11,7 +11,7 @@ from wsaios.kernel.durable import CleanUp
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.durable_events import ReadSteps, Suspend, WriteStep
 from wsaios.kernel.ports.events import Submit
-from wsaios.kernel.ports.ledger import Answer
+from wsaios.kernel.ports.ledger import QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, NewTask, Outcome, Task
 from wsaios.scheduler.core.durable.store import Store
@@ -28,7 +28,7 @@ class CleanUps:
         self._store = store
         self._admission = admission
 
-    def start(self, outcome: Outcome, batch: Answer) -> None:
+    def start(self, outcome: Outcome, batch: QueryResult) -> None:
         """Submit the task that cleans up after a cancelled one. `batch` has the batch of that one, if any."""
         shard = self._table.shards[outcome.shard]
         body = outcome.body
@@ -49,7 +49,7 @@ class CleanUps:
     def if_cancelled(self, event: ReadSteps | WriteStep | Suspend, then: Callable[[Outcome], None]) -> None:
         """Call `then` if the request is of a call that was in memory when its task was cancelled. Else reply None."""
 
-        def on_loaded(answer: Answer) -> None:
+        def on_loaded(answer: QueryResult) -> None:
             for outcome in answer.outcomes:
                 ended_it = outcome.state == State.CANCELLED and outcome.fence == event.fence + 1
                 if ended_it and _was_in_memory(outcome) and outcome.id not in self._table.tasks:

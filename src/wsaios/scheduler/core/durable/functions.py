@@ -24,7 +24,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports import durable_events as ev
 from wsaios.kernel.ports.events import Act
-from wsaios.kernel.ports.ledger import Answer, BatchById, IdempotencyOf, RecordsBetween
+from wsaios.kernel.ports.ledger import BatchById, IdempotencyOf, QueryResult, RecordsBetween
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import IDEMPOTENCY_WINDOW_S, Flag, Outcome, Task, lane_of
@@ -135,7 +135,7 @@ class Functions:
         queries = self._store.tasks([task_id]), self._store.under(STEPS, prefix_of(task_id))
         self._store.ask(queries, partial(self._replay_from, event))
 
-    def _replay_from(self, event: Act, loaded: Answer, answer: Answer) -> None:
+    def _replay_from(self, event: Act, loaded: QueryResult, answer: QueryResult) -> None:
         store = self._store
         task_id = event.scope.number
         name = event.scope.name
@@ -167,7 +167,7 @@ class Functions:
         else:
             self._read_page(event, task)
 
-    def _read_cancelled(self, event: ev.ReadSteps, answer: Answer) -> None:
+    def _read_cancelled(self, event: ev.ReadSteps, answer: QueryResult) -> None:
         """Read the steps for a clean-up, unless its function has been replayed or deleted since it was cancelled."""
         task = self._store.running(event.task, event.fence)
         if task is not None and any(outcome.state == State.CANCELLED for outcome in answer.outcomes):
@@ -191,7 +191,7 @@ class Functions:
         query = RecordsBetween(STEPS, low, end_of(prefix), _PAGE_STEPS, descending=False, now_us=0)
         self._table.ask(query, partial(self._page_loaded, event))
 
-    def _page_loaded(self, event: ev.ReadSteps, answer: Answer) -> None:
+    def _page_loaded(self, event: ev.ReadSteps, answer: QueryResult) -> None:
         task = self._store.running(event.task, event.fence)
         if task is None:
             self._table.reply(event.token)
@@ -300,7 +300,7 @@ class Functions:
         query = IdempotencyOf(((event.tenant, event.key),), self._table.now_us)
         self._table.ask(query, partial(self._key_loaded, event))
 
-    def _key_loaded(self, event: ev.KeepSubtask, answer: Answer) -> None:
+    def _key_loaded(self, event: ev.KeepSubtask, answer: QueryResult) -> None:
         """Keep a subtask's idempotency key from expiring while its parent exists.
 
         The key's row with its usual expiry is saved in a record. Pruning restores that row when it deletes the parent.

@@ -26,7 +26,7 @@ from wsaios.kernel.durable import (
 )
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Act, Closed, Scope
-from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
+from wsaios.kernel.ports.ledger import BatchById, Payload, QueryResult
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Codec, Failure, Flag, Outcome, Task
@@ -168,7 +168,7 @@ class Notices:
         else:
             store.ask([store.tasks([work_id])], partial(self._task_loaded, key, notice))
 
-    def _task_loaded(self, key: str, notice: Notice, answer: Answer) -> None:
+    def _task_loaded(self, key: str, notice: Notice, answer: QueryResult) -> None:
         self._done(key)
         task = self._store.live(answer, notice.number)
         if notice.spend is not None:
@@ -182,7 +182,7 @@ class Notices:
         if any(wait.name == notice.name for wait in self._store.enrol(task).waits):
             self.wake(task, f"step {notice.name!r} has ended")
 
-    def _batch_loaded(self, key: str, notice: Notice, answer: Answer) -> None:
+    def _batch_loaded(self, key: str, notice: Notice, answer: QueryResult) -> None:
         parent = parent_of(answer.batches[0].meta) if answer.batches else None
         if parent is None or not finished(answer.batches[0]):
             self._done(key)
@@ -193,7 +193,7 @@ class Notices:
         store.ask(queries, partial(self._batch_ended, key, notice.name, batch, parent))
 
     def _batch_ended(
-        self, key: str, stop: str, batch: Batch, parent: ParentStep, loaded: Answer, usage: Answer
+        self, key: str, stop: str, batch: Batch, parent: ParentStep, loaded: QueryResult, usage: QueryResult
     ) -> None:
         self._done(key)
         step = self._store.step_in(loaded, parent.task, parent.step)
@@ -213,7 +213,7 @@ class Notices:
             step.error = StepError(kind, f"{failed} of {batch.rows} rows did not succeed")
         self._end_step(parent.task, parent.step, step)
 
-    def _cancel_steps(self, key: str, task_id: int, loaded: Answer, steps: Answer) -> None:
+    def _cancel_steps(self, key: str, task_id: int, loaded: QueryResult, steps: QueryResult) -> None:
         """Cancel the steps that a finished task was waiting for, unless it has been replayed since."""
         store = self._store
         children = []
@@ -244,7 +244,9 @@ class Notices:
         else:
             self._done(key)
 
-    def _cancel_children(self, key: str, reason: str, cleans: Outcome | None, answer: Answer, batch: Answer) -> None:
+    def _cancel_children(
+        self, key: str, reason: str, cleans: Outcome | None, answer: QueryResult, batch: QueryResult
+    ) -> None:
         self._done(key)
         if cleans is not None:
             self._clean_ups.start(cleans, batch)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from wsaios.kernel.durable import FUNCTIONS, STEPS, Durable, StepRecord, decode_step, encode_step, end_of, prefix_of
-from wsaios.kernel.ports.ledger import Answer, ById, Query, RecordsBetween, RecordsByKey
+from wsaios.kernel.ports.ledger import ById, Query, QueryResult, RecordsBetween, RecordsByKey
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
@@ -57,9 +57,9 @@ class Store:
 
     def ask(self, queries: Sequence[Query], then: Callable[..., None]) -> None:
         """Send queries with one commit, and pass all their answers to `then`."""
-        answers: list[Answer] = []
+        answers: list[QueryResult] = []
 
-        def last(answer: Answer) -> None:
+        def last(answer: QueryResult) -> None:
             then(*answers, answer)
 
         for query in queries[:-1]:
@@ -70,7 +70,7 @@ class Store:
         """Return the query for these tasks, ignoring 0."""
         return ById(tuple(sorted(set(task_ids) - {0})))
 
-    def live(self, answer: Answer, task_id: int) -> Task | None:
+    def live(self, answer: QueryResult, task_id: int) -> Task | None:
         """Return the unfinished task with this id, from memory or else from the answer, or None."""
         self._table.adopt(task for task in answer.tasks if task.id == task_id)
         return self._table.tasks.get(task_id)
@@ -83,13 +83,13 @@ class Store:
         """Return the query for the records whose keys start with `prefix`."""
         return RecordsBetween(collection, prefix, end_of(prefix), limit, descending=False, now_us=0)
 
-    def step_in(self, answer: Answer, task: int, key: str) -> StepRecord | None:
+    def step_in(self, answer: QueryResult, task: int, key: str) -> StepRecord | None:
         """Return the step from the answer to a `one` query, or None. An uncommitted write takes precedence."""
         stored = answer.records[0].value if answer.records else None
         value = self._written.get((STEPS, task), {}).get(key, stored)
         return None if value is None else decode_step(value)
 
-    def records_in(self, answer: Answer, collection: str, task: int, prefix: str) -> list[tuple[str, bytes]]:
+    def records_in(self, answer: QueryResult, collection: str, task: int, prefix: str) -> list[tuple[str, bytes]]:
         """Return the records from the answer to an `under` query, ordered by key, with uncommitted writes applied."""
         values: dict[str, bytes | None] = {record.key: record.value for record in answer.records}
         values.update(

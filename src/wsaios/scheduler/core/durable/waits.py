@@ -23,7 +23,7 @@ from wsaios.kernel.durable import (
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.durable_events import DeliverSignal, UnwatchStep, WatchStep
-from wsaios.kernel.ports.ledger import Answer, BatchById, IdempotencyOf, IdempotencyRow, Query, RecordsByKey
+from wsaios.kernel.ports.ledger import BatchById, IdempotencyOf, IdempotencyRow, Query, QueryResult, RecordsByKey
 from wsaios.kernel.retry import wait_us
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
@@ -87,7 +87,7 @@ class Waits:
         """
         self._store.ask([self._store.tasks(())], partial(self._unwatch, request))
 
-    def _unwatch(self, request: UnwatchStep, _: Answer) -> None:
+    def _unwatch(self, request: UnwatchStep, _: QueryResult) -> None:
         task = self._store.running(request.task, request.fence)
         if task is not None:
             for watching in self._watchers.take(task.id, request.name):
@@ -112,7 +112,7 @@ class Waits:
             self._table.reply(request.token)
         return task
 
-    def _loaded(self, request: WatchStep, key: str, loaded: Answer, more: Answer | None = None) -> None:
+    def _loaded(self, request: WatchStep, key: str, loaded: QueryResult, more: QueryResult | None = None) -> None:
         task = self._holder(request)
         wait = request.wait
         if task is None:
@@ -148,7 +148,9 @@ class Waits:
         else:
             self._table.reply(request.token, step)
 
-    def _start(self, request: WatchStep, key: str, before: StepRecord | None, more: Answer | None) -> StepRecord | None:
+    def _start(
+        self, request: WatchStep, key: str, before: StepRecord | None, more: QueryResult | None
+    ) -> StepRecord | None:
         """Start a step and return its record.
 
         Return None if the request has already been answered, or has to wait for another query.
@@ -165,7 +167,7 @@ class Waits:
             step.started_us = before.started_us
         return step if self._start_child(request, key, step, more) else None
 
-    def _start_child(self, request: WatchStep, key: str, step: StepRecord, more: Answer | None) -> bool:
+    def _start_child(self, request: WatchStep, key: str, step: StepRecord, more: QueryResult | None) -> bool:
         if step.child and more is None:
             self.watch(request, step.child)
             return False
@@ -181,7 +183,7 @@ class Waits:
             return False
         return True
 
-    def _ends(self, request: WatchStep, task: Task, step: StepRecord, signals: Answer | None) -> bool:
+    def _ends(self, request: WatchStep, task: Task, step: StepRecord, signals: QueryResult | None) -> bool:
         """End a sleep or a wait for an event if it can end now, and return whether it did."""
         due = step.wake_us is not None and step.wake_us <= self._table.now_us
         if step.kind == "sleep" and due:
@@ -195,7 +197,7 @@ class Waits:
             self._list_wait(task, step.name, (event, step) if step.state == "waiting" else None)
         return step.state != "waiting"
 
-    def _take_signal(self, task: Task, event: str, step: StepRecord, answer: Answer) -> bool:
+    def _take_signal(self, task: Task, event: str, step: StepRecord, answer: QueryResult) -> bool:
         """Complete a step with the oldest stored event of this name, and return whether there was one.
 
         An event that arrived after the step's timeout does not count.
@@ -227,7 +229,9 @@ class Waits:
         key = approval_key(shard.tenant, step_key(task.id, len(task.body.then), name))
         self._store.put(APPROVALS, task.id, key, value)
 
-    def _deliver(self, event: DeliverSignal, loaded: Answer, sent: Answer, keyed: Answer, *waiting: Answer) -> None:
+    def _deliver(
+        self, event: DeliverSignal, loaded: QueryResult, sent: QueryResult, keyed: QueryResult, *waiting: QueryResult
+    ) -> None:
         table = self._table
         task = self._store.live(loaded, event.task)
         name = encode(event.task)
@@ -267,7 +271,7 @@ class Waits:
         in_memory = (watcher.requests[0].wait for watcher in self._watchers.of(task.id).values())
         return [wait for wait in (*suspended, *in_memory) if wait.kind == "wait_for"]
 
-    def _is_unanswered(self, event: DeliverSignal, waits: Answer, signals: Answer) -> bool:
+    def _is_unanswered(self, event: DeliverSignal, waits: QueryResult, signals: QueryResult) -> bool:
         """Return whether the wait that began at `event.since` would take this event.
 
         It would not if it has ended, if its timeout has passed, or if an earlier event is already stored for it.

@@ -14,7 +14,7 @@ from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.components import States
 from wsaios.kernel.ports.events import Act, Closed, Scope, Submit
-from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.run import NewRun, Run, RunState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask, Outcome
@@ -203,7 +203,7 @@ class Plans:
             for account in plan.lineage.charged:
                 self._listener.charge(account, body.spend)
 
-    def _tasks_found(self, tasks: Sequence[int], answer: Answer) -> None:
+    def _tasks_found(self, tasks: Sequence[int], answer: QueryResult) -> None:
         for task_id in sorted(set(tasks) - {task.id for task in answer.tasks}):
             if task_id in self._by_work:
                 self._end(self._by_work[task_id], _UNSEEN)

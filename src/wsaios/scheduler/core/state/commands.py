@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.accounts import kind_of, lineage_in
-from wsaios.kernel.commands import COMMANDS, CommandWork, work_command
+from wsaios.kernel.cli_work import COMMANDS, CommandWork, work_command
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import RestrictToWork
 from wsaios.kernel.reuse import model_and_server

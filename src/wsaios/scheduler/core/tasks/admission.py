@@ -9,7 +9,7 @@ from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownLane,
 from wsaios.kernel.ids import encode
 from wsaios.kernel.intake import LANE_OF, NOT_ADMITTED
 from wsaios.kernel.ports.events import AdmitBatch, AdmitTasks, Scope, Submit
-from wsaios.kernel.ports.ledger import Answer, ById, IdempotencyOf, IdempotencyRow, Payload
+from wsaios.kernel.ports.ledger import ById, IdempotencyOf, IdempotencyRow, Payload, QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Body, Failure, Flag, NewTask, Options, Task, clamp_priority, lane_of
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -136,7 +136,7 @@ class Admission:
         live: dict[int, Task] = {}
         finished: dict[int, State] = {}
 
-        def on_loaded(answer: Answer) -> None:
+        def on_loaded(answer: QueryResult) -> None:
             self._found(answer, live, finished)
             for parent in parents - live.keys() - finished.keys():
                 # A parent with dependencies of its own may have been admitted in this step, after the ledger answered.
@@ -148,7 +148,7 @@ class Admission:
 
         self._table.ask(ById(tuple(sorted(parents))), on_loaded)
 
-    def _found(self, answer: Answer, live: dict[int, Task], finished: dict[int, State]) -> None:
+    def _found(self, answer: QueryResult, live: dict[int, Task], finished: dict[int, State]) -> None:
         live.update((task.id, task) for task in self._table.adopt(answer.tasks))
         finished.update((outcome.id, State(outcome.state)) for outcome in answer.outcomes)
         finished.update(self._table.ended_now)
@@ -167,10 +167,10 @@ class Admission:
         live: dict[int, Task] = {}
         finished: dict[int, State] = {}
 
-        def on_loaded(answer: Answer) -> None:
+        def on_loaded(answer: QueryResult) -> None:
             self._found(answer, live, finished)
 
-        def keys_found(answer: Answer) -> None:
+        def keys_found(answer: QueryResult) -> None:
             for row in answer.keys:
                 self._keys.setdefault((row.tenant, row.key), row)
             self._accept(event, live, finished)

@@ -7,11 +7,11 @@ from typing import Final
 
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.ids import IdRange, encode, walk
-from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.reuse import AWAITED_JOBS, AWAITS_PROVIDER, PAYS_AGAIN, pays_again_note, waits_for_jobs
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, Task
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _CHUNK_ROWS: Final = 1000
@@ -24,7 +24,7 @@ class AwaitedJobs:
         batches: The batches that wait for jobs.
     """
 
-    def __init__(self, table: TaskTable, cycle: Cycle) -> None:
+    def __init__(self, table: TaskTable, cycle: DispatchCycle) -> None:
         self._table = table
         self._stops = cycle.stops
         self._rows = cycle.provider_rows
@@ -84,13 +84,13 @@ class AwaitedJobs:
             gives_up = self._rows.is_late(batch_id) or batch_id in self._stops.failing
             if ended := set(batch.meta[AWAITED_JOBS]) - (frozenset() if gives_up else self.open_jobs(batch)):
                 self._waking.add(batch_id)
-                self._wake(batch, ended, iter(walk([IdRange(*part) for part in batch.ranges])), Answer())
+                self._wake(batch, ended, iter(walk([IdRange(*part) for part in batch.ranges])), QueryResult())
 
     def _watch(self, batch: Batch) -> None:
         self.batches.add(batch.id)
         self._rows.watch(batch)
 
-    def _wake(self, batch: Batch, ended: set[str], ids: Iterator[int], loaded: Answer) -> None:
+    def _wake(self, batch: Batch, ended: set[str], ids: Iterator[int], loaded: QueryResult) -> None:
         """Make the loaded rows ready and load the next ones. The jobs stay in the batch until all rows are ready."""
         table = self._table
         for task in table.adopt(loaded.tasks):

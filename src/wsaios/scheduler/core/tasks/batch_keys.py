@@ -6,7 +6,7 @@ from typing import Final
 
 from wsaios.kernel.batch_definition import DIGEST
 from wsaios.kernel.ports.events import FindKeyedBatch, SealBatch, SealKeyedBatch
-from wsaios.kernel.ports.ledger import Answer, BatchById, IdempotencyOf, IdempotencyRow
+from wsaios.kernel.ports.ledger import BatchById, IdempotencyOf, IdempotencyRow, QueryResult
 from wsaios.kernel.task import Batch
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Pair
@@ -59,13 +59,13 @@ class BatchKeys:
         self._open += 1
         self._table.ask(IdempotencyOf((pair,), self._table.now_us), partial(self._key_loaded, pair, then))
 
-    def _key_loaded(self, pair: Pair, then: _Then, answer: Answer) -> None:
+    def _key_loaded(self, pair: Pair, then: _Then, answer: QueryResult) -> None:
         if answer.keys:
             self._table.ask(BatchById(answer.keys[0].task), partial(self._batch_loaded, pair, then))
         else:
             self._finish(pair, then, None)
 
-    def _batch_loaded(self, pair: Pair, then: _Then, answer: Answer) -> None:
+    def _batch_loaded(self, pair: Pair, then: _Then, answer: QueryResult) -> None:
         self._finish(pair, then, next(iter(answer.batches), None))
 
     def _finish(self, pair: Pair, then: _Then, keyed: Batch | None) -> None:

@@ -21,13 +21,13 @@ from wsaios.kernel.batch_definition import (
     operator_caps,
     put_definition,
 )
-from wsaios.kernel.commands import OF_COMMAND
+from wsaios.kernel.cli_work import OF_COMMAND
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.message import option
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import AbortBatch, DefineBatch, OpenBatch, ReleaseBatch, SealBatch, StageRows, Token
-from wsaios.kernel.ports.ledger import Answer, BatchById, Payload
+from wsaios.kernel.ports.ledger import BatchById, Payload, QueryResult
 from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, NewTask, Task
@@ -181,7 +181,7 @@ class Batches:
         self._change(event.token, event.batch, change)
 
     def _change(
-        self, token: Token, batch_id: int, change: Callable[[Batch], None], loaded: Answer | None = None
+        self, token: Token, batch_id: int, change: Callable[[Batch], None], loaded: QueryResult | None = None
     ) -> None:
         """Change the record of a sealed batch. A finished one is not in memory, so it is loaded first."""
         table = self._table
@@ -229,7 +229,7 @@ class Batches:
         """Record how many rows the last commit deleted."""
         self._purged_rows = purged_rows
 
-    def _purged(self, batch: Batch, _: Answer) -> None:
+    def _purged(self, batch: Batch, _: QueryResult) -> None:
         if not self._purged_rows:
             self.purging.pop(batch.id, None)
             batch.rows = 0

@@ -22,7 +22,7 @@ from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, Unknown
 from wsaios.kernel.ids import IdRange, encode, of_ledger
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Act, Scope, Token
-from wsaios.kernel.ports.ledger import Answer, BatchById, ById, EndedAfter, LiveAfter
+from wsaios.kernel.ports.ledger import BatchById, ById, EndedAfter, LiveAfter, QueryResult
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
@@ -222,7 +222,7 @@ class TaskControl:
             return False
         return True
 
-    def _batch_loaded(self, event: Act, answer: Answer) -> None:
+    def _batch_loaded(self, event: Act, answer: QueryResult) -> None:
         """Continue an operation on a batch that was not in memory, and so is finished or does not exist."""
         if not answer.batches:
             self._table.reply(event.token, error=UnknownBatch(encode(event.scope.number, "batch")))
@@ -243,7 +243,7 @@ class TaskControl:
             self._table.ask(BatchById(batch_id), partial(self._remember, batch_id))
         return bool(missing)
 
-    def _remember(self, batch_id: int, answer: Answer) -> None:
+    def _remember(self, batch_id: int, answer: QueryResult) -> None:
         gone = Batch(batch_id, BatchState.ABORTED, "", "", 0)
         self._visit(answer.batches[0] if answer.batches else gone)
 
@@ -264,7 +264,7 @@ class TaskControl:
         else:
             self._table.ask(ById((event.scope.number,)), partial(self.found, event))
 
-    def found(self, event: Act, answer: Answer) -> None:
+    def found(self, event: Act, answer: QueryResult) -> None:
         """Apply an operation to one task, given the ledger's answer about it."""
         tasks = self._table.adopt(answer.tasks)
         name = encode(event.scope.number)
@@ -467,7 +467,7 @@ class TaskControl:
             query = EndedAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], states, _CHUNK)
             self._table.ask(query, partial(self._apply_chunk, sweep))
 
-    def _apply_chunk(self, sweep: Sweep, answer: Answer) -> None:
+    def _apply_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
         if self._sweeps.get(sweep.key) is not sweep:
             return
         if sweep.verb == "cancel":
@@ -475,7 +475,7 @@ class TaskControl:
         else:
             self._replay_chunk(sweep, answer)
 
-    def _cancel_chunk(self, sweep: Sweep, answer: Answer) -> None:
+    def _cancel_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
         for task in self._table.adopt(answer.tasks):
             if self._covers(sweep, task.shard) and not replayed_since(task, sweep.asked_us):
                 self._cancel_for(sweep, task)
@@ -485,7 +485,7 @@ class TaskControl:
         self.cancel(task, sweep.reason or "cancelled")
         sweep.met += 1
 
-    def _replay_chunk(self, sweep: Sweep, answer: Answer) -> None:
+    def _replay_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
         if self._missing(answer.outcomes):
             self._next(sweep)
             return

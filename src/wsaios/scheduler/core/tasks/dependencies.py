@@ -3,7 +3,7 @@
 from functools import partial
 
 from wsaios.kernel.ids import encode
-from wsaios.kernel.ports.ledger import Answer, ById, DependentsOf, DependentsOfMany
+from wsaios.kernel.ports.ledger import ById, DependentsOf, DependentsOfMany, QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -33,7 +33,7 @@ class Dependencies:
             parents = tuple(propagation.parent for propagation in propagations)
             self._table.ask(DependentsOfMany(parents, _CHUNK), partial(self._propagate_many, propagations))
 
-    def _found(self, parent: int, answer: Answer) -> None:
+    def _found(self, parent: int, answer: QueryResult) -> None:
         if answer.outcomes and parent not in self._table.tasks:
             self._ask(self._begin(parent, State(answer.outcomes[0].state)))
 
@@ -44,11 +44,11 @@ class Dependencies:
     def _ask(self, propagation: Propagation) -> None:
         self._table.ask(DependentsOf(propagation.parent, _CHUNK), partial(self._propagate, propagation))
 
-    def _propagate(self, propagation: Propagation, answer: Answer) -> None:
+    def _propagate(self, propagation: Propagation, answer: QueryResult) -> None:
         complete = len(answer.links) < _CHUNK
         self._apply(propagation, answer.links, self._children(answer), complete=complete)
 
-    def _propagate_many(self, propagations: list[Propagation], answer: Answer) -> None:
+    def _propagate_many(self, propagations: list[Propagation], answer: QueryResult) -> None:
         links: dict[int, list[tuple[int, int]]] = {}
         for link in answer.links:
             links.setdefault(link[0], []).append(link)
@@ -58,7 +58,7 @@ class Dependencies:
             complete = cut is None or propagation.parent < cut
             self._apply(propagation, links.get(propagation.parent, []), children, complete=complete)
 
-    def _children(self, answer: Answer) -> dict[int, Task]:
+    def _children(self, answer: QueryResult) -> dict[int, Task]:
         return {task.id: task for task in self._table.adopt(answer.tasks)}
 
     def _apply(

@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.ports.engine import Ended, Verdict
-from wsaios.kernel.ports.ledger import Answer, RecordsByKey
+from wsaios.kernel.ports.ledger import QueryResult, RecordsByKey
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, Task
@@ -52,7 +52,7 @@ class KeptAnswers:
             query = RecordsByKey(KEPT_ANSWERS, tuple(map(str, new)), self._table.now_us)
             self._table.ask(query, partial(self._found, new))
 
-    def _found(self, task_ids: list[int], answer: Answer) -> None:
+    def _found(self, task_ids: list[int], answer: QueryResult) -> None:
         table = self._table
         stored = {int(record.key): record.value for record in answer.records}
         self._asked.difference_update(task_ids)

@@ -32,7 +32,7 @@ from wsaios.kernel.record import RecordChange
 from wsaios.kernel.reuse import AWAITED_JOBS
 from wsaios.kernel.task import Shard
 from wsaios.kernel.usage import NOTHING, Cap, Charge, Spend
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, store_pace
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -55,7 +55,7 @@ class ProviderJobs:
     def __init__(
         self,
         table: TaskTable,
-        cycle: Cycle,
+        cycle: DispatchCycle,
         reports: Reports,
         kept: KeptAnswers,
         opening: RecoveryState,

@@ -49,7 +49,7 @@ from wsaios.kernel.task import Effective, Entry, Failure, Flag, Shard, Task, eff
 from wsaios.kernel.task_log import KEPT_ATTEMPTS, AttemptLog, storing
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import AWAITING, HUNG, LENT
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.cascade_hooks import CascadeHooks
 from wsaios.scheduler.core.tasks.reuse import Reuse
@@ -99,7 +99,7 @@ class Reports:
     `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
     """
 
-    def __init__(self, table: TaskTable, rng: Rng, cycle: Cycle, reuse: Reuse, cascades: CascadeHooks) -> None:
+    def __init__(self, table: TaskTable, rng: Rng, cycle: DispatchCycle, reuse: Reuse, cascades: CascadeHooks) -> None:
         self._table = table
         self._reuse = reuse
         self._cascades = cascades

@@ -33,7 +33,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, HandlerSpec, Shard, Task
 from wsaios.kernel.usage import NOTHING, PromptCount, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.core.dispatch.cycle import Cycle
+from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.awaited_jobs import AwaitedJobs
@@ -55,7 +55,7 @@ class Reuse:
     different occurrence numbers.
     """
 
-    def __init__(self, table: TaskTable, cycle: Cycle, cascades: CascadeHooks) -> None:
+    def __init__(self, table: TaskTable, cycle: DispatchCycle, cascades: CascadeHooks) -> None:
         self._cascades = cascades
         self._table = table
         self._cycle = cycle

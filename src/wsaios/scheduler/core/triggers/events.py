@@ -10,7 +10,7 @@ import msgspec
 from wsaios.kernel.errors import InvalidInput, NotPossible, QuotaExceeded
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Emit, Token
-from wsaios.kernel.ports.ledger import Answer, IdempotencyOf, IdempotencyRow
+from wsaios.kernel.ports.ledger import IdempotencyOf, IdempotencyRow, QueryResult
 from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.kernel.trigger import EmittedEvent, Occurrence
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -115,7 +115,7 @@ class Events:
         self._delivered_tokens.clear()
         self._table.active.events = bool(self._queue)
 
-    def _resend_checked(self, request: Emit, answer: Answer) -> None:
+    def _resend_checked(self, request: Emit, answer: QueryResult) -> None:
         if answer.keys:
             self._table.reply(request.token, answer.keys[0].task)
         else:

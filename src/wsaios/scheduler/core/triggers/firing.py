@@ -9,7 +9,7 @@ import msgspec
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Act, Scope
-from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.trigger import EmittedEvent, Occurrence, PendingFiring, StartWorkflow
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import finished
@@ -265,7 +265,7 @@ class Firing:
         if fault:
             self._table.warn("a trigger's target cannot run", trigger=trigger.spec.name, id=started, reason=fault)
 
-    def _check(self, unverified: tuple[int, ...], answer: Answer) -> None:
+    def _check(self, unverified: tuple[int, ...], answer: QueryResult) -> None:
         unfinished = {task.id for task in self._table.adopt(answer.tasks)}
         for task_id in unverified:
             if task_id not in unfinished and (name := self._tasks.pop(task_id, None)) is not None:

@@ -7,7 +7,7 @@ from typing import Final
 from wsaios.definitions.workflow.plan import plan_of
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.errors import UnknownWorkflow
-from wsaios.kernel.ports.ledger import Answer, DefinitionOf
+from wsaios.kernel.ports.ledger import DefinitionOf, QueryResult
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow
@@ -84,7 +84,7 @@ class PlanCache:
             self.want(self._names)
             self._changed()
 
-    def _found(self, version: str, answer: Answer) -> None:
+    def _found(self, version: str, answer: QueryResult) -> None:
         self._asked.discard(version)
         if any(version in self._catalog.shares(name) for name in self._names):
             definitions = answer.definitions

@@ -5,7 +5,7 @@ from typing import Final
 
 from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.ids import decode
-from wsaios.kernel.ports.ledger import Answer, ById
+from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
 from wsaios.kernel.trigger import OnCron, SkipCause, Skipping, TriggerState
@@ -65,7 +65,7 @@ class Skips:
             status.usual_us = min(elapsed_us, _limit_us(status)) if status.usual_us else elapsed_us
         self._end(status)
 
-    def _task_loaded(self, name: str, work: str, answer: Answer, *, queued: bool) -> None:
+    def _task_loaded(self, name: str, work: str, answer: QueryResult, *, queued: bool) -> None:
         trigger = self._registry.get(name)
         if trigger is not None and trigger.status.live and trigger.status.last == work and answer.tasks:
             self._note_task(trigger, answer.tasks[0], queued=queued)

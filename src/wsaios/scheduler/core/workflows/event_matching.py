@@ -5,13 +5,13 @@ from collections.abc import Generator
 from functools import partial
 from typing import Final
 
-from wsaios.kernel.ports.ledger import Answer, Query
+from wsaios.kernel.ports.ledger import Query, QueryResult
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 STEP_BUDGET: Final = 200_000
 """Budget per core step for filters, and again for starting workflow steps, in expression cost units: about 10 ms."""
 Pause = Query | None
-Search = Generator[Pause, Answer, None]
+Search = Generator[Pause, QueryResult, None]
 
 
 class EventMatcher:
@@ -25,7 +25,7 @@ class EventMatcher:
         self._table = table
         self._queues: dict[int, deque[Search]] = {}
         self._turns: deque[int] = deque()
-        self._answers: dict[int, Answer] = {}
+        self._answers: dict[int, QueryResult] = {}
         self._budget = STEP_BUDGET
         self.suspended = False
         """Whether to stop requesting core steps, because the scheduler is shutting down."""
@@ -85,6 +85,6 @@ class EventMatcher:
                 return False
         return True
 
-    def _answered(self, queue: int, answer: Answer) -> None:
+    def _answered(self, queue: int, answer: QueryResult) -> None:
         self._answers[queue] = answer
         self._turns.append(queue)

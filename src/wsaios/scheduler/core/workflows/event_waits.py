@@ -17,7 +17,7 @@ from wsaios.kernel.errors import (
     QuotaExceeded,
 )
 from wsaios.kernel.ports.events import Signal
-from wsaios.kernel.ports.ledger import Answer, IdempotencyOf, IdempotencyRow, ResultsOf
+from wsaios.kernel.ports.ledger import IdempotencyOf, IdempotencyRow, QueryResult, ResultsOf
 from wsaios.kernel.run import EARLY, BufferedEvent, RunState, StepState
 from wsaios.kernel.task import Failure
 from wsaios.kernel.trigger import EmittedEvent
@@ -251,7 +251,7 @@ class EventWaits:
 
     def _recipients(
         self, refs: Sequence[StepRef], data: Any, tenant: str
-    ) -> Generator[Pause, Answer, list[StepRef] | None]:
+    ) -> Generator[Pause, QueryResult, list[StepRef] | None]:
         """Return the steps of a tenant (empty: of any) that are still waiting and whose filters accept the event.
 
         Return None if a tenant's filters take too long, because all later events wait for this search.
@@ -274,7 +274,7 @@ class EventWaits:
 
     def _chosen(
         self, refs: Sequence[StepRef], data: Any, fetched: dict[int, bytes], *, strict: bool = False
-    ) -> Generator[Pause, Answer, list[StepRef]]:
+    ) -> Generator[Pause, QueryResult, list[StepRef]]:
         """Return the steps of one chunk whose filters accept the event. Fetched task results are added to `fetched`.
 
         Without `strict`, a filter that fails is logged and rejects the event.

@@ -17,11 +17,11 @@ from wsaios.kernel.accounts import (
     terms_key,
 )
 from wsaios.kernel.batch_definition import stop_of
-from wsaios.kernel.commands import CommandOptions
+from wsaios.kernel.cli_work import CommandOptions
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import CapRun
-from wsaios.kernel.ports.ledger import Answer, RecordsByKey
+from wsaios.kernel.ports.ledger import QueryResult, RecordsByKey
 from wsaios.kernel.run import NewRun
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
@@ -80,7 +80,7 @@ class RunAccounts:
     def load(self, run: int) -> None:
         """Query the terms of a run. They arrive before the answers of later queries."""
 
-        def on_loaded(answer: Answer) -> None:
+        def on_loaded(answer: QueryResult) -> None:
             terms = statement_of(answer.records).terms
             early = self.by_run.pop(run, None)
             if terms is not None:
@@ -96,7 +96,7 @@ class RunAccounts:
         query = RecordsByKey(ACCOUNTS, (terms_key(encode(event.run, "run")),), 0)
         self._table.ask(query, partial(self._change_cap, changed, event))
 
-    def _change_cap(self, changed: Callable[[str], None], event: CapRun, answer: Answer) -> None:
+    def _change_cap(self, changed: Callable[[str], None], event: CapRun, answer: QueryResult) -> None:
         name = encode(event.run, "run")
         stored = statement_of(answer.records).terms
         if stored is None or not stored.takes_cap:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from wsaios.kernel.ports.ledger import Answer, RecordsByKey
+from wsaios.kernel.ports.ledger import QueryResult, RecordsByKey
 from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -27,7 +27,7 @@ class RunTraces:
     def load(self, run: int) -> None:
         """Query the context of a run. It arrives before the answers of later queries."""
 
-        def on_loaded(answer: Answer) -> None:
+        def on_loaded(answer: QueryResult) -> None:
             self.by_run.update((run, record.value.decode()) for record in answer.records)
 
         self._table.ask(RecordsByKey(_COLLECTION, (str(run),), self._table.now_us), on_loaded)

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from wsaios.definitions.workflow.limits import OUTPUT_BYTES
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.accounts import Lineage
-from wsaios.kernel.commands import CommandOptions
+from wsaios.kernel.cli_work import CommandOptions
 from wsaios.kernel.errors import (
     IdempotencyConflict,
     InvalidInput,
@@ -25,11 +25,11 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.outage_wait import StepOutages
 from wsaios.kernel.ports.events import Act, Scope, Signal, StartRun
 from wsaios.kernel.ports.ledger import (
-    Answer,
     ById,
     DefinitionOf,
     IdempotencyOf,
     IdempotencyRow,
+    QueryResult,
     ResultsOf,
     RunsById,
     StepsOf,
@@ -357,7 +357,7 @@ class Runs:
         runs = self._live_runs or self._recovered or self._deferred or self._deferred_signals or self._keys
         return bool(runs or self._steps.has_queued() or self._steps.quotas.retry_us) or not self.matcher.idle()
 
-    def _start_child(self, event: StartRun, answer: Answer) -> None:
+    def _start_child(self, event: StartRun, answer: QueryResult) -> None:
         """Start the child run of a ``workflow`` step, unless it already exists.
 
         The step's task must still be running. The child is cancelled when that task ends, so a child that started later
@@ -396,7 +396,7 @@ class Runs:
         withheld = withheld_runs(parent.plan.definition, parent.plan.steps[task.body.step[1]], command)
         return CommandOptions(reuses, command.fresh, only_foreach=withheld)
 
-    def _keys_found(self, event: StartRun, pairs: list[Pair], sent: list[Pair], answer: Answer) -> None:
+    def _keys_found(self, event: StartRun, pairs: list[Pair], sent: list[Pair], answer: QueryResult) -> None:
         self._table.active.workflows = True
         for row in answer.keys:
             self._keys.setdefault((row.tenant, row.key), row)
@@ -502,7 +502,7 @@ class Runs:
             compiled_workflows.get(version) or "its definition is not in the ledger"
         )
 
-        def defined(answer: Answer) -> None:
+        def defined(answer: QueryResult) -> None:
             nonlocal compiled_or_flaw
             if version not in compiled_workflows and answer.definitions:
                 try:
@@ -510,7 +510,7 @@ class Runs:
                 except Exception as error:  # noqa: BLE001  # a bad definition must not crash the scheduler
                     compiled_or_flaw = f"its definition cannot be read: {type(error).__name__}: {error}"
 
-        def steps_found(answer: Answer) -> None:
+        def steps_found(answer: QueryResult) -> None:
             then(compiled_workflows.get(version) or compiled_or_flaw, answer.steps)
 
         if version not in compiled_workflows:
@@ -548,7 +548,7 @@ class Runs:
     def _cancel_unreadable(self, run: Run, rows: list[StepRow], reason: str) -> None:
         """Cancel an unreadable run, using its rows to find its tasks."""
 
-        def tasks_found(answer: Answer) -> None:
+        def tasks_found(answer: QueryResult) -> None:
             for task in self._table.adopt(answer.tasks):
                 self._control.cancel(task, reason or f"{encode(run.id, 'run')} was cancelled")
             for row in rows:
@@ -571,7 +571,7 @@ class Runs:
             partial(self._run_looked_up, event),
         )
 
-    def _run_looked_up(self, event: Act | Signal, answer: Answer) -> None:
+    def _run_looked_up(self, event: Act | Signal, answer: QueryResult) -> None:
         """Continue a request for a run that was not in memory, using the ledger's answer."""
         run_id = event.scope.number if isinstance(event, Act) else event.run
         if run_id in self._live_runs or run_id in self._deferred:
@@ -735,7 +735,9 @@ class Runs:
         live_run.run.output = text.decode()
         self._end(live_run, RunState.SUCCEEDED, None)
 
-    def _results_fetched(self, live_run: LiveRun, missing: list[int], before: FetchedResults, answer: Answer) -> None:
+    def _results_fetched(
+        self, live_run: LiveRun, missing: list[int], before: FetchedResults, answer: QueryResult
+    ) -> None:
         results = {payload.id: payload.data for payload in answer.results}
         self._finish(live_run, {**(before or {}), **dict.fromkeys(missing, b"null"), **results})
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from wsaios.definitions.workflow.batches import Draft
 from wsaios.definitions.workflow.definition import Definition, Step, handler_of
 from wsaios.kernel.batch_definition import put_definition
-from wsaios.kernel.commands import CommandOptions
+from wsaios.kernel.cli_work import CommandOptions
 from wsaios.kernel.reuse import FRESH, SOURCES, Sources
 
 _MAX_SIBLINGS: Final = 100

@@ -18,7 +18,7 @@ from wsaios.definitions.workflow.shared_values import SHARED_VALUES
 from wsaios.definitions.workflow.stdout_uses import direct_uses
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra, QuotaExceeded
 from wsaios.kernel.expression import Expression, Expressions
-from wsaios.kernel.ports.ledger import Answer, ById, ResultsOf
+from wsaios.kernel.ports.ledger import ById, QueryResult, ResultsOf
 from wsaios.kernel.run import WHOLE, Run, StepRow, StepState
 from wsaios.kernel.signature import check_names
 from wsaios.kernel.states import State
@@ -231,7 +231,7 @@ class Steps:
     def for_each_task(self, tasks: list[int], act: Callable[[Any], None]) -> None:
         """Load these tasks in chunks and call `act` on each one that is unfinished."""
 
-        def tasks_found(answer: Answer) -> None:
+        def tasks_found(answer: QueryResult) -> None:
             for task in self._table.adopt(answer.tasks):
                 act(task)
 
@@ -324,7 +324,7 @@ class Steps:
                 tasks.update(dict.fromkeys(missing))
         self._awaiting_results = []
 
-        def on_loaded(answer: Answer) -> None:
+        def on_loaded(answer: QueryResult) -> None:
             fetched = {payload.id: payload.data for payload in answer.results}
             for live_run, step_index, missing, before in readers:
                 # Keep the results fetched earlier, which the cache may not hold.

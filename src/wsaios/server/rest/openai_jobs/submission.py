@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 from tempfile import TemporaryFile
 
-from wsaios.engines.turns import in_turn
+from wsaios.engines.tenant_threads import in_turn
 from wsaios.inference.formats.batch_lines import standard_url
 from wsaios.kernel.batch_definition import OPENAI_JOB
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, QuotaExceeded, WsaiosError

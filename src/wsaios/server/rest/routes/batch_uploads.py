@@ -14,7 +14,7 @@ from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS, check_options,
 from wsaios.definitions.credentials import misplaced
 from wsaios.definitions.fields import schema_warning
 from wsaios.definitions.row_checks import first_calls
-from wsaios.engines.turns import in_turn, turn
+from wsaios.engines.tenant_threads import in_turn, turn
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode

@@ -8,7 +8,7 @@ from starlette.responses import Response
 
 from wsaios.definitions.workflow.check import Format, check_text
 from wsaios.definitions.workflow.plan import WorkflowPlan
-from wsaios.engines.turns import in_turn
+from wsaios.engines.tenant_threads import in_turn
 from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
 from wsaios.kernel.ids import encode
 from wsaios.kernel.run import Published

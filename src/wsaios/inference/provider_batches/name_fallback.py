@@ -1,4 +1,4 @@
-"""Find out which reading of a declaration a gateway's batch API takes. `EitherReading` does that for direct calls."""
+"""Find out how a gateway's batch API takes a model's name, as `ModelNameFallback` does for direct calls."""
 
 from enum import Enum, auto
 from typing import cast
@@ -6,7 +6,7 @@ from weakref import WeakKeyDictionary
 
 from wsaios.engines.provider.classify import KEY_REFUSALS
 from wsaios.inference.openai.model import OpenAiModel
-from wsaios.inference.openai.readings import lacks_route_or_model, may_need_other_reading
+from wsaios.inference.openai.name_fallback import lacks_route_or_model, may_need_other_reading
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.log import Log
@@ -22,7 +22,7 @@ class _Choice(Enum):
     AS_WRITTEN = auto()
 
 
-class Readings:
+class BatchNameFallback:
     """The reading in use for each model, as the `OpenAiModel` that has its endpoints and adapters."""
 
     def __init__(self, log: Log) -> None:

@@ -1,4 +1,7 @@
-"""Find out from a gateway's first answers which reading of a declaration it takes. See `config.model_prefixes`."""
+"""Send a name such as ``anthropic:NAME`` as it is written, if a gateway lacks the backend that it implies.
+
+Those are the two *readings* of the name; see `config.model_prefixes`. The gateway's first answers decide between them.
+"""
 
 import asyncio
 import re
@@ -23,7 +26,7 @@ _NO_SUCH_NAME: Final = re.compile(
 )
 
 
-class EitherReading(Instance):
+class ModelNameFallback(Instance):
     """Implements `Model` with the `implied` backend, or `as_written` if the server lacks that before any success.
 
     Args:

@@ -7,7 +7,7 @@ from typing import Any
 from wsaios.engines.celery.broker import TIMEOUT_S
 
 
-class Line:
+class BrokerConnection:
     """One thread's connection. It is opened when it is used, and discarded after any error."""
 
     def __init__(self, app: Any) -> None:

@@ -13,7 +13,6 @@ import msgspec
 
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Ended, Report, Resumed, Verdict, Work, Yielded
 from wsaios.kernel.ports.ledger import (
-    Answer,
     ById,
     Commit,
     Committed,
@@ -22,6 +21,7 @@ from wsaios.kernel.ports.ledger import (
     DueAfter,
     ExpiringAfter,
     IdempotencyOf,
+    QueryResult,
     ReadyAfter,
     RecoveryState,
 )
@@ -36,7 +36,7 @@ NEVER_US: Final = 1 << 62
 Row = tuple[int, int, Task]
 
 
-class LeanLedger:
+class ReplayLedger:
     """Answers the queries that the core makes during a replay: ready rows, parents and dependents.
 
     Its rows are the core's own records. That is safe because each commit completes before the next step begins.
@@ -52,11 +52,11 @@ class LeanLedger:
         self._room: dict[int, int] = {}
         self._children: dict[int, dict[int, None]] = {}
         self._waiting: dict[int, Task] = {}
-        self._query_handlers: dict[type, Callable[[Any], Answer]] = {
+        self._query_handlers: dict[type, Callable[[Any], QueryResult]] = {
             ReadyAfter: self._ready_after,
             DueAfter: self._due_after,
-            ExpiringAfter: lambda _: Answer(),
-            IdempotencyOf: lambda _: Answer(),
+            ExpiringAfter: lambda _: QueryResult(),
+            IdempotencyOf: lambda _: QueryResult(),
             ById: lambda query: self._by_id(query.ids),
             DependentsOf: lambda query: self._dependents((query.parent,), query.limit),
             DependentsOfMany: lambda query: self._dependents(query.parents, query.limit),
@@ -110,7 +110,7 @@ class LeanLedger:
         self._room[shard] = _SLACK + 2 * len(rows)
         return rows
 
-    def _ready_after(self, query: ReadyAfter) -> Answer:
+    def _ready_after(self, query: ReadyAfter) -> QueryResult:
         sort_key = (query.key, query.id)
         ready = []
         for row in self._sweep(query.shard):
@@ -118,25 +118,25 @@ class LeanLedger:
                 ready.append(row[2])
                 if len(ready) == query.limit:
                     break
-        return Answer(tasks=ready)
+        return QueryResult(tasks=ready)
 
-    def _due_after(self, query: DueAfter) -> Answer:
+    def _due_after(self, query: DueAfter) -> QueryResult:
         self._waiting = {number: task for number, task in self._waiting.items() if task.due_us is not None}
         due = sorted((task.due_us or 0, number) for number, task in self._waiting.items())
         first = bisect_right(due, (query.due_us, query.id))
-        return Answer(tasks=[self._waiting[number] for _, number in due[first : first + query.limit]])
+        return QueryResult(tasks=[self._waiting[number] for _, number in due[first : first + query.limit]])
 
-    def _by_id(self, ids: Sequence[int]) -> Answer:
+    def _by_id(self, ids: Sequence[int]) -> QueryResult:
         live = [self._live[number] for number in ids if number in self._live]
-        return Answer(tasks=live, outcomes=[self._outcomes[number] for number in ids if number in self._outcomes])
+        return QueryResult(tasks=live, outcomes=[self._outcomes[number] for number in ids if number in self._outcomes])
 
-    def _dependents(self, parents: Sequence[int], limit: int) -> Answer:
+    def _dependents(self, parents: Sequence[int], limit: int) -> QueryResult:
         links = [(parent, child) for parent in parents for child in sorted(self._children.get(parent, ()))][:limit]
         children = {child: self._live[child] for _, child in links if child in self._live}
-        return Answer(tasks=list(children.values()), links=links)
+        return QueryResult(tasks=list(children.values()), links=links)
 
 
-class LeanCall(msgspec.Struct, eq=False):
+class ReplayCall(msgspec.Struct, eq=False):
     """A replayed call, which runs in turns separated by suspensions.
 
     Attributes:
@@ -168,7 +168,7 @@ class _Next(IntEnum):
     ASKED = 2
 
 
-class LeanEngine:
+class ReplayEngine:
     """Runs calls for their recorded durations. A call yields on request or when its quantum is used up.
 
     `yields` counts the yields after which a call had to wait.
@@ -177,8 +177,8 @@ class LeanEngine:
     def __init__(self, lowest: int = 0) -> None:
         """Create the engine. `lowest` is the index of the lowest MLFQ level."""
         self._lowest = lowest
-        self._agenda: list[tuple[int, int, LeanCall, int, _Next]] = []
-        self._calls: dict[AttemptRef, LeanCall] = {}
+        self._agenda: list[tuple[int, int, ReplayCall, int, _Next]] = []
+        self._calls: dict[AttemptRef, ReplayCall] = {}
         self._number = 0
         self.yields = 0
         self.turns = array("q")
@@ -216,7 +216,7 @@ class LeanEngine:
     def take(self, work: Work, service_us: int, now_us: int, retry_after_us: Sequence[int | None]) -> None:
         """Start a call. `retry_after_us` has one entry per attempt of `work`."""
         ref = AttemptRef(work.attempts[0].task, work.attempts[0].fence)
-        call = self._calls[ref] = LeanCall(ref, work.attempts, retry_after_us, service_us, now_us)
+        call = self._calls[ref] = ReplayCall(ref, work.attempts, retry_after_us, service_us, now_us)
         self._start_turn(call, work.quantum_us)
 
     def resume(self, resumed: Sequence[Resumed], now_us: int) -> None:
@@ -257,7 +257,7 @@ class LeanEngine:
                 reports.extend(map(_end, call.attempts, call.retry_after_us))
         return reports
 
-    def _start_turn(self, call: LeanCall, quantum_us: int | None) -> None:
+    def _start_turn(self, call: ReplayCall, quantum_us: int | None) -> None:
         call.turn += 1
         call.quantum_us = quantum_us
         if quantum_us is not None and quantum_us < call.left_us:
@@ -265,7 +265,7 @@ class LeanEngine:
         else:
             self._plan(call.since_us + call.left_us, call, _Next.END)
 
-    def _plan(self, at_us: int, call: LeanCall, what: _Next) -> None:
+    def _plan(self, at_us: int, call: ReplayCall, what: _Next) -> None:
         self._number += 1
         heappush(self._agenda, (at_us, self._number, call, call.turn, what))
 

@@ -1,7 +1,7 @@
 import asyncio
 import threading
 
-from wsaios.engines.turns import in_turn
+from wsaios.engines.tenant_threads import in_turn
 
 
 async def test_work_of_one_key_occupies_one_thread_and_delays_no_other_key():
