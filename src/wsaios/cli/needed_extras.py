@@ -185,7 +185,7 @@ def _extras_of_input(name: str) -> Iterator[str]:
 
 def _extras_of_price(name: str, model: "ModelConfig", config: "Config") -> Iterator[str]:
     """Yield ``prices`` if the model has no price of the user's, and may have a published one."""
-    from wsaios.inference.openai.server import endpoints_of
+    from wsaios.inference.endpoints.server import endpoints_of
     from wsaios.inference.published_prices import is_public
     from wsaios.inference.serving.pricing import own_price
 

@@ -8,8 +8,8 @@ from functools import partial
 
 from wsaios.config.models import ModelConfig
 from wsaios.inference.backend import Instance
+from wsaios.inference.endpoints.failover import Warn
 from wsaios.inference.memory_budget import MemoryBudget
-from wsaios.inference.openai.failover import Warn
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 

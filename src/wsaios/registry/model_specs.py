@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from wsaios.config.models import ON_SERVER, ModelConfig
 from wsaios.config.prices import all_in_dollars
-from wsaios.inference.openai.server import endpoints_of
+from wsaios.inference.endpoints.server import endpoints_of
 from wsaios.inference.serving.online_share import online_calls
 from wsaios.inference.serving.pricing import own_price, provider_price
 from wsaios.inference.serving.registry import Models

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
 from wsaios.batches.hosts.driver import CommandHost
-from wsaios.batches.hosts.owner_or_joined import OwnerOrJoinedHost
-from wsaios.batches.hosts.sharing import is_other_workflow_command
 from wsaios.batches.plan.stored_texts import TextFinder
 from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.sharing.ledger_sharing import is_other_workflow_command
+from wsaios.batches.sharing.owner_or_joined import OwnerOrJoinedHost
 from wsaios.bootstrap.ledgers import live_owner
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.ledger.location import is_service

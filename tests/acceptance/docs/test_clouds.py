@@ -19,7 +19,7 @@ from genai_prices import Usage, calc_price
 
 from tests.acceptance.model_service import Reply, error, model_service
 from wsaios import Scheduler
-from wsaios.inference.openai.server import Server
+from wsaios.inference.endpoints.server import Server
 
 MANUAL = Path(__file__).parents[3] / "docs/how-to/choose-a-provider.md"
 ROWS = 120

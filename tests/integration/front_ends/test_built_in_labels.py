@@ -12,8 +12,8 @@ from tests.acceptance.model_service import model_service
 from tests.integration.front_ends.ways import finished, rest
 from tests.integration.weights import required_weights
 from wsaios.cli.workflow.notes import _row_lines
-from wsaios.inference.encoder import BertEncoder
 from wsaios.inference.minilm import MiniLm
+from wsaios.inference.minilm.encoder import BertEncoder
 from wsaios.inference.models import resolve
 from wsaios.inference.verify import verify
 from wsaios.inference.weights import MINILM, MULTILINGUAL

@@ -15,9 +15,9 @@ from wsaios import ModelInput, Scheduler
 from wsaios.config.models import model_config
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.anthropic.model import AnthropicModel
+from wsaios.inference.endpoints import failover
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.requests import CHAT, request_input
-from wsaios.inference.openai import failover
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable, TaskFailed
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import BrokenOffAnswer

@@ -9,8 +9,8 @@ import wsaios
 from tests.acceptance.model_service import Reply
 from tests.integration.models.backend import loaded, question
 from wsaios import Scheduler
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.errors import Unsupported
-from wsaios.inference.openai.server import Server
 from wsaios.inference.published_prices import published_price
 from wsaios.kernel.usage import format_usage
 

@@ -8,8 +8,8 @@ import pytest
 
 from tests.acceptance.model_service import Reply, chat, error
 from tests.integration.models.backend import ask, loaded, question, refusing_url
+from wsaios.inference.endpoints import balancer, failover
 from wsaios.inference.formats.requests import CHAT, request_input
-from wsaios.inference.openai import balancer, failover
 
 
 def primary_and_standby(first, second):

@@ -180,7 +180,7 @@ async def test_linux_also_trusts_the_system_store_unless_a_file_is_named(tmp_pat
 
 
 async def test_windows_verifies_with_the_system_store_unless_a_file_is_named(tmp_path, monkeypatch):
-    monkeypatch.setattr("wsaios.inference.openai.server.trust", windows_trust)
+    monkeypatch.setattr("wsaios.inference.endpoints.server.trust", windows_trust)
     with model_service(tls=server_context(tmp_path)) as service:
         assert "set SSL_CERT_FILE" in await stopping_message(base_url=service.url)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.batches.hosts.run_needs import VariableNeed
+from wsaios.batches.sharing.run_needs import VariableNeed
 from wsaios.sdk.workflow_command.variables import conflicting_variables, variable_digests
 
 

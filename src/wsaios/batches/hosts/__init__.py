@@ -1,1 +1,1 @@
-"""Submit a planned batch to a scheduler and follow it, and share a ledger between runs."""
+"""Submit a planned batch to the scheduler that hosts it, and follow it."""

@@ -22,7 +22,7 @@ from wsaios.definitions.batch_options import Rule, check_options, refuse_max_tok
 from wsaios.definitions.credentials import CONNECTION_ADVICE, KEY_ADVICE, is_credential_name
 from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.inference.answer_schema import answer_schema
-from wsaios.inference.openai.api_key import GivenKey
+from wsaios.inference.endpoints.api_key import GivenKey
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option

@@ -4,7 +4,7 @@ from wsaios.config.models import has_own_key
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.credentials import KEY_ADVICE
 from wsaios.inference.backend import KeyFunction
-from wsaios.inference.openai.api_key import GivenKey
+from wsaios.inference.endpoints.api_key import GivenKey
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.errors import InvalidInput
 

@@ -14,7 +14,6 @@ from wsaios.batches.costs.changes import earlier_revisions
 from wsaios.batches.costs.projection import project
 from wsaios.batches.costs.reusable_rows import answered_rows_on
 from wsaios.batches.hosts.driver import BatchDriver, BatchListener, CommandHost, is_finished
-from wsaios.batches.hosts.owner_or_joined import OwnerOrJoinedHost
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.error_counts import ErrorCount, top_errors
 from wsaios.batches.results.files import Paths, free_name, refuse_held, why_held
@@ -24,6 +23,7 @@ from wsaios.batches.run.conflicts import OutputGuard, refuse_ledger, refuse_unkn
 from wsaios.batches.run.summary import Summary, summary_of
 from wsaios.batches.run.writing import temporary_files, wrote_files
 from wsaios.batches.run.written_files import WrittenFiles
+from wsaios.batches.sharing.owner_or_joined import OwnerOrJoinedHost
 from wsaios.batches.trial.report import TrialResults
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.inference.serving.identity import changes

@@ -15,7 +15,6 @@ import typer
 from msgspec.structs import asdict, replace
 
 from wsaios.batches.costs.changes import describe_no_work, describe_usage, how_to_ask_again
-from wsaios.batches.hosts.parents import as_parent
 from wsaios.batches.hosts.provider_progress import WAITING
 from wsaios.batches.plan.planner import prepare
 from wsaios.batches.plan.request import BatchRequest, request_of
@@ -27,6 +26,7 @@ from wsaios.batches.results.tally import label_lines, too_long_lines, truncated_
 from wsaios.batches.results.verbatim import source_lines
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.batches.run.summary import Summary
+from wsaios.batches.sharing.parents import as_parent
 from wsaios.batches.trial.report import example_lines, trial_lines
 from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.errors import reporting_errors, status_of_stop

@@ -5,7 +5,7 @@ from collections import defaultdict
 from contextlib import suppress
 from typing import Final
 
-from wsaios.batches.hosts.sharing import is_batch_command
+from wsaios.batches.sharing.ledger_sharing import is_batch_command
 from wsaios.cli.terminal.output import printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.definitions.workflow.definition import handlers_of

@@ -10,7 +10,7 @@ from typing import Any, Final, NoReturn
 
 import typer
 
-from wsaios.batches.hosts.parents import as_parent
+from wsaios.batches.sharing.parents import as_parent
 from wsaios.cli.connect import warn_if_unowned
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.event_loop import run_loop

@@ -17,10 +17,10 @@ from wsaios.inference.anthropic.responses import ChatChunks, chat_response
 from wsaios.inference.anthropic.rules import is_known
 from wsaios.inference.backend import OnAllowance
 from wsaios.inference.conversation_memory import current_caller
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.answers import summary_of
 from wsaios.inference.openai.client import HttpClient
-from wsaios.inference.openai.server import Server
 from wsaios.kernel.ports.model import UnusableAnswer
 
 _CHAT: Final = "/chat/completions"

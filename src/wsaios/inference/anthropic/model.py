@@ -11,8 +11,8 @@ from wsaios.inference.anthropic.parameters import thinks
 from wsaios.inference.anthropic.requests import translate, unsupported_params
 from wsaios.inference.anthropic.rules import rules_of
 from wsaios.inference.backend import KeyFunction
+from wsaios.inference.endpoints.failover import CauseOf, Warn
 from wsaios.inference.errors import InvalidRequest
-from wsaios.inference.openai.failover import CauseOf, Warn
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.responses import ResponsesApi
 from wsaios.kernel.errors import InvalidInput

@@ -12,6 +12,8 @@ from wsaios.config.convert import key_path
 from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig
 from wsaios.config.provider_hosts import cloud_of
 from wsaios.engines.provider.classify import blames_input, cause_of
+from wsaios.inference.endpoints.failover import Warn
+from wsaios.inference.endpoints.server import AZURE_URL, Server, for_online_calls
 from wsaios.inference.formats.model_rules import (
     EFFORT,
     UNKNOWN,
@@ -34,8 +36,6 @@ from wsaios.inference.formats.refusals import (
 from wsaios.inference.formats.shutdowns import shutdown_of, shutdown_warning
 from wsaios.inference.openai.breakpoints import is_short, with_breakpoints
 from wsaios.inference.openai.errors import ApiError, Unsupported
-from wsaios.inference.openai.failover import Warn
-from wsaios.inference.openai.server import AZURE_URL, Server, for_online_calls
 from wsaios.inference.shared_starts import Marker, SharedStarts, awaited_prefix
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.errors import InvalidInput

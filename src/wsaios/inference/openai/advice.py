@@ -6,7 +6,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from wsaios.engines.provider.classify import blames_model
-from wsaios.inference.openai.server import Server, bypass_advice
+from wsaios.inference.endpoints.server import Server, bypass_advice
 
 _WRONG_URL: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
 _VERSION: Final = re.compile(r"/v\d|/openai/deployments/")

@@ -17,8 +17,9 @@ import msgspec
 from wsaios.engines.provider.classify import KEY_REFUSALS
 from wsaios.engines.request_body import http_body
 from wsaios.inference.backend import OnAllowance
+from wsaios.inference.endpoints.api_key import Refusal
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.advice import proxy_advice, scheme_advice
-from wsaios.inference.openai.api_key import Refusal
 from wsaios.inference.openai.errors import (
     ApiError,
     ConnectionDropped,
@@ -29,7 +30,6 @@ from wsaios.inference.openai.errors import (
 from wsaios.inference.openai.pdf_parts import FILE_PART_REFUSED, reads_pdfs_as_images, with_pdfs_as_images
 from wsaios.inference.openai.rate_limit_headers import allowance_of
 from wsaios.inference.openai.response_body import NOT_SUCCESSFUL, document_of, event_of
-from wsaios.inference.openai.server import Server
 from wsaios.inference.openai.server_events import EventReader
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.message import CERTIFICATE_ADVICE

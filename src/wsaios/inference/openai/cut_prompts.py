@@ -6,7 +6,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.config.models import EndpointConfig
-from wsaios.inference.openai.failover import Warn
+from wsaios.inference.endpoints.failover import Warn
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.prompt_counts import is_round_context

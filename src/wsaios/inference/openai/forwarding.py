@@ -4,6 +4,7 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
 from wsaios.inference.backend import OnChunk
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.formats.model_rules import Rules, apply_rules
 from wsaios.inference.formats.requests import RESPONSES
 from wsaios.inference.openai.adapter import Adapters
@@ -11,7 +12,6 @@ from wsaios.inference.openai.answers import whole_response
 from wsaios.inference.openai.relay import relay
 from wsaios.inference.openai.response_events import output_of, relay_events
 from wsaios.inference.openai.responses import ResponsesApi
-from wsaios.inference.openai.server import Server
 from wsaios.inference.openai.stream_options import CountedStreams
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 

@@ -13,19 +13,19 @@ from wsaios.config.health import HealthConfig
 from wsaios.config.models import Api, ModelConfig
 from wsaios.inference.backend import BATCH_SIZE, Backend, Instance, KeyFunction, OnChunk, Revision
 from wsaios.inference.batching import ENDPOINT_TOKENS, TokenLimited
+from wsaios.inference.endpoints.api_key import GivenKey, describe_variable
+from wsaios.inference.endpoints.failover import CauseOf, Failover, Warn, answered_by, origin_of
+from wsaios.inference.endpoints.providers import PROVIDERS
+from wsaios.inference.endpoints.server import Server, endpoints_of, for_online_calls, server_of
 from wsaios.inference.formats.model_rules import EFFORT, apply_rules, will_reason
 from wsaios.inference.formats.requests import plain_request
 from wsaios.inference.openai.adapter import Adapters, Body
 from wsaios.inference.openai.answers import is_void, piece_of, rejected_answer, vectors_of, void_answer
-from wsaios.inference.openai.api_key import GivenKey, describe_variable
 from wsaios.inference.openai.cut_prompts import CutPrompts, may_cut
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
-from wsaios.inference.openai.failover import CauseOf, Failover, Warn, answered_by, origin_of
 from wsaios.inference.openai.forwarding import Forwarder
 from wsaios.inference.openai.name_fallback import ModelNameFallback
-from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.openai.responses import ResponsesApi
-from wsaios.inference.openai.server import Server, endpoints_of, for_online_calls, server_of
 from wsaios.inference.openai.stream_options import CountedStreams
 from wsaios.inference.openai.streamed_answer import StreamedAnswer
 from wsaios.inference.openai.token_counts import counted

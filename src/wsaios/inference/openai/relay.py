@@ -7,11 +7,11 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from wsaios.inference.backend import OnChunk
+from wsaios.inference.endpoints.api_key import ApiKey
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.formats.endings import worst_reason
 from wsaios.inference.openai.answers import has_summary, summary_of, void_answer
-from wsaios.inference.openai.api_key import ApiKey
 from wsaios.inference.openai.errors import ConnectionDropped
-from wsaios.inference.openai.server import Server
 from wsaios.kernel.ports.model import ModelOutput
 
 

@@ -7,6 +7,7 @@ from typing import Any, Final
 import aiohttp
 import msgspec
 
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.advice import advice_for, lacks_version, proxy_advice
 from wsaios.inference.openai.answers import piece_of
 from wsaios.inference.openai.errors import (
@@ -14,7 +15,6 @@ from wsaios.inference.openai.errors import (
     ConnectionDropped,
 )
 from wsaios.inference.openai.pdf_parts import with_way_round
-from wsaios.inference.openai.server import Server
 from wsaios.kernel.ports.model import UnusableAnswer
 
 _decode_object: Final = msgspec.json.Decoder(dict[str, Any]).decode

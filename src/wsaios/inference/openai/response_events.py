@@ -6,8 +6,8 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from wsaios.inference.backend import OnChunk
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped
-from wsaios.inference.openai.server import Server
 from wsaios.inference.openai.token_counts import counted
 from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from wsaios.inference.backend import OnChunk
 from wsaios.inference.conversation_memory import current_caller
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.errors import InvalidField
 from wsaios.inference.formats.requests import as_chat
 from wsaios.inference.formats.responses_api.from_chat import translated
@@ -21,7 +22,6 @@ from wsaios.inference.openai.distinct_ids import DistinctIds
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.ollama_stream import OllamaStream
 from wsaios.inference.openai.response_events import NotAResponse
-from wsaios.inference.openai.server import Server
 from wsaios.inference.openai.server_software import ListModels, ServerSoftware
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ApiRequest, ModelOutput

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.inference.openai.server import AZURE_URL, Server
+from wsaios.inference.endpoints.server import AZURE_URL, Server
 
 ListModels = Callable[[Server], Awaitable[bytes]]
 """Returns the body of ``GET /models``, which is empty if the request has failed."""

@@ -5,8 +5,8 @@ from contextlib import aclosing
 from http import HTTPStatus
 from typing import Any, Final
 
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.errors import ApiError
-from wsaios.inference.openai.server import Server
 
 Events = Callable[[Server, str, Mapping[str, Any]], AsyncGenerator[Any, None]]
 """Sends a request to a path, as `HttpClient.events` does."""

@@ -12,8 +12,8 @@ import msgspec
 from wsaios.inference.anthropic.prompt_cache import PromptCache
 from wsaios.inference.anthropic.requests import translate
 from wsaios.inference.anthropic.responses import chat_response
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.errors import InvalidRequest
-from wsaios.inference.openai.server import Server
 from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, enclosed, error_of, row_of
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.kernel.provider_batch import Job

@@ -5,9 +5,9 @@ from typing import IO, Any, Final, NamedTuple, Protocol
 
 import msgspec
 
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.pdf_parts import with_way_round
-from wsaios.inference.openai.server import Server
 from wsaios.kernel.provider_batch import Job
 
 CANCELLING: Final = frozenset({"cancelling", "canceling"})

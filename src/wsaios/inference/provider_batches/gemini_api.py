@@ -9,10 +9,10 @@ from urllib.parse import parse_qsl, quote, urlsplit
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.pdf_parts import with_pdfs_as_images
-from wsaios.inference.openai.server import Server
 from wsaios.inference.provider_batches.api import Limits, Search, Status, error_of
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.inference.provider_batches.openai_api import response_in

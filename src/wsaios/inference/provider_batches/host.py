@@ -11,13 +11,13 @@ import msgspec
 
 from wsaios.config.models import ANTHROPIC, EndpointConfig
 from wsaios.engines.provider.classify import cause_of, is_budget_spent
+from wsaios.inference.endpoints.api_key import ApiKey, public_url
+from wsaios.inference.endpoints.failover import origin_of
+from wsaios.inference.endpoints.providers import PROVIDERS
+from wsaios.inference.endpoints.server import Server, server_of
 from wsaios.inference.openai.adapter import Adapter
-from wsaios.inference.openai.api_key import ApiKey, public_url
-from wsaios.inference.openai.failover import origin_of
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.pdf_parts import is_gemini
-from wsaios.inference.openai.providers import PROVIDERS
-from wsaios.inference.openai.server import Server, server_of
 from wsaios.inference.provider_batches.anthropic_api import AnthropicBatches
 from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.provider_batches.gemini_api import KEY_HEADER, GeminiBatches

@@ -9,10 +9,10 @@ from typing import IO, Any, Final
 import aiohttp
 import msgspec
 
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.client import HttpClient
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.response_body import NOT_SUCCESSFUL, document_of
-from wsaios.inference.openai.server import Server
 
 SILENCE_S: Final = 120.0
 """How long a request may take, or a download may stall. Each megabyte that is sent adds `_S_PER_MEGABYTE`."""

@@ -9,10 +9,10 @@ import msgspec
 from wsaios.config.models import OPENAI
 from wsaios.definitions.provider_batch_options import ANSWER_LIMITS
 from wsaios.engines.provider.classify import cause_of
+from wsaios.inference.endpoints.providers import PROVIDERS
+from wsaios.inference.endpoints.server import AZURE_URL, for_online_calls, server_of
 from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INPUT_FIELDS
 from wsaios.inference.openai.errors import ApiError
-from wsaios.inference.openai.providers import PROVIDERS
-from wsaios.inference.openai.server import AZURE_URL, for_online_calls, server_of
 from wsaios.inference.provider_batches.host import Host
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.ports.engine import Cause

@@ -11,9 +11,9 @@ from urllib.parse import quote
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.inference.endpoints.server import AZURE_URL, DEPLOYMENT, Server
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.response_body import NOT_SUCCESSFUL
-from wsaios.inference.openai.server import AZURE_URL, DEPLOYMENT, Server
 from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, enclosed, error_of
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.kernel.provider_batch import Job

@@ -11,7 +11,7 @@ from wsaios.engines.invoke.outcomes import failed, raised
 from wsaios.engines.invoke.usage import add_charges
 from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.engines.provider.classify import cause_of
-from wsaios.inference.openai.api_key import hide_credentials
+from wsaios.inference.endpoints.api_key import hide_credentials
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.provider_batches.api import BatchApi, Status, row_of
 from wsaios.inference.provider_batches.host import Host, adapter_of

@@ -14,6 +14,8 @@ from wsaios.engines.invoke.outcomes import raised, returned
 from wsaios.engines.invoke.usage import add_charges
 from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.engines.provider.classify import blames_input
+from wsaios.inference.endpoints.api_key import hide_credentials
+from wsaios.inference.endpoints.failover import answered_by
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.model_rules import apply_rules
 from wsaios.inference.formats.requests import INPUT_FIELDS, RESPONSES, plain_request
@@ -28,9 +30,7 @@ from wsaios.inference.openai.answers import (
     void_answer,
     whole_response,
 )
-from wsaios.inference.openai.api_key import hide_credentials
 from wsaios.inference.openai.errors import ApiError, UnsupportedAttachment
-from wsaios.inference.openai.failover import answered_by
 from wsaios.inference.openai.model import delivered
 from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.serving.cache import shared

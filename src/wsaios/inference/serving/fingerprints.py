@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from wsaios.config.model_prefixes import other_reading
 from wsaios.config.models import ModelConfig, name_on_server
-from wsaios.inference.openai.failover import endpoint_id
-from wsaios.inference.openai.server import endpoints_of
+from wsaios.inference.endpoints.failover import endpoint_id
+from wsaios.inference.endpoints.server import endpoints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
 from wsaios.kernel.reuse import Endpoint, Serving

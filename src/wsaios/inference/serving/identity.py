@@ -12,7 +12,7 @@ from typing import Any, Final
 from wsaios.config.model_prefixes import other_reading
 from wsaios.config.models import EndpointConfig, ModelConfig, name_on_server
 from wsaios.engines.invoke.code_digest import source_digests
-from wsaios.inference.openai.server import endpoints_of
+from wsaios.inference.endpoints.server import endpoints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.reuse import Serving
 

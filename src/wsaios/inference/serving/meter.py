@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.usage import Metered, label_notes
+from wsaios.inference.endpoints.failover import on_unanswered
 from wsaios.inference.formats.endings import may_be_incomplete
 from wsaios.inference.openai.errors import ConnectionDropped, ResponseTimeout
-from wsaios.inference.openai.failover import on_unanswered
 from wsaios.inference.openai.token_counts import counted
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.estimates import estimate_input, estimate_output

@@ -9,8 +9,8 @@ from wsaios.config.file import Config
 from wsaios.config.model_prefixes import as_written
 from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig, name_on_server
 from wsaios.config.prices import Price
+from wsaios.inference.endpoints.failover import endpoint_id
 from wsaios.inference.formats.model_rules import rules_of
-from wsaios.inference.openai.failover import endpoint_id
 from wsaios.inference.published_prices import installed, is_public, published_price
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.extras import install_command

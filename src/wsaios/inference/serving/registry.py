@@ -35,11 +35,11 @@ from wsaios.inference.anthropic.model import AnthropicModel
 from wsaios.inference.backend import Backend, KeyFunction
 from wsaios.inference.conversation_memory import ConversationMemory
 from wsaios.inference.custom_backend import CustomBackend
+from wsaios.inference.endpoints.providers import PROVIDERS
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.inference.minilm_model import BuiltInBackend, MiniLmModel
 from wsaios.inference.openai.model import OpenAiModel
-from wsaios.inference.openai.providers import PROVIDERS
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.conversations import Conversations

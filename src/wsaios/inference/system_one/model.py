@@ -4,9 +4,9 @@ from wsaios.config.convert import key_path
 from wsaios.config.models import Api, ModelConfig
 from wsaios.definitions.decision_models import check_decision_params
 from wsaios.inference.backend import KeyFunction
-from wsaios.inference.openai.failover import CauseOf, Warn, answered_by
+from wsaios.inference.endpoints.failover import CauseOf, Warn, answered_by
+from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.model import OpenAiModel, delivered
-from wsaios.inference.openai.server import Server
 from wsaios.inference.system_one.protocol import MAX_LABELS, PATH, output_of, request_of
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 

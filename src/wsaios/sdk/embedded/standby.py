@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, 
 
 import msgspec
 
-from wsaios.batches.hosts.presence import NEXT_OWNER, RETURNING, TURN_S, presence_on
+from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING, TURN_S, presence_on
 from wsaios.kernel.errors import Fenced, InvalidInput, LedgerOwned, LedgerUnavailable, NotRunning, WsaiosError
 from wsaios.kernel.ports.ledger import Ledger
 from wsaios.kernel.ports.log import Log

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from wsaios.batches.hosts.parents import has_other_provider, is_parent
+from wsaios.batches.sharing.parents import has_other_provider, is_parent
 from wsaios.bootstrap.ledgers import live_owner
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import LedgerOwned, NoOwner, UnknownHandler, WsaiosError

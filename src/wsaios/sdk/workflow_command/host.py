@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from wsaios.batches.hosts.parents import is_parent
-from wsaios.batches.hosts.presence import NEXT_OWNER, RETURNING
-from wsaios.batches.hosts.run_needs import Needs
-from wsaios.batches.hosts.sharing import LedgerSharing, Reached, is_batch_command, is_other_workflow_command
+from wsaios.batches.sharing.ledger_sharing import LedgerSharing, Reached, is_batch_command, is_other_workflow_command
+from wsaios.batches.sharing.parents import is_parent
+from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING
+from wsaios.batches.sharing.run_needs import Needs
 from wsaios.bootstrap.settings import Settings, callback_keys
 from wsaios.config.file import read_config
 from wsaios.definitions.workflow.plan import WorkflowPlan
@@ -57,7 +57,7 @@ from wsaios.sdk.workflow_command.step_sources import StepSources, functions_of
 from wsaios.sdk.workflow_command.stored_plans import plans_of_children
 
 if TYPE_CHECKING:
-    from wsaios.batches.hosts.joined import JoinedHost
+    from wsaios.batches.sharing.joined import JoinedHost
 
 _PAUSE_S: Final = 5.0
 _POLL_S: Final = 1.0
@@ -306,7 +306,7 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
 
     async def _warn_of_parents_variables(self, parent: Holder) -> None:
         """Say so if steps get the variables of the command that has started this one. The two cannot take turns."""
-        from wsaios.batches.hosts.joined import JoinedHost  # noqa: PLC0415  # most runs are alone
+        from wsaios.batches.sharing.joined import JoinedHost  # noqa: PLC0415  # most runs are alone
 
         command = self._command
         plans = await asyncio.to_thread(command.plans)

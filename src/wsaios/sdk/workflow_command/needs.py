@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from secrets import token_hex
 
-from wsaios.batches.hosts.run_needs import (
+from wsaios.batches.sharing.run_needs import (
     HandlerNeed,
     Needs,
     VariableNeed,

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.batches.hosts.driver import TICK_S
-from wsaios.batches.hosts.joined_runs import JoinedRuns, RunDispatcher
-from wsaios.batches.hosts.sharing import WORKFLOW_RUN
+from wsaios.batches.sharing.joined_runs import JoinedRuns, RunDispatcher
+from wsaios.batches.sharing.ledger_sharing import WORKFLOW_RUN
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.cli_work import work_command
 from wsaios.kernel.errors import LedgerOwned

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from wsaios.batches.hosts.run_needs import VariableNeed, salted
+from wsaios.batches.sharing.run_needs import VariableNeed, salted
 
 _READ_BY_LIBRARIES: Final = ("PG", "AWS_")
 _NEVER_COMPARED: Final = frozenset({"_", "WSAIOS_PARENTS"})

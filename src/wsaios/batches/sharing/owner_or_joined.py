@@ -6,14 +6,14 @@ from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from wsaios.batches.hosts.driver import BatchListener, CommandHost, Host, Rows
-from wsaios.batches.hosts.owner import OwnerHost
-from wsaios.batches.hosts.presence import NEXT_OWNER, RETURNING
-from wsaios.batches.hosts.run_claims import Claims
-from wsaios.batches.hosts.run_needs import Needs, needs_of
-from wsaios.batches.hosts.sharing import LedgerSharing, is_other_workflow_command
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.sharing.ledger_sharing import LedgerSharing, is_other_workflow_command
+from wsaios.batches.sharing.owner import OwnerHost
+from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING
+from wsaios.batches.sharing.run_claims import Claims
+from wsaios.batches.sharing.run_needs import Needs, needs_of
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.kernel.batch_progress import BatchProgress
 from wsaios.kernel.cli_work import OF_COMMAND
@@ -27,7 +27,7 @@ from wsaios.scheduler.api.requests import A, BatchLookUp, InterruptWork, Request
 from wsaios.transport.offline import OfflineAccess
 
 if TYPE_CHECKING:
-    from wsaios.batches.hosts.joined import JoinedHost
+    from wsaios.batches.sharing.joined import JoinedHost
 
 _PAUSE_S: Final = 5.0
 _BESIDE_WORKFLOW: Final = (

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from wsaios.inference.openai.stream_start import StreamStart
+from wsaios.inference.endpoints.stream_start import StreamStart
 
 
 @pytest.mark.parametrize("opening", [{"choices": [{"delta": {"role": "assistant"}}]}, {"type": "response.created"}])

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from wsaios.inference.openai.balancer import FAILURES_TO_OPEN, OPEN_S, Balancer
+from wsaios.inference.endpoints.balancer import FAILURES_TO_OPEN, OPEN_S, Balancer
 
 
 def test_first_choices_are_interleaved_by_weight_and_never_have_weight_zero():

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from wsaios.inference.encoder import BertEncoder, Ids, Shape
+from wsaios.inference.minilm.encoder import BertEncoder, Ids, Shape
 
 WORDS, PLACES, DIM, INNER = 50, 32, 24, 40
 SHAPE = Shape(num_hidden_layers=2, num_attention_heads=3, layer_norm_eps=1e-12)

@@ -1,6 +1,9 @@
 """The built-in sentence-embedding models in NumPy.
 
 Source: Wang et al., "MiniLM", arXiv 2002.10957; trained for sentences by the sentence-transformers project.
+
+Digests and stored settings include the modules of classes, so `MiniLm` is defined here, and `inference.minilm_model`
+stays outside. So do `inference.models` and `inference.weights`, which users import and which need no NumPy.
 """
 
 from __future__ import annotations
@@ -24,9 +27,9 @@ from tokenizers import Tokenizer
 
 from wsaios.definitions.labels import labels_in
 from wsaios.definitions.model_inputs import examples_in, text_to_label
-from wsaios.inference.encoder import WORDS, BertEncoder, Floats, Ids, Shape
+from wsaios.inference.minilm.encoder import WORDS, BertEncoder, Floats, Ids, Shape
+from wsaios.inference.minilm.tensor_file import TensorFile
 from wsaios.inference.nearest_label import KEPT_LABEL_SETS, Choice, LabelSet, label_texts
-from wsaios.inference.tensor_file import TensorFile
 from wsaios.inference.weights import BUILT_IN, MINILM, load_failure
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.model import ModelOutput

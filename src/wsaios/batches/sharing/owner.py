@@ -13,11 +13,11 @@ from msgspec.structs import replace
 
 from wsaios.batches.hosts.blockers import describe_limits, refuse_paused
 from wsaios.batches.hosts.driver import TICK_S, BatchListener, Host, Rows
-from wsaios.batches.hosts.joined_models import JoinedModels
-from wsaios.batches.hosts.joined_runs import JoinedRuns, RunDispatcher
 from wsaios.batches.plan.on_workers import is_stand_in, refuse_other_model
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.plan.worker_signature import planned_for
+from wsaios.batches.sharing.joined_models import JoinedModels
+from wsaios.batches.sharing.joined_runs import JoinedRuns, RunDispatcher
 from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.limits import configured_limits
 from wsaios.bootstrap.settings import Settings

@@ -2,8 +2,8 @@
 
 from collections.abc import Collection
 
-from wsaios.batches.hosts.run_needs import HandlerNeed, Needs, plugins_of, take_on
 from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.sharing.run_needs import HandlerNeed, Needs, plugins_of, take_on
 from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Generic, Protocol, TypeVar
 
 from wsaios.batches.hosts.driver import TICK_S
-from wsaios.batches.hosts.parents import is_parent
-from wsaios.batches.hosts.presence import TURN_S, presence_on
-from wsaios.batches.hosts.run_needs import Needs
+from wsaios.batches.sharing.parents import is_parent
+from wsaios.batches.sharing.presence import TURN_S, presence_on
+from wsaios.batches.sharing.run_needs import Needs
 from wsaios.bootstrap.ledgers import live_owner
 from wsaios.engines.invoke.owner import NO_OWNER, OWNER
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NotRunning, Unacknowledged
@@ -23,7 +23,7 @@ from wsaios.scheduler.api.requests import A, Request
 from wsaios.transport.retry import ConnectionLost
 
 if TYPE_CHECKING:
-    from wsaios.batches.hosts.joined import JoinedHost
+    from wsaios.batches.sharing.joined import JoinedHost
 
 WORKFLOW_RUN: Final = "workflow run"
 """The name under which ``workflow run`` and ``workflow retry`` own a ledger."""
@@ -177,7 +177,7 @@ class LedgerSharing(ABC, Generic[R]):
         return holder
 
     async def _join(self, holder: Holder) -> "JoinedHost | None":
-        from wsaios.batches.hosts.joined import JoinedHost  # noqa: PLC0415  # most runs are alone
+        from wsaios.batches.sharing.joined import JoinedHost  # noqa: PLC0415  # most runs are alone
 
         location = locate(self._address())
         owned = LedgerOwned(location.name, holder.described())

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from wsaios.inference.gelu import twice_gelu
+from wsaios.inference.minilm.gelu import twice_gelu
 
 # BLAS kernels process four tokens at a time: padding with zeros is cheaper than multiplying a remainder.
 _STEP: Final = 4

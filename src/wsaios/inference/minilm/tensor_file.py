@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 from safetensors import safe_open
 
-from wsaios.inference.encoder import Floats, Ids
+from wsaios.inference.minilm.encoder import Floats, Ids
 
 
 class TensorFile(Mapping[str, Floats]):

@@ -2,7 +2,7 @@
 
 import random
 
-from wsaios.inference.openai.api_key import ApiKey
+from wsaios.inference.endpoints.api_key import ApiKey
 
 SECRETS = ("sk-sk-sk-abcdefgh", "token-with-sk-inside")
 

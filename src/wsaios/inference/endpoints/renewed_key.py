@@ -10,8 +10,8 @@ from typing import Final
 
 from wsaios.config.secrets import add_secrets
 from wsaios.inference.backend import KeyFunction
-from wsaios.inference.openai.api_key import ApiKey, Refusal
-from wsaios.inference.openai.key_command import printed_key
+from wsaios.inference.endpoints.api_key import ApiKey, Refusal
+from wsaios.inference.endpoints.key_command import printed_key
 from wsaios.kernel.errors import ModelUnavailable
 
 KeySource = Path | tuple[str, ...] | KeyFunction

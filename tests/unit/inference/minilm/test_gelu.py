@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from wsaios.inference.gelu import twice_gelu
+from wsaios.inference.minilm.gelu import twice_gelu
 
 
 def gelu(values: NDArray[np.float32]) -> NDArray[np.float64]:

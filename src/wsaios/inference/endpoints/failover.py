@@ -15,11 +15,11 @@ from wsaios.config.models import EndpointConfig
 from wsaios.engines.health.checker import Checker
 from wsaios.engines.health.probe import Target
 from wsaios.engines.provider.classify import is_budget_spent
-from wsaios.inference.openai.api_key import hide_credentials
-from wsaios.inference.openai.balancer import FAILURES_TO_OPEN, Balancer
+from wsaios.inference.endpoints.api_key import hide_credentials
+from wsaios.inference.endpoints.balancer import FAILURES_TO_OPEN, Balancer
+from wsaios.inference.endpoints.server import Server
+from wsaios.inference.endpoints.stream_start import StreamStart
 from wsaios.inference.openai.errors import ApiError, ConnectionFailed, ResponseTimeout
-from wsaios.inference.openai.server import Server
-from wsaios.inference.openai.stream_start import StreamStart
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.online_failures import codes_in
 from wsaios.kernel.ports.engine import Cause

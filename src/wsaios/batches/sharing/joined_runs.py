@@ -10,8 +10,8 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from wsaios.batches.hosts.blockers import describe_limits, refuse_paused
-from wsaios.batches.hosts.parents import with_own_parents
-from wsaios.batches.hosts.run_needs import HandlerNeed, Needs
+from wsaios.batches.sharing.parents import with_own_parents
+from wsaios.batches.sharing.run_needs import HandlerNeed, Needs
 from wsaios.bootstrap.log import log_line
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import LedgerOwned, ModelUnavailable, WsaiosError

@@ -16,7 +16,7 @@ import msgspec
 from wsaios.config.models import KEY_SOURCES, OPENAI, EndpointConfig, ModelConfig, check_base_url, has_own_key
 from wsaios.config.secrets import add_secrets
 from wsaios.inference.backend import KeyFunction
-from wsaios.inference.openai.api_key import (
+from wsaios.inference.endpoints.api_key import (
     ApiKey,
     GivenKey,
     credentials_of,
@@ -24,8 +24,8 @@ from wsaios.inference.openai.api_key import (
     public_url,
     read_variable,
 )
-from wsaios.inference.openai.providers import PROVIDERS, Provider
-from wsaios.inference.openai.renewed_key import RenewedKey
+from wsaios.inference.endpoints.providers import PROVIDERS, Provider
+from wsaios.inference.endpoints.renewed_key import RenewedKey
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.system import trust

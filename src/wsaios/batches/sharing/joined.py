@@ -5,7 +5,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.batches.hosts.driver import BatchListener, Host, Rows
-from wsaios.batches.hosts.run_needs import Needs
+from wsaios.batches.sharing.run_needs import Needs
 from wsaios.definitions.calls import TaskBuilder
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning
 from wsaios.kernel.task import INTERACTIVE_FROM, Batch
