@@ -56,7 +56,7 @@ def test_every_contract_is_kept(package: Path) -> None:
         ("components-named", "scheduler/core/core.py", "from wsaios.scheduler.components import goals"),
         ("components-named", "scheduler/api/__init__.py", "from wsaios.scheduler.components import goals"),
         ("executor-named", "sdk/__init__.py", "from wsaios.scheduler.components.executor import slots"),
-        ("scheduler-layers", "scheduler/runtime/inbox.py", "from wsaios.scheduler.service import id_set"),
+        ("scheduler-layers", "scheduler/runtime/inbox.py", "from wsaios.scheduler.service import posting"),
         ("scheduler-layers", "scheduler/core/core.py", "from wsaios.scheduler import expressions"),
         ("server-layers", "server/access/__init__.py", "from wsaios.server import rest"),
         ("server-sdk", "server/rest/__init__.py", "from wsaios.sdk import handles"),

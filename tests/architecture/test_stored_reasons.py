@@ -7,7 +7,7 @@ from wsaios.scheduler.core.dispatch import starter
 from wsaios.scheduler.core.state import task_table
 from wsaios.scheduler.core.tasks import reports, stages
 from wsaios.scheduler.core.workflows import risky_steps
-from wsaios.scheduler.service import batch_runs
+from wsaios.scheduler.service.batches import batch_runs
 
 
 def test_texts_that_are_read_back_from_a_ledger_keep_their_wording():

@@ -31,7 +31,7 @@ from wsaios.kernel.task import HandlerSpec, LaneSpec
 from wsaios.scheduler.api.calls import CallDispatcher
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.overdue_calls import block_other_tasks
+from wsaios.scheduler.service.inspection.overdue_calls import block_other_tasks
 
 _IDENTITY: Final = ("owner", "ledger")
 """Key of the fact by which workers tell this ledger from others."""

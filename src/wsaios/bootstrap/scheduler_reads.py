@@ -9,7 +9,7 @@ from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ports.ledger import Ledger, Reads, Totals
 from wsaios.ledger.location import locate
 from wsaios.scheduler.runtime.call_thread import CallThread
-from wsaios.scheduler.service.async_reads import AsyncReads
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 
 class SchedulerReads(AsyncReads):

@@ -24,7 +24,7 @@ from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.run import STEP_BYTES, Published, Run
 from wsaios.kernel.task import COMMAND_HANDLER, DEFAULT_TENANT, WORKFLOW_HANDLER
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
-from wsaios.scheduler.service.workflows import WorkflowService
+from wsaios.scheduler.service.workflows.runs import WorkflowService
 
 MAX_COMMANDS: Final = 32
 MAX_NESTING: Final = 10

@@ -58,7 +58,7 @@ from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.runtime.references import References
 from wsaios.scheduler.runtime.state_watchers import StateWatchers
 from wsaios.scheduler.search.background import BackgroundSamplers
-from wsaios.scheduler.service.missing_handlers import MissingHandlerLog
+from wsaios.scheduler.service.admin.missing_handlers import MissingHandlerLog
 from wsaios.scheduler.service.service import NO_IMPORTS, Importers, Service
 from wsaios.scheduler.service.submit import CheckParams
 

@@ -6,7 +6,7 @@ from enum import Enum, auto
 class Parked(Enum):
     """Why none of a window's tasks can start. Its lane skips the window until the reason ends.
 
-    These are neither stored nor sent. `scheduler/service/explain.py` translates them into the public ``waits_for``.
+    These are neither stored nor sent. `scheduler/service/inspection/explain.py` turns them into ``waits_for``.
 
     Attributes:
         NO_HANDLER: Its handler is not registered.

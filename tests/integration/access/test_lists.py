@@ -34,7 +34,7 @@ async def _check_tasks(source, batch):
 
 @pytest.mark.slow
 async def test_every_combination_of_task_filters_pages_through_the_same_tasks_as_the_whole_list(url, monkeypatch):
-    monkeypatch.setattr("wsaios.scheduler.service.inspect.SCAN_ROWS", 2)
+    monkeypatch.setattr("wsaios.scheduler.service.inspection.inspect.SCAN_ROWS", 2)
     async with started(url) as service:
         scheduler = service.scheduler
         for tenant in "aba":
@@ -52,7 +52,7 @@ async def test_every_combination_of_task_filters_pages_through_the_same_tasks_as
 
 @pytest.mark.slow
 async def test_lists_of_failures_and_periods_skip_other_tasks_in_one_query(url, monkeypatch):
-    monkeypatch.setattr("wsaios.scheduler.service.inspect.SCAN_ROWS", 5)
+    monkeypatch.setattr("wsaios.scheduler.service.inspection.inspect.SCAN_ROWS", 5)
     async with started(url) as service:
         scheduler = service.scheduler
         early = await scheduler.submit("hold", delay_s=600)

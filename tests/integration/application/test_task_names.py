@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 import wsaios
 from wsaios.cli.task import task as commands
 from wsaios.kernel.errors import InvalidInput, TaskFailed
-from wsaios.scheduler.service import task_search
+from wsaios.scheduler.service.inspection import task_search
 
 
 async def fail(task="", *, hangs=False):

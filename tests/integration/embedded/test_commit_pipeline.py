@@ -15,7 +15,7 @@ from wsaios.kernel.ports.events import OpenBatch, SealBatch, StageRows, Submit
 from wsaios.kernel.ports.ledger import Commit, Committed
 from wsaios.kernel.task import Batch, NewTask
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.row_buffer import CHUNK_ROWS
+from wsaios.scheduler.service.submission.row_buffer import CHUNK_ROWS
 from wsaios.scheduler.service.submit import Limits
 
 

@@ -1,7 +1,7 @@
 import asyncio
 
 from wsaios import Scheduler
-from wsaios.scheduler.service import missing_handlers
+from wsaios.scheduler.service.admin import missing_handlers
 from wsaios.sdk.admin import health
 
 

@@ -8,7 +8,7 @@ from tests.integration.durable.conftest import LIMIT_S
 from tests.polling import eventually
 from wsaios.cli.workflow.notes import model_notes
 from wsaios.scheduler.expressions.cel import CelExpression
-from wsaios.scheduler.service import run_views
+from wsaios.scheduler.service.workflows import run_views
 
 # ruff: noqa: F811
 

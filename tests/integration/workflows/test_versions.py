@@ -9,7 +9,7 @@ from tests.integration.workflows.conftest import Site, until
 from wsaios import AsyncClient, Workflow
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, UnknownWorkflow
 from wsaios.kernel.ports.ledger import DefinitionOf
-from wsaios.scheduler.service.versions import VersionService
+from wsaios.scheduler.service.workflows.versions import VersionService
 
 SOON = 20.0
 

@@ -11,7 +11,7 @@ SOON = 30.0
 
 async def test_a_wait_with_zero_timeout_shows_whether_the_work_has_finished(site: Site, monkeypatch) -> None:
     # On a busy machine, the check that follows the timeout can take longer than its usual second.
-    monkeypatch.setattr("wsaios.scheduler.service.timeouts._CHECK_TIMEOUT_S", SOON)
+    monkeypatch.setattr("wsaios.scheduler.service.waiting.timeouts._CHECK_TIMEOUT_S", SOON)
     scheduler = await site.open()
     site.gate.clear()
     flow = Workflow("short")

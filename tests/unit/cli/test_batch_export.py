@@ -84,7 +84,7 @@ def test_a_file_that_another_program_holds_is_refused(bench, batch, monkeypatch)
 
 
 def test_an_unfinished_batch_is_exported_in_pages_with_the_arguments_of_all_rows(bench, monkeypatch):
-    monkeypatch.setattr("wsaios.scheduler.service.batch_results._ARGUMENT_BYTES", 10)
+    monkeypatch.setattr("wsaios.scheduler.service.batches.batch_results._ARGUMENT_BYTES", 10)
     with Client(bench.ledger) as client:
         batch = client.submit_many("later", [{"id": 7}, {"id": 8}, {"id": 9, "result": "old"}]).id
     assert "3 rows, 3 unfinished" in export(bench, batch, "e.csv", "--keep-columns").stdout

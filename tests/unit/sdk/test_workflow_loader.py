@@ -12,7 +12,7 @@ from wsaios.config.file import Config
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import InvalidInput
 from wsaios.registry.registry import Registry
-from wsaios.scheduler.service.workflows import WorkflowService
+from wsaios.scheduler.service.workflows.runs import WorkflowService
 from wsaios.sdk.embedded import run_handlers
 from wsaios.sdk.embedded.run_handlers import HandlerResolver, register_plan_handlers, restore_run_handlers
 from wsaios.sdk.workflows import Workflow

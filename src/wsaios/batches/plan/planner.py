@@ -69,7 +69,7 @@ from wsaios.kernel.message import option
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.registry.handler_info import DESCRIBED
 from wsaios.registry.registry import Registry
-from wsaios.scheduler.service.batch_results import FIELDS, RESULT_TYPE
+from wsaios.scheduler.service.batches.batch_results import FIELDS, RESULT_TYPE
 from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.tables.documents.versions import readers_version
 from wsaios.tables.files.documents import DocumentTable

@@ -23,8 +23,8 @@ from wsaios.kernel.stored_text import TEXT_BYTES_PER_REQUEST, TEXTS_PER_REQUEST,
 from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES
 from wsaios.ledger.location import locate
 from wsaios.scheduler.api.requests import StoredTextsOf, StoreRunTexts, StoreTexts
-from wsaios.scheduler.service.async_reads import AsyncReads
-from wsaios.scheduler.service.stored_texts import find_texts
+from wsaios.scheduler.service.batches.stored_texts import find_texts
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.tables.documents.document import Document
 from wsaios.tables.files.documents import TEXT_COLUMN, DocumentTable
 from wsaios.tables.formats.header import folded

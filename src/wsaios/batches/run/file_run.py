@@ -40,7 +40,7 @@ from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.ledger.location import is_service, locate
 from wsaios.registry.working_dir import ledger_flag, ledger_from
 from wsaios.scheduler.api.requests import BatchProgressOf, BatchStatusOf, ListBatches, Responder
-from wsaios.scheduler.service.batch_runs import MAX_BATCHES
+from wsaios.scheduler.service.batches.batch_runs import MAX_BATCHES
 
 _PAGE: Final = 1000
 

@@ -16,7 +16,7 @@ from wsaios.batches.trial.trial import SAMPLE
 from wsaios.kernel.errors import InputError, LedgerBroken
 from wsaios.kernel.ids import decode
 from wsaios.kernel.views import BatchView
-from wsaios.scheduler.service.batch_results import FIELDS
+from wsaios.scheduler.service.batches.batch_results import FIELDS
 from wsaios.tables.output.layout import ResultLayout
 
 

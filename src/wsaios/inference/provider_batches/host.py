@@ -40,7 +40,7 @@ from wsaios.kernel.task import MODEL
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
-from wsaios.scheduler.service.records import RecordService
+from wsaios.scheduler.service.storage.records import RecordService
 
 FIRST_POLL_S: Final = 1.0
 LAST_POLL_S: Final = 60.0

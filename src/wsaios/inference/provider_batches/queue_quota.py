@@ -12,7 +12,7 @@ from wsaios.inference.openai.errors import ApiError
 from wsaios.kernel.errors import LedgerUnavailable, Unacknowledged
 from wsaios.kernel.provider_batch import Job
 from wsaios.kernel.record import RecordChange
-from wsaios.scheduler.service.records import RecordService
+from wsaios.scheduler.service.storage.records import RecordService
 
 _QUEUE_FULL: Final = re.compile(r"token_limit_exceeded|enqueued|processing queue|queued", re.IGNORECASE)
 _TOO_LARGE: Final = re.compile(r"file (?:is )?too large", re.IGNORECASE)

@@ -9,8 +9,8 @@ from wsaios.kernel.alert import Alert
 from wsaios.kernel.record import RecordChange
 from wsaios.monitoring.alerts.degrading import Degraded
 from wsaios.monitoring.alerts.scaling import Scaled
-from wsaios.scheduler.service.alerts import ALERTS, FIRING, RESOLVED, firing_alerts
-from wsaios.scheduler.service.records import RecordService
+from wsaios.scheduler.service.admin.alerts import ALERTS, FIRING, RESOLVED, firing_alerts
+from wsaios.scheduler.service.storage.records import RecordService
 
 FIRING_S: Final = 3600.0
 """How long a firing alert is listed unless it is written again. That ends it if no later leader runs alerts."""

@@ -19,7 +19,7 @@ from wsaios.kernel.alert import Alert
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.views import moment
-from wsaios.scheduler.service.alerts import ALERTS
+from wsaios.scheduler.service.admin.alerts import ALERTS
 
 _OUTBOX: Final = "outbox/"
 _KEEP_US: Final = 86_400_000_000

@@ -5,7 +5,7 @@ from typing import Any
 
 from wsaios.kernel.blobs import Blob
 from wsaios.scheduler.api.requests import PutBlob, Request
-from wsaios.scheduler.service.blobs import PART_BYTES
+from wsaios.scheduler.service.storage.blobs import PART_BYTES
 
 
 async def upload_blob(ask: Callable[[Request[Any]], Awaitable[Any]], tenant: str, blob: Blob) -> None:

@@ -35,7 +35,7 @@ from wsaios.scheduler.api.requests import (
 )
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.accounts import CallOf
-from wsaios.scheduler.service.receipts import Receipts
+from wsaios.scheduler.service.components.receipts import Receipts
 from wsaios.scheduler.service.service import Service
 
 Key = tuple[int, int]

@@ -125,14 +125,20 @@ from wsaios.scheduler.api.requests import (
     WrittenFilesOf,
 )
 from wsaios.scheduler.api.streams import BatchFeed, CompletionStream, arguments_of
-from wsaios.scheduler.service.alerts import list_alerts
-from wsaios.scheduler.service.batch_results import result_fields, result_type, results_page, with_input_ids, with_inputs
+from wsaios.scheduler.service.admin.alerts import list_alerts
+from wsaios.scheduler.service.batches.batch_results import (
+    result_fields,
+    result_type,
+    results_page,
+    with_input_ids,
+    with_inputs,
+)
+from wsaios.scheduler.service.inspection.task_logs import task_logs
+from wsaios.scheduler.service.inspection.task_search import TaskSearch, search_tasks
+from wsaios.scheduler.service.inspection.usage import usage_rows
 from wsaios.scheduler.service.service import Service
-from wsaios.scheduler.service.task_logs import task_logs
-from wsaios.scheduler.service.task_search import TaskSearch, search_tasks
-from wsaios.scheduler.service.usage import usage_rows
-from wsaios.scheduler.service.wait import result_of
-from wsaios.scheduler.service.workflows import ClientToken
+from wsaios.scheduler.service.waiting.wait import result_of
+from wsaios.scheduler.service.workflows.runs import ClientToken
 
 OPEN_AT_ONCE: Final = 256
 _MAX_LIST: Final = 1000

@@ -10,7 +10,7 @@ from wsaios.kernel.states import State
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.account_book import records_of
 from wsaios.scheduler.core.state.lineages import is_capped, lineage_of
-from wsaios.scheduler.service.async_reads import AsyncReads
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 
 class CallOf(NamedTuple):

@@ -25,7 +25,7 @@ from wsaios.kernel.states import State
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.posting import post
-from wsaios.scheduler.service.workflows import WorkflowService
+from wsaios.scheduler.service.workflows.runs import WorkflowService
 
 Elsewhere = Callable[[Verb, Scope, str], Awaitable[int]]
 

@@ -17,30 +17,30 @@ from wsaios.kernel.task import MODEL, Batch, HandlerSpec
 from wsaios.kernel.trigger import TriggerParsers
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
-from wsaios.scheduler.service.async_reads import AsyncReads
-from wsaios.scheduler.service.batch_deletion import BatchDeletion
-from wsaios.scheduler.service.batch_runs import BatchRunService
-from wsaios.scheduler.service.blobs import BlobService
-from wsaios.scheduler.service.component_calls import ComponentCallService
+from wsaios.scheduler.service.admin.settings import SettingsService
+from wsaios.scheduler.service.admin.workers import WorkerService
+from wsaios.scheduler.service.batches.batch_deletion import BatchDeletion
+from wsaios.scheduler.service.batches.batch_runs import BatchRunService
+from wsaios.scheduler.service.batches.stored_texts import TextService
+from wsaios.scheduler.service.calls.durable import DurableService
+from wsaios.scheduler.service.calls.locks import LockService
+from wsaios.scheduler.service.calls.subtask_replay import SubtaskReplay
+from wsaios.scheduler.service.components.component_calls import ComponentCallService
+from wsaios.scheduler.service.components.goals import GoalService
 from wsaios.scheduler.service.control import ControlService
-from wsaios.scheduler.service.durable import DurableService
-from wsaios.scheduler.service.goals import GoalService
-from wsaios.scheduler.service.inspect import Inspector
+from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.learning.service import FitService
-from wsaios.scheduler.service.locks import LockService
 from wsaios.scheduler.service.posting import post
-from wsaios.scheduler.service.records import RecordService
 from wsaios.scheduler.service.releases.configs import ConfigService
 from wsaios.scheduler.service.releases.rollouts import RolloutService
 from wsaios.scheduler.service.reuse.service import ReuseService
-from wsaios.scheduler.service.settings import SettingsService
-from wsaios.scheduler.service.stored_texts import TextService
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
+from wsaios.scheduler.service.storage.blobs import BlobService
+from wsaios.scheduler.service.storage.records import RecordService
 from wsaios.scheduler.service.submit import CheckParams, Limits, SubmitService
-from wsaios.scheduler.service.subtask_replay import SubtaskReplay
-from wsaios.scheduler.service.triggers import TriggerService
-from wsaios.scheduler.service.wait import WaitService
-from wsaios.scheduler.service.workers import WorkerService
-from wsaios.scheduler.service.workflows import WorkflowService
+from wsaios.scheduler.service.waiting.wait import WaitService
+from wsaios.scheduler.service.workflows.runs import WorkflowService
+from wsaios.scheduler.service.workflows.triggers import TriggerService
 
 
 class Importers(NamedTuple):

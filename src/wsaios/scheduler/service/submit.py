@@ -58,11 +58,11 @@ from wsaios.kernel.ports.events import (
 from wsaios.kernel.task import MODEL, Batch, Codec, HandlerSpec, NewTask
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.accounts import AccountReader
-from wsaios.scheduler.service.large_calls import LargeCalls
 from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.scheduler.service.posting import post
-from wsaios.scheduler.service.row_buffer import KeyedRowBuffer, RowBuffer, Rows
-from wsaios.scheduler.service.workflows import FROM_HERE, ClientToken
+from wsaios.scheduler.service.submission.large_calls import LargeCalls
+from wsaios.scheduler.service.submission.row_buffer import KeyedRowBuffer, RowBuffer, Rows
+from wsaios.scheduler.service.workflows.runs import FROM_HERE, ClientToken
 
 T = TypeVar("T")
 Keyed = Callable[[NewTask], Awaitable[list[int]]]

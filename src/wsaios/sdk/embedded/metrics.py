@@ -10,7 +10,7 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.ports.telemetry import HookCounts, ModelLoad
 from wsaios.monitoring.metrics.counts import Counts
 from wsaios.monitoring.metrics.exposition import scheduler_text
-from wsaios.scheduler.service.gauges import GaugeReader
+from wsaios.scheduler.service.admin.gauges import GaugeReader
 from wsaios.sdk.embedded.loop_binding import LoopBinding, on_scheduler_loop
 
 

@@ -9,7 +9,7 @@ from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.runtime.prune import retention_of
-from wsaios.scheduler.service.interrupted_work import log_interrupted_work
+from wsaios.scheduler.service.admin.interrupted_work import log_interrupted_work
 from wsaios.sdk.embedded.run_handlers import HandlerResolver, restore_trigger_handlers
 from wsaios.sdk.triggers import Declarations
 from wsaios.transport.connect import server_for

@@ -9,8 +9,8 @@ from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.ports.log import Log
 from wsaios.registry.registry import Registry
-from wsaios.scheduler.service.triggers import TriggerService
-from wsaios.scheduler.service.workflows import WorkflowService
+from wsaios.scheduler.service.workflows.runs import WorkflowService
+from wsaios.scheduler.service.workflows.triggers import TriggerService
 
 RETRY_INTERVAL_S = 1.0
 StepHandlers = Mapping[str, tuple[Callable[..., Any], dict[str, Any]]]

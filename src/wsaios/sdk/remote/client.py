@@ -38,7 +38,7 @@ from wsaios.ledger.location import is_service
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
-from wsaios.scheduler.service.timeouts import wait_with_timeout
+from wsaios.scheduler.service.waiting.timeouts import wait_with_timeout
 from wsaios.sdk.function_calls import HANDLER_DEFAULTS, FunctionCalls
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows

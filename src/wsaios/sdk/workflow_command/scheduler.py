@@ -17,8 +17,8 @@ from wsaios.kernel.ports.events import Scope
 from wsaios.registry.working_dir import lanes_from, ledger_flag
 from wsaios.scheduler.api.requests import A, AskForLedger, FollowRun, InterruptWork, IsRunFollowed, Request, RunStart
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.service.read_retry import read_with_retry
 from wsaios.scheduler.service.service import Service
+from wsaios.scheduler.service.storage.read_retry import read_with_retry
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.workflow_command.idle import has_ready_task, is_busy
 from wsaios.sdk.workflow_command.needs import WorkflowHandlers

@@ -52,10 +52,10 @@ from wsaios.scheduler.api.requests import (
     SubmitOne,
 )
 from wsaios.scheduler.runtime.waiters import Waiters
-from wsaios.scheduler.service.id_set import IdSet
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.submit import Limits
-from wsaios.scheduler.service.wait import result_of
+from wsaios.scheduler.service.waiting.id_set import IdSet
+from wsaios.scheduler.service.waiting.wait import result_of
 from wsaios.transport.completion_pages import PAGE_TASKS, completion_pages
 from wsaios.transport.offline import OfflineAccess
 from wsaios.transport.owner_upload import OwnerBatchUpload

@@ -9,7 +9,7 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.ports.ledger import Reads
 from wsaios.ledger.postgres import async_reads
 from wsaios.ledger.postgres.connection import SharedConnection
-from wsaios.scheduler.service.async_reads import AsyncReads
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 
 class ClientReads(AsyncReads):

@@ -2,9 +2,9 @@
 
 from wsaios.kernel.ports.events import Closed
 from wsaios.scheduler.runtime.waiters import Waiters
-from wsaios.scheduler.service.async_reads import AsyncReads
-from wsaios.scheduler.service.result_loader import ResultLoader
-from wsaios.scheduler.service.wait import result_of
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
+from wsaios.scheduler.service.waiting.result_loader import ResultLoader
+from wsaios.scheduler.service.waiting.wait import result_of
 
 
 class Results:

@@ -9,7 +9,7 @@ from wsaios.batches.results.reader import Ask
 from wsaios.kernel.ids import decode
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api.requests import BatchRowsOf, ListBatches
-from wsaios.scheduler.service.batch_runs import MAX_BATCHES
+from wsaios.scheduler.service.batches.batch_runs import MAX_BATCHES
 from wsaios.tables.formats.header import folded
 
 Text = TypeVar("Text")

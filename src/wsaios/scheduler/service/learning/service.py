@@ -17,8 +17,8 @@ from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import EntriesOfRows, Reads
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.async_reads import AsyncReads
 from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 _CHUNK_ROWS: Final = 500
 _RETRY_S: Final = 0.5

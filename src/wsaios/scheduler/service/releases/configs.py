@@ -9,7 +9,7 @@ from wsaios.definitions.calls import check_integer
 from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.record import RecordChange
-from wsaios.scheduler.service.records import RecordService
+from wsaios.scheduler.service.storage.records import RecordService
 
 _COLLECTION: Final = "config_versions"
 

@@ -19,8 +19,8 @@ from wsaios.kernel.rollout import Rollout, RolloutOptions, RolloutState
 from wsaios.kernel.run import Published, RunState
 from wsaios.kernel.views import RunView, moment
 from wsaios.scheduler.core.workflows.catalog import ALL
-from wsaios.scheduler.service.records import RecordService
-from wsaios.scheduler.service.workflows import WorkflowService
+from wsaios.scheduler.service.storage.records import RecordService
+from wsaios.scheduler.service.workflows.runs import WorkflowService
 
 POLL_S: Final = 0.25
 _COLLECTION: Final = "rollouts"

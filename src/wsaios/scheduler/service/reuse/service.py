@@ -15,13 +15,13 @@ from wsaios.kernel.ports.events import IndexEarlier, LookedUp, WriteRecords
 from wsaios.kernel.reuse import FoundRow, LookUp
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.async_reads import AsyncReads
-from wsaios.scheduler.service.blobs import BlobReader
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.reuse.digests import ModelScope
 from wsaios.scheduler.service.reuse.earlier_releases import EarlierAnswers
 from wsaios.scheduler.service.reuse.forecast import Forecast, NumberedRequest
 from wsaios.scheduler.service.reuse.index import Schema, find_rows, number_entries
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
+from wsaios.scheduler.service.storage.blobs import BlobReader
 
 _RETRY_S: Final = 0.5
 

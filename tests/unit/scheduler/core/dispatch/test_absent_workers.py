@@ -8,7 +8,7 @@ from wsaios.kernel.ports.engine import Returned
 from wsaios.kernel.ports.events import Act, LaneRegistered, OpenBatch, Reported, Scope, SealBatch, SetLimits, StageRows
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.scheduler.service.explain import missing_handlers_and_lanes, missing_resources
+from wsaios.scheduler.service.inspection.explain import missing_handlers_and_lanes, missing_resources
 
 
 def workers(slots=1, **resources):

@@ -13,7 +13,7 @@ from wsaios.kernel.retry import POISON_LOSSES, SUSPECT_DEATHS
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
-from wsaios.scheduler.service.explain import parked
+from wsaios.scheduler.service.inspection.explain import parked
 
 LANES = LaneSpec("default", 9), LaneSpec("side", 9), HandlerSpec("echo", "default"), HandlerSpec("chat", "side")
 

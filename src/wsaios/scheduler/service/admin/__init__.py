@@ -1,0 +1,1 @@
+"""What an operator sets and watches: settings, workers, load, alerts, and work that cannot start."""

@@ -1,0 +1,93 @@
+"""Read a scheduler's current load, for metrics."""
+
+import asyncio
+import time
+from collections import Counter, defaultdict
+from typing import Final
+
+from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.parked import Parked
+from wsaios.kernel.ports.filters import ID_MAX
+from wsaios.kernel.ports.telemetry import Gauges, LaneLoad, ModelLoad
+from wsaios.kernel.task import MODEL
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.admin.workers import WorkerService
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
+
+_REUSE_FACTOR: Final = 50
+"""A count is reused for this many times as long as it took, so that counting takes at most 2 % of the time."""
+_MAX_REUSE_S: Final = 60.0
+_WAIT_S: Final = 2.0
+"""How long a reading waits for a count, before it uses the previous one."""
+
+
+class GaugeReader:
+    """Takes slots from the core and queue lengths from the ledger. Use it on the scheduler's event loop."""
+
+    def __init__(self, loop: Loop, reads: AsyncReads, workers: WorkerService) -> None:
+        self._loop = loop
+        self._reads = reads
+        self._workers = workers
+        self._queued: dict[str, int] = {}
+        self._waiting: Counter[str] | None = None
+        self._fresh_until_s = 0.0
+        self._counting: asyncio.Task[None] | None = None
+
+    async def gauges(self) -> Gauges:
+        """Return the current load."""
+        core = self._loop.core
+        if core is None or not self._loop.running():
+            return Gauges(leader=False)
+        if (self._counting is None or self._counting.done()) and time.monotonic() >= self._fresh_until_s:
+            self._counting = asyncio.create_task(self._count(core))
+            await asyncio.wait([self._counting], timeout=_WAIT_S)
+        executor = core.executor
+        slots = core.executor.slots
+        lanes = {name: LaneLoad(slots.slots(name), slots.slots(name) - slots.free(name)) for name in executor.lanes}
+        listing = await self._workers.list()
+        workers = {lane: [worker for worker in listing.items if worker.lane == lane] for lane in listing.dropped}
+        return Gauges(
+            leader=True,
+            lanes=lanes,
+            queued=self._queued,
+            workers=workers,
+            handlers=list(executor.handlers),
+            models=self._models(core),
+        )
+
+    def _models(self, core: Core) -> dict[str, ModelLoad]:
+        slots = core.executor.slots
+        models = {}
+        for handler, spec in core.executor.handlers.items():
+            if handler.startswith(MODEL) and (limiter := slots.limiters.of_handler(handler)) is not None:
+                most = min(limiter.most, slots.slots(spec.lane)) if spec.lane in core.executor.lanes else 0
+                waiting = None if self._waiting is None else self._waiting[handler]
+                models[handler.removeprefix(MODEL)] = ModelLoad(most, limiter.running, waiting)
+        return models
+
+    async def _count(self, core: Core) -> None:
+        begun_s = time.monotonic()
+        lanes = core.executor.lanes
+        shards: dict[tuple[str, str], list[int]] = defaultdict(list)
+        for shard_id, window in core.executor.windows.items():
+            if window.parked is not Parked.UPLOADING and (len(window) or not window.complete):
+                lane = window.lane if window.lane in lanes else ""
+                model = window.shard.handler if window.shard.handler.startswith(MODEL) else ""
+                shards[lane, model].append(shard_id)
+        queued = dict.fromkeys(lanes, 0)
+        waiting = Counter[str]()
+        try:
+            for (lane, model), shard_ids in shards.items():
+                count = await self._reads.ahead(shard_ids, ID_MAX, ID_MAX, ID_MAX)
+                queued[lane] = queued.get(lane, 0) + count
+                waiting[model] += count
+        except WsaiosError:
+            # The other metrics matter most while the ledger is unavailable.
+            self._queued = {}
+            self._waiting = None
+            return
+        now_s = time.monotonic()
+        self._queued = queued
+        self._waiting = waiting
+        self._fresh_until_s = now_s + min(_MAX_REUSE_S, (now_s - begun_s) * _REUSE_FACTOR)

@@ -1,0 +1,1 @@
+"""Find, follow, read and delete batches."""

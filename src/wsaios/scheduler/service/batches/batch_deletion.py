@@ -1,0 +1,71 @@
+"""Delete a finished batch."""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.durable import KEPT, prefix_of
+from wsaios.kernel.errors import NotPossible, UnknownTask
+from wsaios.kernel.ids import encode
+from wsaios.kernel.record import CACHED_BY_BATCH, MODEL_CACHE, RecordChange
+from wsaios.kernel.views import NOT_ERASED, BatchView
+from wsaios.scheduler.runtime.prune import Pruning
+from wsaios.scheduler.service.inspection.inspect import Inspector
+from wsaios.scheduler.service.storage.records import RecordService
+
+_MAX_PARENTS: Final = 1000
+_PAGE: Final = 500
+
+
+class BatchDeletion:
+    """Checks that nothing needs a batch any more, and has the pruning delete it."""
+
+    def __init__(self, pruning: Pruning | None, inspector: Inspector, records: RecordService) -> None:
+        self._pruning = pruning
+        self._inspector = inspector
+        self._records = records
+
+    async def delete(self, batch_id: int) -> BatchView:
+        """Delete a batch, and return its last status, with `NOT_ERASED` if its text may remain.
+
+        Raises:
+            UnknownBatch: no batch has this id.
+            NotPossible: the batch is unfinished, an unfinished durable function would read it again, or another batch
+                waits for the answers that a provider owes to it.
+        """
+        assert self._pruning is not None
+        view = await self._inspector.batch(batch_id)
+        if view.parent is not None and kind_of(view.parent) == "run":
+            raise NotPossible("delete", view.id, f"a step of {view.parent}", "it is pruned together with that run")
+        for record in await self._records.scan(KEPT, prefix_of(batch_id), "", _MAX_PARENTS, descending=False):
+            parent = int(record.key.partition("/")[2])
+            if await self._is_unfinished(parent):
+                state = f"a step of the durable function {encode(parent)}, which is unfinished"
+                raise NotPossible("delete", view.id, state, "wait for that task or cancel it first")
+        if view.finished and (waiting := self._inspector.batches_waiting_for(view)):
+            state = f"still at its provider, and {waiting[0]} waits for those answers"
+            raise NotPossible("delete", view.id, state, "try again when the provider has returned them")
+        if view.finished:
+            # First, because after a crash nothing would come back to the entries of a batch that is gone.
+            await self._delete_cached_answers(batch_id)
+        if await self._pruning.delete_batch(batch_id):
+            reason = self._pruning.not_erased
+            return replace(view, meta={**view.meta, NOT_ERASED: reason}) if reason else view
+        view = await self._inspector.batch(batch_id)
+        if view.state != "sealed":
+            raise NotPossible("delete", view.id, "not completely uploaded", "try again later")
+        state = f"unfinished ({view.done:,} of {view.rows:,} rows have finished)"
+        raise NotPossible("delete", view.id, state, "wait for it or cancel it first")
+
+    async def _delete_cached_answers(self, batch_id: int) -> None:
+        prefix = f"{batch_id}/"
+        while page := await self._records.scan(CACHED_BY_BATCH, prefix, "", _PAGE, descending=False):
+            answers = [RecordChange(MODEL_CACHE, record.key.removeprefix(prefix), None) for record in page]
+            await self._records.write([*answers, *(RecordChange(CACHED_BY_BATCH, record.key, None) for record in page)])
+
+    async def _is_unfinished(self, task: int) -> bool:
+        try:
+            return (await self._inspector.view(task)).live is not None
+        except UnknownTask:
+            return False

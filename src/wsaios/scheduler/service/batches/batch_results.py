@@ -1,0 +1,241 @@
+"""Read the rows of a batch a page at a time, in input order: their outcomes, ids, inputs and fields."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import chain, islice
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.definitions.credentials import shown_arguments
+from wsaios.definitions.json_schema import schema_fields
+from wsaios.definitions.rendering import template_warning
+from wsaios.definitions.schema_types import type_of
+from wsaios.kernel.batch_definition import BatchDefinition, definition_of, handlers_of
+from wsaios.kernel.blobs import MARK
+from wsaios.kernel.cascade import is_kept
+from wsaios.kernel.errors import NotPossible, UnknownTask
+from wsaios.kernel.ids import IdRange, decode, encode
+from wsaios.kernel.ports.ledger import Payload
+from wsaios.kernel.prompt_counts import was_cut
+from wsaios.kernel.stage import THEN
+from wsaios.kernel.states import State
+from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Failure, Flag, Outcome
+from wsaios.kernel.usage import NOTHING
+from wsaios.kernel.value_type import ValueType
+from wsaios.kernel.views import CUT_PROMPT, RowResult
+from wsaios.scheduler.service.inspection.inspect import ID_COLUMN, Inspector
+from wsaios.scheduler.service.inspection.task_inputs import arguments_json, stored_columns
+from wsaios.scheduler.service.storage.records import RecordService
+from wsaios.scheduler.service.waiting.wait import WaitService
+
+FIELDS: Final = "fields"
+"""The key under which `batch run` stores the names in a batch's `meta`."""
+RESULT_TYPE: Final = "result_type"
+"""The key under which it stores the type of the results, if the definition does not have their schema."""
+INPUT_IDS: Final = "input_ids"
+"""The records in which release 0.2.0 stored an upload's ids, `IDS_PER_RECORD` under each key ``BATCH/ROWS_BEFORE``."""
+IDS_PER_RECORD: Final = 1000
+_SUCCEEDED: Final = State.SUCCEEDED.word
+_PAGE_BYTES: Final = 8 << 20
+_ARGUMENT_BYTES: Final = 4 << 20
+_ARGUMENTS_PER_QUERY: Final = 100
+_decode_ids: Final = msgspec.json.Decoder(list[str | int | None]).decode
+
+
+async def results_page(waits: WaitService, batch: Batch, after: int, limit: int) -> list[RowResult]:
+    """Return up to `limit` rows that follow the first `after`; fewer once their results exceed 8 MiB."""
+    window = list(_window(batch, after, limit))
+    rows = {
+        task_id: row for row, task_id in enumerate(chain(*(part.span(0, part.length) for part in window)), after + 1)
+    }
+    finished: dict[int, RowResult] = {}
+    size_bytes = 0
+    stages = handlers_of(batch)
+    cheap_model = definition_of(batch.meta).cheap_model
+    async for outcome, result in waits.outcomes([(part.first, part.length) for part in window]):
+        finished[outcome.id] = _row_result(batch, rows[outcome.id], outcome, result, stages, cheap_model)
+        size_bytes += len(result) + len(outcome.body.thinking)
+        if size_bytes > _PAGE_BYTES:
+            rows = dict(islice(rows.items(), rows[outcome.id] - after))
+            break
+    absent = "pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished"
+    return [
+        finished.get(task_id) or RowResult(row, encode(task_id), absent, b"", None) for task_id, row in rows.items()
+    ]
+
+
+def _row_result(
+    batch: Batch, row: int, outcome: Outcome, result: bytes, stages: Sequence[str], cheap_model: str | None
+) -> RowResult:
+    body = outcome.body
+    name = encode(outcome.id)
+    if outcome.state != State.SUCCEEDED:
+        failure = outcome.failure or Failure("", body.reason or "")
+        stage = stages[-1 - len(body.then)] if len(stages) > 1 else ""
+        return RowResult(row, name, State(outcome.state).word, result, failure, thinking=body.thinking, handler=stage)
+    spend = body.spend or NOTHING
+    model = ""
+    if cheap_model is not None:
+        model = cheap_model if is_kept(body.cascade) else stages[0].removeprefix(MODEL)
+    is_cut = spend.cut_prompts or (spend.longest_prompts and _has_cut_prompt(batch, body))
+    warning = CUT_PROMPT if is_cut else spend.label_warning
+    return RowResult(
+        row,
+        name,
+        _SUCCEEDED,
+        result,
+        None,
+        truncated=spend.truncated > 0,
+        thinking=body.thinking,
+        model=model,
+        prompt_warning=warning,
+        omitted_fields=bool(body.flags & Flag.OMITTED_FIELDS),
+        margin=spend.margin,
+    )
+
+
+def _has_cut_prompt(batch: Batch, body: Body) -> bool:
+    """Return whether the other rows show that a prompt behind a row's result was cut."""
+    discarded = None if is_kept(body.cascade) else definition_of(batch.meta).cheap_handler
+    prompts = (body.spend or NOTHING).longest_prompts
+    return any(was_cut(batch.meta, prompt) for prompt in prompts if prompt.handler != discarded)
+
+
+async def with_input_ids(records: RecordService, batch: Batch, page: list[RowResult]) -> list[RowResult]:
+    """Return the rows of a page with their ids, if release 0.2.0 has stored any for their batch."""
+    if not page or ID_COLUMN not in batch.meta:
+        return page
+    after = page[0].row - 1
+    skipped = after % IDS_PER_RECORD
+    keys = [f"{batch.id}/{start}" for start in range(after - skipped, after + len(page), IDS_PER_RECORD)]
+    stored = {record.key: _decode_ids(record.value) for record in await records.get(INPUT_IDS, keys)}
+    ids = [input_id for key in keys for input_id in stored.get(key, [None] * IDS_PER_RECORD)]
+    return [
+        replace(row, input_id=input_id) for row, input_id in zip(page, ids[skipped : skipped + len(page)], strict=True)
+    ]
+
+
+async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult], *, columns: bool) -> list[RowResult]:
+    """Return the rows of a page with their ids and, with `columns`, their inputs; fewer rows once those exceed 4 MiB.
+
+    A row's inputs are its columns if the batch stores them, and otherwise its arguments. A row whose placeholders
+    are all blank, or include a null, gets its `prompt_warning`.
+
+    Raises:
+        NotPossible: later stages have replaced the inputs.
+    """
+    definition = definition_of(batch.meta)
+    if columns and batch.meta.get(THEN) and not definition.renders:
+        hint = "each stage replaces a row's arguments, so the ledger does not have them; submit with store_columns"
+        raise NotPossible("add the input's columns to", encode(batch.id, "batch"), "a batch with stages", hint)
+    if not columns and definition.id_column is None and definition.prompt is None:
+        return page
+    rows = []
+    size_bytes = 0
+    for first in range(0, len(page), _ARGUMENTS_PER_QUERY):
+        part = {decode(row.id): row for row in page[first : first + _ARGUMENTS_PER_QUERY]}
+        payloads = await inspector.payloads(list(part))
+        for task_id, row in part.items():
+            payload = payloads.get(task_id)
+            if payload is None and row.state == "unfinished" and batch.state != BatchState.ABORTED:
+                payload = await _payload_in_intake(inspector, task_id)
+            completed = await _with_payload(inspector, batch, definition, row, payload, columns=columns)
+            rows.append(completed)
+            size_bytes += len(completed.arguments)
+            if size_bytes > _ARGUMENT_BYTES:
+                return rows
+    return rows
+
+
+async def _payload_in_intake(inspector: Inspector, task_id: int) -> Payload | None:
+    """Return the payload of a row that the scheduler has not admitted yet."""
+    with suppress(UnknownTask):
+        return (await inspector.view(task_id)).payload
+    return None
+
+
+async def _with_payload(
+    inspector: Inspector,
+    batch: Batch,
+    definition: BatchDefinition,
+    row: RowResult,
+    payload: Payload | None,
+    *,
+    columns: bool,
+) -> RowResult:
+    """Return a row with its prompt warning, its id and, with `columns`, its input."""
+    is_model = batch.handler.startswith(MODEL)
+    if payload is not None:
+        if warning := template_warning(definition, payload.data):
+            row = replace(row, prompt_warning=warning)
+        if is_model and MARK in payload.data:
+            payload = await _with_content(inspector, batch.tenant, payload, definition.id_column, columns=columns)
+        row = _with_input(row, payload, definition.id_column, columns=columns)
+    if columns and is_model:
+        row = replace(row, arguments=shown_arguments(row.arguments))
+    return row
+
+
+async def _with_content(
+    inspector: Inspector, tenant: str, payload: Payload, id_column: str | None, *, columns: bool
+) -> Payload:
+    """Return a payload with the wanted columns read from their blobs. The other columns are left out."""
+    data = payload.data
+    if (stored := stored_columns(payload)) is not None:
+        data = msgspec.json.encode({name: value for name, value in stored.items() if columns or name == id_column})
+    return Payload(payload.id, payload.codec, await inspector.blobs.with_content(tenant, data))
+
+
+def _with_input(row: RowResult, payload: Payload, id_column: str | None, *, columns: bool) -> RowResult:
+    stored = stored_columns(payload)
+    if stored is None:
+        return replace(row, arguments=arguments_json(payload)) if columns else row
+    cell = None if id_column is None else stored.get(id_column)
+    input_id: str | int | None = None
+    if isinstance(cell, int | float):
+        input_id = int(cell)
+    elif isinstance(cell, str):
+        input_id = cell
+    return replace(row, input_id=input_id, arguments=msgspec.json.encode(stored) if columns else b"")
+
+
+def _window(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
+    for part in (IdRange(*bounds) for bounds in batch.ranges):
+        length = min(part.length - skip, count)
+        if length > 0:
+            yield IdRange(part.at(skip), length)
+            count -= length
+        skip = max(0, skip - part.length)
+
+
+def result_type(batch: Batch) -> ValueType | None:
+    """Return the type of a batch's results, if its definition or ``batch run`` has recorded their schema."""
+    definition = definition_of(batch.meta)
+    if (schema := definition.answer_schema) is not None and not batch.meta.get(THEN):
+        return type_of(schema, from_fields=definition.fields is not None)
+    with suppress(msgspec.ValidationError):  # it is absent, or the submitter has used the key for something else
+        return msgspec.convert(batch.meta.get(RESULT_TYPE), ValueType)
+    return None
+
+
+async def result_fields(inspector: Inspector, batch: Batch) -> list[str] | None:
+    """Return the field names of the schema that a batch's results follow.
+
+    The schema is that of the batch's definition, or else the one that ``batch run`` recorded, or else that of the first
+    row.
+
+    Return None if none of these has one. A schema in the model's settings then applies.
+    """
+    if (schema := definition_of(batch.meta).answer_schema) is not None and not batch.meta.get(THEN):
+        return list(schema_fields(schema))
+    if isinstance(stored := batch.meta.get(FIELDS), list):
+        return list(dict.fromkeys(map(str, stored)))
+    if not batch.ranges or not batch.handler.startswith(MODEL) or batch.meta.get(THEN):
+        return None
+    with suppress(UnknownTask):  # the row has been pruned
+        arguments = msgspec.json.decode(await inspector.arguments(IdRange(*batch.ranges[0]).first))
+        if arguments and ("schema" in arguments or "body" in arguments):
+            return list(schema_fields(arguments.get("schema")))
+    return None

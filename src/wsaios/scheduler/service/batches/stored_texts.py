@@ -1,0 +1,134 @@
+"""Store the texts of the documents of a batch or a workflow run, and find them again."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.definitions.calls import check_integer
+from wsaios.kernel.chunks import tenant_key
+from wsaios.kernel.errors import InvalidInput, UnknownRun
+from wsaios.kernel.ids import IdRange, decode, encode
+from wsaios.kernel.ports.ledger import RecordsByKey, RunsById
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.stored_text import (
+    STORED_TEXTS,
+    TEXT_BYTES_PER_REQUEST,
+    TEXTS_BY_WORK,
+    TEXTS_PER_REQUEST,
+    StoredText,
+)
+from wsaios.kernel.task import Batch
+from wsaios.scheduler.service.inspection.task_inputs import stored_columns
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
+from wsaios.scheduler.service.storage.records import RecordService
+
+
+class _Entry(msgspec.Struct, frozen=True, array_like=True):
+    """A record's value.
+
+    Attributes:
+        work: The id of its batch or run.
+        task: That of the batch's row that has the text, or 0.
+        input_name: The run's input that has the text, or empty.
+    """
+
+    work: str
+    stored: StoredText
+    task: int = 0
+    input_name: str = ""
+
+
+_decode: Final = msgspec.msgpack.Decoder(_Entry).decode
+
+
+class TextService:
+    """Keeps each text once for a tenant, with the batch or run that stored it last."""
+
+    def __init__(self, reads: AsyncReads, records: RecordService) -> None:
+        self._reads = reads
+        self._records = records
+
+    async def store(self, batch: Batch, texts: Sequence[StoredText]) -> None:
+        """Store texts until the batch is deleted. Raises `InvalidInput` for too many, or for a row that it lacks."""
+        work = encode(batch.id, "batch")
+        entries = [_Entry(work, stored, stored.row and _task_of(batch, stored.row)) for stored in texts]
+        await self._write(batch.tenant, entries)
+
+    async def store_with_run(self, run_id: int, input_name: str, texts: Sequence[StoredText]) -> None:
+        """Store texts that an input of a run has, until the run is pruned. Raises `UnknownRun` or `InvalidInput`."""
+        work = encode(run_id, "run")
+        answer = await self._reads.asked(RunsById((run_id,)))
+        if not answer.runs:
+            raise UnknownRun(work)
+        await self._write(answer.runs[0].tenant, [_Entry(work, stored, input_name=input_name) for stored in texts])
+
+    async def _write(self, tenant: str, entries: list[_Entry]) -> None:
+        check_integer("texts", len(entries), 1, TEXTS_PER_REQUEST)
+        by_key = {tenant_key(tenant, entry.stored.key): entry for entry in entries}
+        replaced = await self._records.get(STORED_TEXTS, list(by_key))
+        changes = [_link(_decode(record.value).work, record.key, None) for record in replaced]
+        for key, entry in by_key.items():
+            value = msgspec.msgpack.encode(replace(entry, stored=replace(entry.stored, text="")))
+            changes += [RecordChange(STORED_TEXTS, key, value), _link(entry.work, key, b"")]
+        await self._records.write(changes)
+
+    async def find(self, tenant: str, keys: Sequence[str]) -> list[StoredText | None]:
+        """Return what `find_texts` does."""
+        return await find_texts(self._reads, tenant, keys)
+
+
+async def find_texts(reads: AsyncReads, tenant: str, keys: Sequence[str]) -> list[StoredText | None]:
+    """Return the text or None for as many of the first keys as fit into one answer."""
+    names = tuple(tenant_key(tenant, key) for key in keys[:TEXTS_PER_REQUEST])
+    answer = await reads.asked(RecordsByKey(STORED_TEXTS, names, 0))
+    entries = {record.key: _decode(record.value) for record in answer.records}
+    payloads = await reads.payloads([entry.task for entry in entries.values() if entry.task])
+    cells = await _cells_of_runs(reads, entries)
+    texts: list[StoredText | None] = []
+    size_bytes = 0
+    for name in names:
+        entry = entries.get(name)
+        stored = None if entry is None else entry.stored
+        if entry is not None and entry.stored.row:
+            cell = cells.get(name)
+            if entry.task:
+                cell = (stored_columns(payloads.get(entry.task)) or {}).get(entry.stored.column)
+            stored = replace(entry.stored, text=cell) if isinstance(cell, str) else None
+        texts.append(stored)
+        size_bytes += 0 if stored is None else len(stored.details) + len(stored.text.encode())
+        if size_bytes >= TEXT_BYTES_PER_REQUEST:
+            break
+    return texts
+
+
+async def _cells_of_runs(reads: AsyncReads, entries: Mapping[str, _Entry]) -> dict[str, object]:
+    """Return the cells that entries refer to in the inputs of runs. Inputs can be large, so one is read at a time."""
+    by_input = defaultdict[tuple[str, str], dict[str, StoredText]](dict)
+    for key, entry in entries.items():
+        if entry.input_name:
+            by_input[entry.work, entry.input_name][key] = entry.stored
+    cells = {}
+    for (work, input_name), texts in by_input.items():
+        answer = await reads.asked(RunsById((decode(work, "run"),)))
+        with suppress(LookupError, TypeError):  # the run has been pruned, or has no such rows
+            rows = msgspec.json.decode(answer.runs[0].input)[input_name]
+            for key, stored in texts.items():
+                cells[key] = rows[stored.row - 1][stored.column]
+    return cells
+
+
+def _link(work: str, key: str, value: bytes | None) -> RecordChange:
+    return RecordChange(TEXTS_BY_WORK, f"{work}/{key}", value)
+
+
+def _task_of(batch: Batch, row: int) -> int:
+    index = row - 1
+    for first, length in batch.ranges:
+        if 0 <= index < length:
+            return IdRange(first, length).at(index)
+        index -= length
+    raise InvalidInput("row", f"the batch has no row {row}")

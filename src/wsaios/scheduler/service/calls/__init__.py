@@ -1,0 +1,1 @@
+"""What a running call asks for: durable steps, locks and subtasks."""

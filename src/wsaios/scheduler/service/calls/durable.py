@@ -1,0 +1,249 @@
+"""Durable functions: the requests of their running calls, events for them, and views of their steps."""
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.definitions.calls import check_integer, check_name, seconds
+from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.durable import (
+    APPROVALS,
+    STEPS,
+    ModelWait,
+    SignalReceipt,
+    StepPage,
+    StepRecord,
+    StepWait,
+    TaskStep,
+    WaitView,
+    approval_key,
+    decode_step,
+    prefix_of,
+)
+from wsaios.kernel.errors import InvalidInput, LedgerUnavailable
+from wsaios.kernel.ids import encode
+from wsaios.kernel.outage_wait import CALL_OUTAGE_S
+from wsaios.kernel.ports import durable_events as ev
+from wsaios.kernel.task import DEFAULT_TENANT, MAX_PAYLOAD_BYTES, MODEL, NAME_LENGTH, Failure, Flag
+from wsaios.kernel.usage import NOTHING
+from wsaios.kernel.views import moment, moment_or_none
+from wsaios.scheduler.core.tasks.admission import RUN
+from wsaios.scheduler.core.tasks.batch_keys import BATCH
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.inspection.inspect import Inspector
+from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.storage.records import RecordService
+from wsaios.scheduler.service.submit import SubmitService
+from wsaios.scheduler.service.workflows.runs import ClientToken
+
+_MAX_LIST: Final = 1000
+_PAGE: Final = 1000
+_SHOWN_BYTES: Final = 8 << 20
+_REFUSED: Final = {
+    "idempotency_key": "the name of the step already keeps it from running twice",
+    "depends_on": "await the other steps first",
+    "transient": "a child is not an online call",
+    "tenant": "a child belongs to the tenant of its parent",
+}
+_KEY_SPACES: Final = {"task": "", "batch": BATCH, "run": RUN}
+_WRITER: Final = JsonWriter(MAX_PAYLOAD_BYTES)
+
+
+class DurableService:
+    """Passes the requests of durable functions to the core. An answer of None means that the attempt is over."""
+
+    def __init__(self, loop: Loop, submissions: SubmitService, records: RecordService, inspector: Inspector) -> None:
+        self._loop = loop
+        self._post = partial(post, loop)
+        self._submissions = submissions
+        self._records = records
+        self._inspector = inspector
+
+    async def read(self, task: int, fence: int, after: str, *, cancelled: bool) -> StepPage | None:
+        """Return a page of the steps that have ended."""
+        page: StepPage | None = await self._post(lambda token: ev.ReadSteps(token, task, fence, after, cancelled))
+        return page and msgspec.structs.replace(
+            page, result_bytes=max(self._submissions.model_bytes, MAX_PAYLOAD_BYTES)
+        )
+
+    async def write(self, task: int, fence: int, step: StepRecord, ran_us: int, *, cancelled: bool) -> bool | None:
+        """Store the outcome of a step, and return once it is durable."""
+        done: bool | None = await self._post(
+            lambda token: ev.WriteStep(token, task, fence, step, ran_us, cancelled), 1, len(step.result)
+        )
+        return done
+
+    async def watch(
+        self,
+        task: int,
+        fence: int,
+        wait: StepWait,
+        rows: Sequence[Mapping[str, object]],
+        options: Mapping[str, Any],
+        *,
+        hints: bytes,
+    ) -> StepRecord | None:
+        """Start a step unless it has started before, and return it when it has ended.
+
+        `rows` are the arguments of its children, and `hints` those of a single one.
+
+        Raises:
+            InvalidInput, UnknownLane: the step has not started.
+        """
+        if wait.seconds is not None:
+            seconds("seconds" if wait.kind == "sleep" else "timeout_s", wait.seconds)
+        child = None
+        if wait.kind in {"call", "call_many"}:
+            inherited = self._inherited(task, fence, wait.subject, options)
+            if inherited is None:
+                return None
+            options = inherited
+        if wait.kind == "call":
+            child = await self._submissions.prepare(wait.subject, rows[0], options)
+            child.hints = hints
+        step = await self._post(lambda token: ev.WatchStep(token, task, fence, wait, child))
+        if step is False:
+            of_model = wait.subject.startswith(MODEL)
+            step = await self._submissions.submit_many(
+                wait.subject,
+                rows,
+                {"outage_timeout_s": CALL_OUTAGE_S, **options} if options.get("hold", of_model) else options,
+                seal=lambda token, batch: ev.WatchStep(token, task, fence, wait, None, batch),
+            )
+        return step if isinstance(step, StepRecord) else None
+
+    async def unwatch(self, task: int, fence: int, name: str) -> bool:
+        """Stop waiting for a step."""
+        return bool(await self._post(lambda token: ev.UnwatchStep(token, task, fence, name)))
+
+    async def suspend(self, task: int, fence: int, names: list[str], kept_for: tuple[ModelWait, ...]) -> bool | None:
+        """End the attempt until one of these steps can end. Return False if not all of them are waiting."""
+        refused: bool | None = await self._post(lambda token: ev.Suspend(token, task, fence, names, kept_for))
+        return refused
+
+    async def park(self, task: int, fence: int, kept_for: tuple[ModelWait, ...] = (), *, back: bool) -> bool | None:
+        """Release the concurrency key of a call that waits for a child or, with `back`, wait to take it again."""
+        allowed: bool | None = await self._post(lambda token: ev.Park(token, task, fence, back, kept_for))
+        return allowed
+
+    async def keep(self, parent: int, kind: ev.Subtask, options: Mapping[str, Any]) -> None:
+        """Protect a subtask and its idempotency key from pruning for as long as the task `parent` exists.
+
+        `options` are those that the subtask was submitted with. Without an idempotency key, this does nothing.
+        """
+        if key := options.get("idempotency_key"):
+            tenant = _KEY_SPACES[kind] + (options.get("tenant") or DEFAULT_TENANT)
+            await self._post(lambda token: ev.KeepSubtask(token, parent, tenant, key, kind))
+
+    async def signal(
+        self, task: int, event: str, data: object, sent: ClientToken, since: datetime | None, *, key: str, sender: str
+    ) -> SignalReceipt:
+        """Deliver an event to a task, and return once it is durable.
+
+        With `since`, the event must be the first answer to the wait that began at that time.
+
+        Raises:
+            InvalidInput, UnknownTask, NotPossible: nothing was delivered.
+        """
+        name = check_name("event", event)
+        encoded = _WRITER.write(data, "data")
+        if isinstance(encoded, Failure):
+            raise InvalidInput("data", encoded.message)
+        tenant = "" if since is None else (await self._inspector.view(task)).shard.tenant
+        key = key and check_name("idempotency_key", key)
+        sender = storable(sender)[:NAME_LENGTH]
+        receipt: SignalReceipt = await self._post(
+            lambda token: ev.DeliverSignal(token, task, name, encoded, *sent, since, tenant, key, sender),
+            1,
+            len(encoded),
+        )
+        return receipt
+
+    async def steps(self, task: int) -> list[TaskStep]:
+        """Return the steps of a task in the order in which they started. Beyond 8 MiB, results are left out.
+
+        Raises:
+            UnknownTask: no task has this id.
+        """
+        view = await self._inspector.view(task)
+        started: list[tuple[int, TaskStep]] = []
+        after = ""
+        room = _SHOWN_BYTES
+        while view.row.body.durable and (
+            page := await self._records.scan(STEPS, prefix_of(task), after, _PAGE, descending=False)
+        ):
+            after = page[-1].key
+            for step in (decode_step(record.value) for record in page):
+                if len(step.result) > room:
+                    step.result = b""
+                room -= len(step.result)
+                if step.started_work:
+                    below = (await self._inspector.accounts.statement(_child_of(step))).below
+                    step.spend = step.spend if below == NOTHING else (step.spend or NOTHING) + below
+                started.append((step.started_us, _view(step, ended=view.outcome is not None)))
+        return [step for _, step in sorted(started, key=lambda pair: pair[0])]
+
+    async def waits(self, tenant: str, cursor: str, limit: int, task: int = 0) -> list[WaitView]:
+        """Return the tasks of a tenant (empty: of all) that wait for an event, by tenant and then oldest task first."""
+        try:
+            after = bytes.fromhex(cursor).decode()
+        except ValueError:
+            raise InvalidInput("cursor", f"must be the cursor of an earlier page, not {cursor!r:.80}") from None
+        prefix = approval_key(check_name("tenant", tenant)) if tenant else ""
+        if task:
+            prefix = approval_key(tenant or (await self._inspector.view(task)).shard.tenant, prefix_of(task))
+        most = check_integer("limit", limit, 1, _MAX_LIST)
+        return [
+            msgspec.structs.replace(msgspec.json.decode(record.value, type=WaitView), cursor=record.key.encode().hex())
+            for record in await self._records.scan(APPROVALS, prefix, after, most, descending=False)
+        ]
+
+    def _inherited(self, task: int, fence: int, handler: str, options: Mapping[str, Any]) -> dict[str, Any] | None:
+        """Return the options of a child with what it inherits, or None if its parent's attempt is over."""
+        core = self._loop.core
+        if core is None:
+            raise LedgerUnavailable(self._loop.name, "the scheduler is reconnecting to it")
+        parent = core.table.tasks.get(task)
+        if parent is None or parent.fence != fence:
+            return None
+        tenant = core.table.shards[parent.shard].tenant
+        given = {k: v for k, v in options.items() if v is not None}
+        for option, reason in _REFUSED.items():
+            if option in given and (option, given[option]) != ("tenant", tenant):
+                raise InvalidInput(option, f"not an option of a child: {reason}")
+        if core.table.commands.runs_only_followed:
+            raise InvalidInput(
+                "call", "this process runs only one batch; run the function in a scheduler or `wsaios work`"
+            )
+        if parent.body.flags & Flag.ONCE and (held := core.table.executor.slots.reservation((task, fence))):
+            spec = core.table.executor.handlers.get(handler)
+            key = given.get("concurrency_key") or (spec and spec.calls.get("concurrency_key"))
+            if key and key == held.shard.concurrency_key:
+                reason = f"an at_most_once function holds {key!r} while it waits, so its child needs another key"
+                raise InvalidInput("concurrency_key", reason)
+        return {"priority": parent.body.priority, "traceparent": parent.body.traceparent, "tenant": tenant, **given}
+
+
+def _child_of(step: StepRecord) -> str:
+    return encode(step.child, "task" if step.kind == "call" else "batch")
+
+
+def _view(step: StepRecord, *, ended: bool) -> TaskStep:
+    return TaskStep(
+        name=step.name,
+        kind=step.kind,
+        state="cancelled" if ended and step.state == "waiting" else step.state,
+        started_at=moment(step.started_us),
+        ended_at=moment_or_none(step.ended_us or None),
+        result=msgspec.json.decode(step.result or b"null"),
+        error=None if step.error is None else ": ".join(filter(None, (step.error.kind, step.error.message))),
+        child=_child_of(step) if step.child else None,
+        usage=None if step.spend is None else step.spend.view(),
+        due_at=moment_or_none(step.wake_us),
+        show=msgspec.json.decode(step.show or b"null"),
+        sent_by=step.sender or None,
+    )

@@ -1,0 +1,79 @@
+"""Named locks with a lease and a fencing token, stored as records."""
+
+import asyncio
+from typing import Final, Literal
+from weakref import WeakValueDictionary
+
+import msgspec
+
+from wsaios.definitions.calls import check_name, seconds
+from wsaios.kernel.clock import Clock
+from wsaios.kernel.record import RecordChange
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.storage.records import RecordService
+
+LockVerb = Literal["acquire", "renew", "release"]
+MIN_LEASE_S: Final = 1.0
+MAX_LEASE_S: Final = 86_400.0
+_LOCKS: Final = "locks"
+_KEPT_US: Final = 7 * 86_400 * 1_000_000
+"""How long the record of an unused lock is kept.
+
+A fencing token is at least the current time in µs, so tokens keep growing even after the record has expired.
+"""
+
+
+class _Grant(msgspec.Struct, frozen=True, array_like=True):
+    holder: str = ""
+    token: int = 0
+    until_us: int = 0
+
+
+class LockService:
+    """Decides who holds each lock.
+
+    Every grant is a commit, so a scheduler that has lost the ledger cannot grant a lock.
+    """
+
+    def __init__(self, loop: Loop, records: RecordService, clock: Clock) -> None:
+        self._loop = loop
+        self._records = records
+        self._clock = clock
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    async def act(self, verb: LockVerb, tenant: str, name: str, holder: str, lease_s: float) -> int:
+        """Return the fencing token of `holder`, or 0 if the lock is not its own. A repeated call does no harm.
+
+        Raises:
+            InvalidInput: a name or the lease is invalid.
+        """
+        key = msgspec.json.encode([check_name("tenant", tenant), check_name("name", name)]).decode()
+        lease_us = int(seconds("lease_s", lease_s, MIN_LEASE_S, MAX_LEASE_S) * 1e6)
+        # Shield the change from cancellation. If it released its turn before its commit, the next caller would read the
+        # old record.
+        change = asyncio.ensure_future(self._change(verb, key, check_name("holder", holder), lease_us))
+        change.add_done_callback(lambda done: done.cancelled() or done.exception())
+        return await asyncio.shield(change)
+
+    async def _change(self, verb: LockVerb, key: str, holder: str, lease_us: int) -> int:
+        async with self._turns.setdefault(key, asyncio.Lock()):
+            last = await self._read(key)
+            now_us = self._clock.now_us()
+            if last.holder == holder:
+                token = last.token
+            elif verb == "acquire" and last.until_us <= now_us:
+                token = max(last.token + 1, now_us)
+            else:
+                return 0
+            grant = _Grant("", token) if verb == "release" else _Grant(holder, token, now_us + lease_us)
+            await self._records.write([RecordChange(_LOCKS, key, msgspec.json.encode(grant), now_us + _KEPT_US)])
+            return token
+
+    async def _read(self, key: str) -> _Grant:
+        while True:
+            core = self._loop.core
+            records = await self._records.get(_LOCKS, [key])
+            # If the core was rebuilt during the read, another scheduler may have owned the ledger meanwhile. Read
+            # again.
+            if self._loop.core is core:
+                return msgspec.json.decode(records[0].value, type=_Grant) if records else _Grant()

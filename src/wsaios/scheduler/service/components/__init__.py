@@ -1,0 +1,1 @@
+"""Goals, the state and the relations, for other processes."""

@@ -1,0 +1,77 @@
+"""Adding, controlling and inspecting goals from other processes."""
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.definitions.calls import check_integer
+from wsaios.kernel.errors import InvalidInput, UnknownGoal
+from wsaios.kernel.goals.cycle import CYCLES, Cycle, cycle_key
+from wsaios.kernel.goals.goal import GoalVerb, GoalView
+from wsaios.kernel.ports.components import Goals
+from wsaios.kernel.ports.events import Barrier
+from wsaios.kernel.task import DEFAULT_TENANT, NAME_LENGTH
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.storage.records import RecordService
+
+_MAX_PAGE: Final = 1000
+_MAX_NUMBER: Final = 10**12 - 1
+
+
+class GoalService:
+    """Calls the goal queue, and answers once the change is durable and the goal loop has seen it."""
+
+    def __init__(self, loop: Loop, records: RecordService) -> None:
+        self._loop = loop
+        self._records = records
+        self.queue: Goals | None = None
+
+    async def add(
+        self, desc: str, priority: int | None, cadence_s: float | None, tenant: str | None, options: Mapping[str, Any]
+    ) -> GoalView:
+        """Add or update a goal; see `GoalQueue.add`."""
+        if repeated := options.keys() & {"self", "desc", "priority", "cadence_s", "tenant"}:
+            raise InvalidInput(f"goal {min(repeated)}", "is not an option")
+        tenant = DEFAULT_TENANT if tenant is None else tenant
+        goal = self._goals().add(desc, priority, cadence_s=cadence_s, tenant=tenant, **options)
+        return await self._committed(goal)
+
+    async def act(self, verb: GoalVerb, goal: str, reason: str = "") -> GoalView:
+        """Pause, resume or finish a goal. `reason` is shown for a pause."""
+        act: Callable[[str], None] = getattr(self._goals(), verb)
+        act(goal)
+        if verb == "pause" and reason:
+            self._goals().mark(goal, "paused", reason)
+        return await self._committed(goal)
+
+    async def views(self, goal: str, tenant: str) -> list[GoalView]:
+        """Return one goal or, if `goal` is empty, all. Unless `tenant` is empty, only its goals exist."""
+        views = [self._goals().get(goal)] if goal else self._goals().all()
+        views = [view for view in views if tenant in {"", view["tenant"]}]
+        if goal and not views:
+            raise UnknownGoal(goal)
+        return views
+
+    async def cycles(self, goal: str, before: int, limit: int) -> list[Cycle]:
+        """Return a goal's cycles with a number below `before` (0 for any), newest first."""
+        if len(goal) > NAME_LENGTH or not goal.isprintable():
+            raise UnknownGoal(goal[:NAME_LENGTH])
+        after = cycle_key(goal, check_integer("before", before, 0, _MAX_NUMBER)) if before else ""
+        limit = check_integer("limit", limit, 1, _MAX_PAGE)
+        if self.queue is not None and self._loop.running():
+            # The goal's view is ahead of the ledger, and may already count a cycle that is being committed.
+            await post(self._loop, Barrier)
+        records = await self._records.scan(CYCLES, f"{goal}/", after, limit, descending=True)
+        return [msgspec.json.decode(record.value, type=Cycle) for record in records]
+
+    def _goals(self) -> Goals:
+        if self.queue is None or not self._loop.running():
+            raise self._loop.not_running()
+        return self.queue
+
+    async def _committed(self, goal: str) -> GoalView:
+        queue = self._goals()
+        await post(self._loop, Barrier)
+        return queue.get(goal)

@@ -1,0 +1,63 @@
+"""List tasks by their name and time. The ledger selects neither names nor the times of unfinished tasks."""
+
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from wsaios.kernel.ports.filters import ID_MAX, TaskFilter
+from wsaios.kernel.ports.ledger import TaskView
+from wsaios.kernel.task_names import NAMED_IN_ARGUMENTS
+from wsaios.kernel.views import Status
+from wsaios.scheduler.service.inspection.inspect import Inspector
+
+_PAGE: Final = 500
+
+
+class TaskSearch(NamedTuple):
+    """The conditions of `ListTasks` that a `TaskFilter` lacks."""
+
+    name: str = ""
+    since_us: int | None = None
+    until_us: int | None = None
+
+    def is_in_period(self, view: TaskView) -> bool:
+        """Return whether a task ended in the period or, if it is unfinished, was accepted in it."""
+        at_us = view.row.body.accepted_us if view.outcome is None else view.outcome.ended_us
+        return (self.since_us is None or at_us >= self.since_us) and (self.until_us is None or at_us < self.until_us)
+
+
+async def search_tasks(
+    inspector: Inspector, where: TaskFilter, search: TaskSearch, after: int, limit: int
+) -> list[Status]:
+    """List tasks as `Inspector.tasks` does, but only those that `search` selects too."""
+    if search == TaskSearch():
+        return await inspector.tasks(where, after, limit)
+    if search.since_us is not None:
+        where = replace(where, ended_from_us=min(search.since_us, ID_MAX))
+    if search.until_us is not None:
+        where = replace(where, ended_before_us=min(search.until_us, ID_MAX))
+    handlers = {search.name, *NAMED_IN_ARGUMENTS} if search.name and not where.handler else {where.handler}
+    views = []
+    for handler in handlers:
+        views += await _first_matches(inspector, replace(where, handler=handler), search, after, limit)
+    views.sort(key=lambda view: view.row.id, reverse=where.newest_first)
+    return await inspector.statuses(views[:limit])
+
+
+async def _first_matches(
+    inspector: Inspector, where: TaskFilter, search: TaskSearch, after: int, limit: int
+) -> list[TaskView]:
+    matches: list[TaskView] = []
+    size = min(limit, _PAGE)
+    while len(matches) < limit:
+        page = await inspector.task_views(where, after, size)
+        views = list(filter(search.is_in_period, page))
+        if search.name not in {"", where.handler}:
+            names = await inspector.names(views)
+            views = [view for view, name in zip(views, names, strict=True) if name == search.name]
+        matches += views
+        if len(page) < size:
+            break
+        after = page[-1].row.id
+        size = _PAGE
+    return matches

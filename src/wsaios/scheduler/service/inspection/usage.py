@@ -1,0 +1,72 @@
+"""Sum up the usage that the ledger has recorded."""
+
+from collections.abc import AsyncIterator, Sequence
+from datetime import date, timedelta
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ids import encode
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.usage import BY_BATCH, BY_TENANT, GROUPS, NOTHING, Spend, Subtotal, UsageRow
+from wsaios.scheduler.service.storage.records import RecordService
+
+_PAGE: Final = 1000
+_EPOCH: Final = date(1970, 1, 1)
+_decode: Final = msgspec.json.Decoder(Subtotal).decode
+
+
+async def usage_rows(
+    records: RecordService, by: Sequence[str], tenant: str | None, batch: int, since: date | None
+) -> list[UsageRow]:
+    """Return the usage of each group, sorted. Without `by`, that is exactly one row.
+
+    Raises:
+        InvalidInput: `by` names something other than `GROUPS`.
+    """
+    for name in by:
+        if name not in GROUPS:
+            raise InvalidInput("by", f"must be one of {', '.join(GROUPS)}, not {name!r:.80}")
+    first_day = 0 if since is None else max(0, (since - _EPOCH).days)
+    collection = BY_BATCH if batch or "batch" in by else BY_TENANT
+    owner = tenant if collection == BY_TENANT else batch or None
+    sums: dict[tuple[Any, ...], Spend] = {} if by else {(): NOTHING}
+    async for subtotal in _subtotals(records, collection, owner, first_day):
+        if subtotal.day >= first_day and tenant in {None, subtotal.tenant}:
+            group = tuple(_value(subtotal, name) for name in by)
+            sums[group] = sums.get(group, NOTHING) + subtotal.spend
+    return [
+        UsageRow(**msgspec.structs.asdict(sums[group].view()), **dict(zip(by, group, strict=True)))
+        for group in sorted(sums, key=lambda group: [str(value or "") for value in group])
+    ]
+
+
+async def batch_spend(records: RecordService, batch: int) -> Spend:
+    """Return what a batch has used."""
+    return sum([subtotal.spend async for subtotal in _subtotals(records, BY_BATCH, batch, 0)], NOTHING)
+
+
+async def _subtotals(
+    records: RecordService, collection: str, owner: str | int | None, first_day: int
+) -> AsyncIterator[Subtotal]:
+    prefix, after = ("", "") if owner is None else (Subtotal.prefix(owner), Subtotal.prefix(owner, first_day))
+    while True:
+        page = await records.scan(collection, prefix, after, _PAGE, descending=False)
+        for record in page:
+            yield _decode(record.value)
+        if len(page) < _PAGE:
+            return
+        after = page[-1].key
+
+
+def _value(subtotal: Subtotal, group: str) -> str | date | None:
+    match group:
+        case "model":
+            return subtotal.handler.removeprefix(MODEL)
+        case "tenant":
+            return subtotal.tenant
+        case "batch":
+            return encode(subtotal.batch, "batch") if subtotal.batch else None
+        case _:
+            return _EPOCH + timedelta(days=subtotal.day)

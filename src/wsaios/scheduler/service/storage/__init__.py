@@ -1,0 +1,1 @@
+"""The services' access to the ledger: its queries, records and blobs."""

@@ -1,0 +1,1 @@
+"""Prepare the rows and large requests that `submit.py` accepts."""

@@ -1,0 +1,1 @@
+"""Wait for work to finish, and load its results."""

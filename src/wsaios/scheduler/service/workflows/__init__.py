@@ -1,0 +1,1 @@
+"""Workflow runs and their views, the versions of workflows, and triggers."""

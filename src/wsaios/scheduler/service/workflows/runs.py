@@ -1,0 +1,512 @@
+"""Operations on workflow runs: start, wait, inspect and send events."""
+
+import asyncio
+import math
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from wsaios.definitions.batch_definitions import check_reuse
+from wsaios.definitions.callbacks import refuse_unsigned
+from wsaios.definitions.calls import check_max_cost, check_name
+from wsaios.definitions.cascade_options import cheap_handlers
+from wsaios.definitions.workflow.batches import PreparedBatch
+from wsaios.definitions.workflow.check import check_text
+from wsaios.definitions.workflow.definition import handler_of, handlers_of
+from wsaios.definitions.workflow.inputs import bind_input, with_run_options
+from wsaios.definitions.workflow.limits import MAX_ITEMS
+from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
+from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.cli_work import COMMANDS, CommandOptions, CommandWork
+from wsaios.kernel.clock import Clock
+from wsaios.kernel.codec.json_value import JsonValue, checked
+from wsaios.kernel.errors import (
+    IdempotencyConflict,
+    InvalidInput,
+    LedgerUnavailable,
+    RunFailed,
+    UnknownRun,
+    UnknownWorkflow,
+)
+from wsaios.kernel.expression import Expressions
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.message import option
+from wsaios.kernel.ports.events import Barrier, CapRun, Signal, StartRun
+from wsaios.kernel.ports.ledger import ById, DefinitionOf, FactOf, ResultsOf, RunsBefore, RunsById, StepsOf
+from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
+from wsaios.kernel.task import Failure, HandlerSpec, Outcome, Task
+from wsaios.kernel.views import RunView, StepItem, StepView
+from wsaios.scheduler.core.workflows.retries import rows_to_keep
+from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
+from wsaios.scheduler.core.workflows.steps import NoLanguage
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.accounts import AccountReader
+from wsaios.scheduler.service.learning.service import require_classifier
+from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
+from wsaios.scheduler.service.storage.read_retry import read_with_retry
+from wsaios.scheduler.service.waiting.timeouts import wait_with_timeout
+from wsaios.scheduler.service.workflows.run_views import (
+    item_view,
+    run_view,
+    with_event,
+    with_wait_start,
+)
+from wsaios.scheduler.service.workflows.step_reader import StepReader
+from wsaios.scheduler.service.workflows.versions import VersionService
+
+_PAGE: Final = 5000
+_OUTAGE_POLL_S: Final = 0.1
+_MAX_ID: Final = (1 << 63) - 1
+_SORTED: Final = msgspec.json.Encoder(order="sorted")
+
+
+class ClientToken(NamedTuple):
+    """A client's identifier for a submission, so that a resend (`again`) creates no duplicate. Empty means none."""
+
+    token: str = ""
+    again: bool = False
+
+
+FROM_HERE: Final = ClientToken()
+
+
+class WorkflowService:
+    """Starts, signals, awaits and inspects runs. `ControlService` cancels, pauses, resumes and replays them."""
+
+    def __init__(
+        self,
+        loop: Loop,
+        reads: AsyncReads,
+        clock: Clock,
+        expressions: Expressions | None,
+        accounts: AccountReader,
+        specs: Mapping[str, HandlerSpec],
+        *,
+        signs_callbacks: bool,
+        prepare: Callable[[WorkflowPlan], None],
+    ) -> None:
+        """Use `prepare` to register the handlers that a plan calls; it raises if the plan cannot run here."""
+        self._loop = loop
+        self._reads = reads
+        self._post = partial(post, loop)
+        self.versions = VersionService(reads, self._post, clock, self.plan, prepare)
+        self._language = expressions or NoLanguage()
+        self._signs = signs_callbacks
+        self._prepare = prepare
+        self._accounts = accounts
+        self._specs = specs
+        self.find_edited: Callable[[Sequence[str]], list[str]] = lambda _: []
+        self._step_reader = StepReader(self._tasks)
+
+    async def start(
+        self,
+        plan: WorkflowPlan,
+        given: Mapping[str, object] | None,
+        options: Mapping[str, Any],
+        sent: ClientToken = FROM_HERE,
+        *,
+        child_of: int = 0,
+        earlier: Sequence[int] = (),
+        command: CommandOptions | None = None,
+    ) -> int:
+        """Start a run of a validated plan, and return its id once it is durable. See `NewRun` for `child_of`.
+
+        The run keeps the unchanged, finished steps of the first of the `earlier` runs that exists.
+
+        Raises:
+            InvalidInput: an input is missing, undeclared or of the wrong type, or an option is invalid.
+            UnknownHandler: the definition calls handlers that are not registered; the error names all of them.
+            IdempotencyConflict: the key already belongs to a different run.
+        """
+        values = bind_input(plan.definition, given)
+        self._prepare(plan)
+        new = with_run_options(
+            NewRun(plan, msgspec.json.encode(values).decode()), await self._accounts.resolved(options)
+        )
+        new.child_of = child_of
+        new.command = command
+        new.unattended = command is not None
+        self._check_steps(plan, capped=new.max_cost is not None)
+        if earlier:
+            new.rows = await self._rows_kept(earlier, new)
+        refuse_unsigned(new.callback, signs=self._signs)
+        if new.idempotency_key:
+            asked = plan.version.encode() + b"\0" + _SORTED.encode(values)
+            if new.callback:
+                asked += b"\0" + new.callback.encode()
+            new.digest = blake2b(asked, digest_size=16).hexdigest()
+        size = len(new.input) + len(plan.content)
+        return int(await self._post(lambda token: StartRun(token, new, sent.token, again=sent.again), 1, size))
+
+    async def _rows_kept(self, earlier: Sequence[int], new: NewRun) -> list[StepRow]:
+        for run_id in earlier:
+            with suppress(UnknownRun):
+                # If its parent was cancelled a moment ago, it is still being cancelled.
+                await self.ended(run_id)
+                run = await self._run(run_id)
+                rows = [row async for row in self._rows(run_id)]
+                before = NewRun(await self.plan(run.version), run.input)
+                if run.name != new.plan.name:
+                    return []
+                return rows_to_keep(before, rows, new, self._language, tolerated=False, start=None)
+        return []
+
+    def _check_steps(self, plan: WorkflowPlan, *, capped: bool) -> None:
+        """Check the steps' batches against their models, and that the models of a `capped` run have prices."""
+        for step in plan.steps:
+            if options := step.batch_options:
+                try:
+                    PreparedBatch(options, self._language.compile).check(handler_of(step), step.then, self._specs.get)
+                except InvalidInput as error:
+                    raise InvalidInput(f"step {step.id!r}, {error.field}", error.reason, code=error.code) from error
+                for name in cheap_handlers(options):
+                    require_classifier(self._specs.get(name))
+        for step in (step for step in plan.steps if asks_for_reuse(plan.definition, step)):
+            check_reuse(handlers_of(step), self._specs.get)
+        if capped:
+            self._check_prices(plan)
+
+    def _check_prices(self, plan: WorkflowPlan) -> None:
+        for spec in (self._specs.get(name) for step in plan.steps for name in handlers_of(step)):
+            if spec is not None and spec.unpriced:
+                raise InvalidInput(option("max_cost"), f"{spec.name} has no price; give it one", code="no_price")
+
+    async def start_named(
+        self,
+        workflow_name: str,
+        given: Mapping[str, object] | None,
+        options: Mapping[str, Any],
+        sent: ClientToken = FROM_HERE,
+        command: CommandOptions | None = None,
+    ) -> int:
+        """Start a run of a published workflow, choosing the version by its route.
+
+        Raises the same errors as `start`, and UnknownWorkflow.
+        """
+        options = await self._accounts.resolved(options)
+
+        async def start() -> int:
+            plan = await self.versions.chosen(workflow_name, options, sent.token if sent.again else "")
+            return await self.start(plan, given, options, sent, command=command)
+
+        # An identical call may have started a run just before the route changed; a second try finds that run.
+        with suppress(IdempotencyConflict):
+            return await start()
+        return await start()
+
+    async def prepare_replay(self, run_id: int, *, latest: bool) -> NewRun | None:
+        """Register the handlers that a run calls, before it is replayed.
+
+        With `latest`, return the newest version that gets new runs, and the run's input as that version takes it.
+
+        Raises:
+            UnknownRun, UnknownHandler: the run cannot be replayed.
+            UnknownWorkflow, InvalidInput: its workflow is not published, or that version does not take the input.
+        """
+        run = await self._run(run_id)
+        if not latest:
+            self._prepare(await self.plan(run.version))
+            return None
+        plan = await self.plan(await self._latest_version(run))
+        given = {name: value for name, value in msgspec.json.decode(run.input).items() if name in plan.definition.input}
+        values = bind_input(plan.definition, given)
+        self._prepare(plan)
+        self._check_steps(plan, capped=(await self._view(run)).max_cost is not None)
+        return NewRun(plan, msgspec.json.encode(values).decode())
+
+    async def _latest_version(self, run: Run) -> str:
+        with suppress(UnknownWorkflow):
+            known = await self.versions.published(run.name)
+            # A run that was started from a file must not go back to what had been published before it.
+            if known.latest.at_us >= run.created_us or any(
+                published.version == run.version for published in known.versions
+            ):
+                return known.latest.version
+        raise UnknownWorkflow(run.name, "publish the corrected definition, and then retry the run")
+
+    async def edited_files(self, handlers: Sequence[str]) -> list[str]:
+        """Return the names of these handlers' files that have changed since this process imported them."""
+        return await asyncio.to_thread(self.find_edited, handlers)
+
+    def check(self, content: bytes) -> WorkflowPlan:
+        """Validate a definition sent by a client and return its plan. A very large one can take seconds.
+
+        Raises:
+            InvalidDefinition: the error lists all problems of the definition.
+        """
+        return check_text(content, source="definition", form="json", language=self._language)
+
+    async def signal(
+        self,
+        event: str,
+        data: object = None,
+        *,
+        run: int = 0,
+        step: str = "",
+        sent: ClientToken = FROM_HERE,
+        tenant: str = "",
+    ) -> int:
+        """Send an event to the steps that wait for it, or to one step of `run`, and return how many received it.
+
+        With `run` the result is 1, or 0 if the event is stored durably for the first step that will wait for it.
+
+        Raises:
+            InvalidInput: `data` is not JSON, a name is invalid, or the run has no such step.
+            UnknownRun: no run has this id.
+            NotPossible: no step of the run will ever take the event, or the run has too many buffered events.
+        """
+        for field, value in (("event", event), ("step", step)):
+            # Either name is enough to identify the step.
+            if value or not (event or step):
+                check_name(field, value)
+        text = msgspec.json.encode(checked(data, "data")).decode()
+        return int(await self._post(lambda token: Signal(token, event, text, run, step, *sent, tenant)))
+
+    async def ended(self, run_id: int, timeout_s: float | None = None) -> RunView:
+        """Wait for a run to finish and return its view.
+
+        Raises:
+            TimeoutError: the run has not finished in time; it is not cancelled.
+            UnknownRun: no run has this id.
+        """
+
+        async def wait() -> RunView:
+            while (end := await self._end_of(run_id)) is None:
+                pass
+            return end
+
+        async def check() -> RunView | None:
+            view = await self.view(run_id)
+            return view if view.ended else None
+
+        return await wait_with_timeout(timeout_s, wait, check, encode(run_id, "run"))
+
+    async def result(self, run_id: int, timeout_s: float | None = None) -> JsonValue:
+        """Wait for a run and return its `output` or, if it defines none, its final steps' results by step id.
+
+        Raises:
+            RunFailed: the run did not succeed; the error names the step and the cause.
+        """
+        began_s = time.monotonic()
+        view = await self.ended(run_id, timeout_s)
+        if view.state != RunState.SUCCEEDED.word:
+            failure = view.failure or Failure("", "")
+            raise RunFailed(view.id, view.state, failure.kind, failure.message)
+        until_s = math.inf if timeout_s is None else began_s + timeout_s
+        return await read_with_retry(self._loop, self._output, run_id, until_s=until_s)
+
+    async def _output(self, run_id: int) -> JsonValue:
+        run = await self._run(run_id)
+        if run.output is not None:
+            output: JsonValue = msgspec.json.decode(run.output)
+            return output
+        plan = await self.plan(run.version)
+        wanted = set(plan.ends)
+        rows = [row async for row in self._rows(run_id) if row.number in wanted]
+        return {plan.steps[end].id: value for end, value in (await self._values(plan, rows)).items()}
+
+    async def view(self, run_id: int) -> RunView:
+        """Return the current view of a run.
+
+        Raises:
+            UnknownRun: no run has this id.
+        """
+        return await self._view(await self._run(run_id))
+
+    async def change_cap(self, run_id: int, max_cost: float) -> None:
+        """Change a run's `max_cost`. If it has paused at that cap and now has room, it continues.
+
+        Raises:
+            UnknownRun: no run has this id.
+            InvalidInput: the amount is invalid, or the run was started without a cap, and not by a command.
+        """
+        checked_cost = check_max_cost(max_cost)
+        run = await self._run(run_id)
+        terms = (await self._accounts.statement(encode(run_id, "run"))).terms
+        if terms is not None and terms.takes_cap and terms.max_cost is None:
+            self._check_prices(await self.plan(run.version))
+        await self._post(lambda token: CapRun(token, run_id, checked_cost))
+        # The account is loaded again with that commit, so the run resumes in the next.
+        await self._post(Barrier)
+
+    async def _view(self, run: Run) -> RunView:
+        name = encode(run.id, "run")
+        view = run_view(run, await self._accounts.statement(name))
+        facts = () if view.ended else (await self._reads.asked(FactOf(COMMANDS, name))).facts
+        for work in msgspec.convert(facts, list[CommandWork]):
+            view = msgspec.structs.replace(
+                view, interrupted=work.interrupted, waits=work.waits or None, of_command=True
+            )
+        return view
+
+    async def runs(
+        self,
+        states: Sequence[str],
+        before: int,
+        limit: int,
+        tenant: str = "",
+        workflow: str = "",
+        *,
+        with_input: bool = True,
+    ) -> list[RunView]:
+        """Return runs with an id below `before` (0 for no bound), newest first. An empty filter matches all.
+
+        Raises:
+            InvalidInput: a state name is unknown.
+        """
+        known = {state.word: int(state) for state in RunState}
+        for word in states:
+            if word not in known:
+                raise InvalidInput("states", f"unknown run state {word!r}; the states are {', '.join(known)}")
+        numbers = tuple(known[word] for word in states)
+        asked = RunsBefore(before or _MAX_ID, numbers, limit, tenant, workflow, with_input)
+        return [await self._view(run) for run in (await self._reads.asked(asked)).runs]
+
+    async def steps(self, run_id: int) -> list[StepView]:
+        """Return all steps of a run, in the plan's order.
+
+        Raises:
+            UnknownRun: no run has this id.
+        """
+        run = await self._run(run_id)
+        plan = await self.plan(run.version)
+        rows: dict[int, list[StepRow]] = {}
+        async for row in self._rows(run_id):
+            rows.setdefault(row.number, []).append(row)
+        by_number = await self._step_reader.views(run, plan, rows)
+        early = [msgspec.json.decode(row.data or "", type=BufferedEvent) for row in rows.get(EARLY, ())]
+        kept = Counter((buffered.step, "" if buffered.step else buffered.event) for buffered in early)
+        views: dict[str, StepView] = {}
+        for at in plan.order:
+            step = plan.steps[at]
+            view = with_wait_start(step, by_number[at], views, run)
+            if step.workflow:
+                view = msgspec.structs.replace(view, children=await self._children(rows.get(at, [])))
+            views[step.id] = with_event(step, view, kept)
+        return list(views.values())
+
+    async def items(self, run_id: int, step_id: str, first: int, limit: int) -> list[StepItem]:
+        """Return the items of a `foreach` step that have started or finished, from the index `first` on.
+
+        Raises:
+            UnknownRun: no run has this id.
+            InvalidInput: the run has no such step.
+        """
+        plan = await self.plan((await self._run(run_id)).version)
+        position = next((at for at, step in enumerate(plan.steps) if step.id == step_id and step.foreach), None)
+        if position is None:
+            raise InvalidInput("step", f"the run has no foreach step {step_id!r:.200}")
+        after = min(first, MAX_ITEMS) - 1  # PostgreSQL stores an index in 32 bits
+        page = await self._reads.asked(StepsOf(run_id, position, after, min(limit, _PAGE)))
+        rows = [row for row in page.steps if row.number == position]
+        tasks = await self._tasks([row.task for row in rows if row.task])
+        return [item_view(row, tasks) for row in rows]
+
+    async def run_of_task(self, task_id: int) -> Run | None:
+        """Return the run of which a task is a step, or None. For the id of a child run, that is its parent."""
+        task = (await self._tasks([task_id])).get(task_id)
+        return None if task is None or task.body.step is None else await self._run(task.body.step[0])
+
+    async def runs_above(self, run_id: int) -> list[int]:
+        """Return the runs that have started a run, directly or through other work, the nearest first."""
+        terms = (await self._accounts.statement(encode(run_id, "run"))).terms
+        above = () if terms is None else terms.lineage.above
+        return [decode(name, "run") for name in reversed(above) if kind_of(name) == "run"]
+
+    async def _children(self, rows: list[StepRow]) -> tuple[str, ...]:
+        ids = [row.task for row in rows if row.task]
+        started: set[int] = set()
+        for cursor in range(0, len(ids), _PAGE):
+            answer = await self._reads.asked(RunsById(tuple(ids[cursor : cursor + _PAGE])))
+            started.update(run.id for run in answer.runs)
+        return tuple(encode(run_id, "run") for run_id in ids if run_id in started)
+
+    async def plan(self, version: str) -> WorkflowPlan:
+        """Load the plan of a stored definition version.
+
+        Raises:
+            InvalidInput: the version does not exist or cannot be read.
+        """
+        definitions = (await self._reads.asked(DefinitionOf(version))).definitions
+        if not definitions:
+            raise InvalidInput("version", f"this ledger has no definition of version {version}")
+        try:
+            return await asyncio.to_thread(plan_of, definitions[0].content)
+        except (msgspec.MsgspecError, LookupError, ValueError) as error:
+            reason = f"the definition of version {version} cannot be read: {type(error).__name__}: {error}"
+            raise InvalidInput("version", reason) from error
+
+    async def _run(self, run_id: int) -> Run:
+        runs = (await self._reads.asked(RunsById((run_id,)))).runs
+        if not runs:
+            raise UnknownRun(encode(run_id, "run"))
+        run: Run = runs[0]
+        return run
+
+    async def _end_of(self, run_id: int) -> RunView | None:
+        waiters = self._loop.waiters
+        future = waiters.batch(run_id)
+        try:
+            if not self._loop.rebuilding():
+                try:
+                    view = await self.view(run_id)
+                except LedgerUnavailable:
+                    # While the loop is running it keeps reconnecting, so wait briefly and let the caller retry.
+                    if not self._loop.running():
+                        raise
+                    await asyncio.wait((future,), timeout=_OUTAGE_POLL_S)
+                    return None
+                if view.ended:
+                    return view
+            if not future.done() and not self._loop.running():
+                raise self._loop.not_running()
+            run = await future
+            return (
+                await read_with_retry(self._loop, self._view, run, until_s=math.inf) if isinstance(run, Run) else None
+            )
+        finally:
+            waiters.drop_batch(run_id, future)
+
+    async def _rows(self, run_id: int) -> AsyncIterator[StepRow]:
+        cursor = (-1, WHOLE)
+        while True:
+            page = (await self._reads.asked(StepsOf(run_id, *cursor, _PAGE))).steps
+            for row in page:
+                yield row
+            if len(page) < _PAGE:
+                return
+            cursor = (page[-1].number, page[-1].item)
+
+    async def _tasks(self, ids: list[int]) -> dict[int, Task | Outcome]:
+        tasks: dict[int, Task | Outcome] = {}
+        for cursor in range(0, len(ids), _PAGE):
+            answer = await self._reads.asked(ById(tuple(ids[cursor : cursor + _PAGE])))
+            tasks.update((task.id, task) for task in answer.tasks)
+            tasks.update((outcome.id, outcome) for outcome in answer.outcomes)
+        return tasks
+
+    async def _values(self, plan: WorkflowPlan, rows: list[StepRow]) -> dict[int, JsonValue]:
+        """Return the results of the plan's final steps, by step number."""
+        ids = [row.task for row in rows if row.task]
+        results: dict[int, bytes] = {}
+        for cursor in range(0, len(ids), _PAGE):
+            answer = await self._reads.asked(ResultsOf(tuple(ids[cursor : cursor + _PAGE])))
+            results.update((stored.id, stored.data) for stored in answer.results)
+        values: dict[int, Any] = dict.fromkeys(plan.ends)
+        for row in rows:
+            if row.item != WHOLE:
+                values[row.number][row.item] = msgspec.json.decode(results.get(row.task, b"null"))
+            elif row.state == StepState.LIST:
+                values[row.number] = [None] * len(msgspec.json.decode(row.data or "{}")["items"])
+            elif row.task:
+                values[row.number] = msgspec.json.decode(results.get(row.task, b"null"))
+            elif row.state == StepState.SUCCEEDED:
+                values[row.number] = msgspec.json.decode(row.data or "null")
+        return values
