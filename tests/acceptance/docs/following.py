@@ -16,6 +16,7 @@ from tests.acceptance.docs.documents import ROOT, Block
 from tests.acceptance.docs.service import serving
 
 TIMEOUT_S: Final = 90
+DOWNLOAD_TIMEOUT_S: Final = 600
 _MARK: Final = "\x1e"
 _PROMPT: Final = "$ "
 _ELLIPSIS: Final = "..."
@@ -186,7 +187,7 @@ def _outcome(block: Block, command: list[str], folder: Path, environment: dict[s
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
-        timeout=TIMEOUT_S,
+        timeout=DOWNLOAD_TIMEOUT_S if "model pull" in block.text else TIMEOUT_S,
         check=False,
         text=True,
     )
