@@ -278,23 +278,37 @@ async def test_what_ended_before_it_was_admitted_is_not_replayed_before_its_pare
 async def test_an_operation_may_take_longer_than_the_clients_reconnect_timeout(
     url: str, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real, rows, looks, long = Dispatcher.ask, SharedConnection.rows, list[str](), asyncio.Event()
+    """Only the operation is slow. The client's checks are held until the request, and later the reply, has arrived."""
+    real_ask, real_rows, real_change = Dispatcher.ask, SharedConnection.rows, SharedConnection.change
+    started, may_finish, reply_read = asyncio.Event(), asyncio.Event(), asyncio.Event()
+    queries = Counter()
 
-    async def slow(self: Dispatcher, question: Any) -> Any:
+    async def slow_ask(self, question):
         if isinstance(question, ActOn):
-            await long.wait()
-        return await real(self, question)
+            started.set()
+            await may_finish.wait()
+        return await real_ask(self, question)
 
-    async def looked(self: SharedConnection, name: str, **given: Any) -> list[Any]:
-        looks.extend(["again"] if name == "in_hand" else [])
-        if len(looks) > 5:
-            long.set()
-        return await rows(self, name, **given)
+    async def change(self, name, **parameters):
+        if name == "withdraw":
+            await started.wait()
+        return await real_change(self, name, **parameters)
 
-    monkeypatch.setattr(Dispatcher, "ask", slow)
-    monkeypatch.setattr(SharedConnection, "rows", looked)
+    async def rows(self, name, **parameters):
+        result = await real_rows(self, name, **parameters)
+        queries[name] += 1
+        if name == "answers_to" and result:
+            reply_read.set()
+        if name == "in_hand" and queries[name] > 5:
+            may_finish.set()
+            await reply_read.wait()
+        return result
+
     async with scheduler, AsyncClient(url, retry_s=0.1) as client:
-        batch = await client.submit_many("echo", [{}] * 5, delay_s=3600)
+        batch = await scheduler.submit_many("echo", [{}] * 5, delay_s=3600)
+        monkeypatch.setattr(Dispatcher, "ask", slow_ask)
+        monkeypatch.setattr(SharedConnection, "change", change)
+        monkeypatch.setattr(SharedConnection, "rows", rows)
         assert await asyncio.wait_for(client.cancel(batch.id), 60) == 5
 
 
