@@ -8,6 +8,7 @@ import pytest
 
 import wsaios
 from tests.integration.application import handlers
+from tests.polling import eventually
 from wsaios.config.secrets import add_secrets
 from wsaios.engines.invoke import failure_log
 from wsaios.kernel.errors import TaskFailed
@@ -110,8 +111,7 @@ async def test_repeats_are_summed_up_when_the_period_ends(caplog, monkeypatch):
     own.add_handler("stops", handlers.fails_on_the_loop, max_attempts=1)
     async with own, asyncio.timeout(60):
         task = await fail(own, "stops", {"message": "no"})
-        while not caplog.messages:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await eventually(lambda: caplog.messages)
     assert caplog.messages == [f"1 more of the tasks of stops failed after LookupError; the last one was {task.id}"]
 
 

@@ -7,6 +7,7 @@ import pytest
 from typer.testing import CliRunner
 
 import wsaios
+from tests.polling import eventually
 from wsaios.cli.task import task as commands
 from wsaios.kernel.errors import InvalidInput, TaskFailed
 from wsaios.scheduler.service.inspection import task_search
@@ -69,8 +70,6 @@ async def test_tasks_are_listed_by_name_and_by_the_time_of_their_end(scheduler, 
 async def test_the_log_names_a_task_that_raises_and_one_that_times_out(scheduler, caplog):
     await failed(await scheduler.submit("django.task", {"task": "shop.bill"}))
     await failed(await scheduler.submit("django.task", {"task": "shop.mail", "hangs": True}, timeout_s=0.01))
-    async with asyncio.timeout(60):
-        while "of shop.mail failed: TimedOut" not in caplog.text:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await eventually(lambda: "of shop.mail failed: TimedOut" in caplog.text)
     assert "of shop.bill failed: ValueError" in caplog.text
     assert {record.handler for record in caplog.records if record.name == "wsaios.tasks"} == {"django.task"}

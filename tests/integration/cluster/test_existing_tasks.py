@@ -12,6 +12,7 @@ import psutil
 import pytest
 
 import wsaios
+from tests.integration.timeouts import deferred_timeouts
 from tests.polling import eventually
 from tests.servers.postgres import tied
 from tests.servers.redis import served_redis
@@ -130,9 +131,11 @@ async def test_attempts_that_timed_out_do_not_run_when_the_workers_return(team, 
     with served_redis(tmp_path) as away, redis.Redis.from_url(away.url) as unserved:
         (tmp_path / "wsaios.toml").write_text(APP.format(broker=away.url))
         async with wsaios.Scheduler(str(tmp_path / "ledger.db"), config=tmp_path / "wsaios.toml") as scheduler:
+            with deferred_timeouts():
+                task = await scheduler.submit("team.fail", {"name": "late"}, timeout_s=0.2)
+                message = await eventually(lambda: unserved.rpop("team"))
             with pytest.raises(TaskFailed, match="TimedOut"):
-                await (await scheduler.submit("team.fail", {"name": "late"}, timeout_s=0.2)).result()
-            message = await eventually(lambda: unserved.rpop("team"))
+                await task.result()
     with redis.Redis.from_url(redis_server.url) as served:
         served.lpush("team", message)
         stored = await eventually(lambda: served.get(f"celery-task-meta-{json.loads(message)['headers']['id']}"))

@@ -184,9 +184,7 @@ async def test_a_cancel_whose_commit_failed_ends_what_runs_if_it_was_written_aft
             await scheduler.cancel(task.id)
         await scheduler.flush()
         if applied:
-            async with asyncio.timeout(10):
-                while not ended:  # noqa: ASYNC110  # no event to await
-                    await asyncio.sleep(0.005)
+            await eventually(lambda: ended)
         go.set()
         await asyncio.wait([asyncio.ensure_future(task.result(timeout_s=10))])
         status = await task.status()
@@ -222,9 +220,7 @@ async def test_a_suspended_call_keeps_its_position_when_the_core_is_rebuilt(url:
         later = await scheduler.submit("gate", {"name": 3}, priority=60)
         gate.open()
         await asyncio.gather(urgent.result(timeout_s=10), later.result(timeout_s=10))
-        async with asyncio.timeout(10):
-            while len(pieces) <= before + 1:  # noqa: ASYNC110  # no event to await
-                await asyncio.sleep(0.005)
+        await eventually(lambda: len(pieces) > before + 1)
         over.set()
         assert await bulk.result(timeout_s=10) == len(pieces)
         assert [line.to_state for line in await bulk.history()] == ["ready", "running", "succeeded"]

@@ -92,7 +92,7 @@ async def test_a_function_that_timed_out_keeps_its_limits_but_not_its_slot(url: 
         first = await scheduler.submit("slow", {"name": 1})
         with pytest.raises(TaskFailed, match=r"0\.05 s"):
             await first.result(timeout_s=LIMIT_S)
-        second = await scheduler.submit("slow", {"name": 2})
+        second = await scheduler.submit("slow", {"name": 2}, timeout_s=LIMIT_S)
         assert await (await scheduler.submit("free")).result(timeout_s=LIMIT_S) == "free"
         why = await second.why()
         assert (why.waits_for, begun) == ("limit", [1])

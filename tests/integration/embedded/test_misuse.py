@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from tests.integration.processes import handlers
+from tests.polling import eventually
 from wsaios import Context, GiveUp, Limits, RetryAfter, Scheduler, Settings, Stage, errors
 
 SURROGATE = b"caf\xe9.txt".decode(errors="surrogateescape")
@@ -102,8 +103,7 @@ async def test_a_retry_delay_too_large_for_the_ledger_affects_no_other_task(sche
     scheduler.add_handler("one", lambda: 1)
     async with scheduler:
         task = await scheduler.submit("never")
-        while (await task.status()).state in {"ready", "running"}:  # noqa: ASYNC110  # no event to await
-            await asyncio.sleep(0.005)
+        await eventually(task.status, lambda status: status.state not in {"ready", "running"})
         assert await (await scheduler.submit("one")).result(timeout_s=10) == 1
         assert (await task.why()).waits_for == "time"
         with pytest.raises(errors.InvalidInput, match="timeout_s"):

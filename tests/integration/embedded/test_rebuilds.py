@@ -184,14 +184,14 @@ async def test_a_ledger_that_takes_no_commit_for_a_second_is_given_that_time(sch
     scheduler.add_handler("one", lambda: 1)
     async with scheduler:
         ledger = scheduler._wiring.ledger  # noqa: SLF001  # as above
-        prepare, until_s, failed = ledger.prepare, time.monotonic() + 1.0, []
+        prepare, failed_at_s = ledger.prepare, []
 
         def full(batch: Commit) -> Callable[[], Committed]:
             write = prepare(batch)
 
             def tried() -> Committed:
-                if time.monotonic() < until_s:
-                    failed.append(1)
+                if not failed_at_s or time.monotonic() < failed_at_s[0] + 1.0:
+                    failed_at_s.append(time.monotonic())
                     raise errors.LedgerUnavailable(ledger.name, "the disk is full")
                 return write()
 
@@ -205,7 +205,7 @@ async def test_a_ledger_that_takes_no_commit_for_a_second_is_given_that_time(sch
                 task = await scheduler.submit("one")
                 break
             except errors.Unacknowledged:
-                assert len(failed) < 8
+                assert len(failed_at_s) < 8
         assert await task.result(timeout_s=10) == 1
 
 

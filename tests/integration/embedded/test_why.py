@@ -125,14 +125,17 @@ async def test_slots_reserved_for_higher_classes_are_named_when_they_are_the_rea
 async def test_why_says_whether_a_deadline_will_be_met_and_whether_it_was(url: str) -> None:
     scheduler, gate = narrow(url), Gate()
     scheduler.add_handler("gate", gate)
+    may_end = asyncio.Event()
 
     @scheduler.handler("nap")
     async def nap() -> None:
         await asyncio.sleep(0.2)
+        await may_end.wait()
 
     async with scheduler:
         unknown = await scheduler.submit("nap", deadline=time.time() + 60)
         assert (await unknown.why()).in_time is None
+        may_end.set()
         await unknown.result(timeout_s=10)
         assert (await unknown.why()).in_time is True
 

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.integration.embedded.conftest import QUICK, Gate, Long, narrow, quick
+from tests.integration.timeouts import deferred_timeouts
 from tests.polling import eventually
 from wsaios import Context, Scheduler, policies
 from wsaios.engines.local import timed
@@ -120,14 +121,15 @@ async def test_nothing_interrupts_a_call_that_did_not_say_it_may_be(url: str) ->
 @pytest.mark.slow
 async def test_the_timeout_is_paused_while_a_call_is_suspended(url: str) -> None:
     scheduler, long, gate = narrow(url), Long(), Gate()
-    scheduler.add_handler("long", long, preemptible=True, timeout_s=1.5, max_attempts=1)
+    scheduler.add_handler("long", long, preemptible=True, timeout_s=0.1, max_attempts=1)
     scheduler.add_handler("gate", gate)
     async with scheduler:
-        bulk = await scheduler.submit("long", priority=-60)
-        await long.began.wait()
-        urgent = await scheduler.submit("gate", {"name": 1}, priority=60)
-        await gate.seen(1)
-        await asyncio.sleep(1.7)
+        with deferred_timeouts():
+            bulk = await scheduler.submit("long", priority=-60)
+            await long.began.wait()
+            urgent = await scheduler.submit("gate", {"name": 1}, priority=60)
+            await gate.seen(1)
+        await asyncio.sleep(0.3)
         long.over = True
         gate.open()
         await urgent.result(timeout_s=10)

@@ -8,6 +8,7 @@ import pytest
 
 from tests.acceptance.postgres.owners import ask
 from tests.integration.transport.owners import Owner
+from tests.polling import eventually
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings
 from wsaios.bootstrap.ledgers import live_owner
@@ -89,8 +90,11 @@ async def test_waiters_on_a_standby_get_an_error_when_it_stops(owner: Owner, url
 
 @pytest.mark.slow
 async def test_it_takes_over_at_once_when_the_owner_stops_or_dies(owner: Owner, url: str) -> None:
-    async with second(url) as scheduler:
-        waiting = await scheduler.submit("echo", {"value": 7}, delay_s=1.0)
+    scheduler = second(url)
+    # The owner lacks this handler, so it cannot run the task if the delay ends before the kill.
+    scheduler.add_handler("delayed", lambda value: ["second", value])
+    async with scheduler:
+        waiting = await scheduler.submit("delayed", {"value": 7}, delay_s=1.0)
         held = await scheduler.submit("holds", {"name": "a"})
         owner.await_line("holds a")
         results = [asyncio.create_task(each.result()) for each in (waiting, held)]
@@ -110,9 +114,7 @@ async def test_of_several_one_takes_over_and_the_others_continue_waiting(owner: 
     for each in waiting:
         await each.start()
     owner.stop()
-    async with asyncio.timeout(20):
-        while sum(each.on_standby for each in waiting) > 2:  # noqa: ASYNC110  # seen from outside
-            await asyncio.sleep(0.01)
+    await eventually(lambda: sum(each.on_standby for each in waiting) <= 2)
     await asyncio.sleep(0.5)
     assert sum(each.on_standby for each in waiting) == 2
     task = await next(each for each in waiting if each.on_standby).submit("echo", {"value": 1})
@@ -168,9 +170,7 @@ async def test_of_facts_that_both_have_changed_the_later_one_holds(url: str) -> 
         first.state.set("count", 200)
         first.goals.finish(goal)
         await first.flush()
-        async with asyncio.timeout(20):
-            while scheduler.state.get("count") != 200:  # noqa: ASYNC110  # no event to await
-                await asyncio.sleep(0.01)
+        await eventually(lambda: scheduler.state.get("count") == 200)
         assert len(scheduler._wiring.changes._fresh) < 10  # noqa: SLF001  # the buffer is private
         first.state.set("last", 1)
         await first.stop()

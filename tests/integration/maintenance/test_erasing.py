@@ -10,6 +10,7 @@ import apsw
 import pytest
 
 from tests.conformance.ledger.ledger_owner import LedgerOwner, outcome, shard, task
+from tests.polling import eventually
 from wsaios import Client, Scheduler
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.ledger.sqlite import SqliteLedger
@@ -68,9 +69,7 @@ async def test_a_log_that_a_reader_needed_is_emptied_by_the_next_pruning(wsaios,
             reader.execute("SELECT count(*) FROM outcome").fetchall()
             said = await asyncio.to_thread(wsaios, "batch", "delete", batch)
             assert "may remain in the ledger's files: another program is reading the ledger" in said
-        async with asyncio.timeout(60):
-            while holding("PRIVATE"):  # noqa: ASYNC110  # nothing announces a round of pruning
-                await asyncio.sleep(0.01)
+        await eventually(lambda: not holding("PRIVATE"))
 
 
 async def test_a_rewrite_that_fails_is_reported_and_tried_again(wsaios, monkeypatch):

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from tests.integration.embedded.conftest import frozen_time
 from wsaios import Client, Scheduler
 from wsaios.kernel.errors import LedgerBroken
 
@@ -52,7 +53,7 @@ def test_after_a_start_a_year_ahead_only_reading_works_until_the_repair(wsaios, 
         assert (await scheduler.triggers.get("hourly")).next_at.timestamp() - time.time() <= 3600
 
     named_date = datetime.now(UTC).replace(microsecond=0) + 3 * YEAR
-    with clock_ahead(YEAR):
+    with clock_ahead(YEAR), frozen_time():
         batch, (ready, soon, in_an_hour, on_a_date) = run(ledger, with_the_wrong_clock)
     with pytest.raises(LedgerBroken, match=r"this machine's clock.*run: wsaios ledger repair-clock --ledger \S+$"):
         run(ledger)

@@ -10,6 +10,8 @@ from typer.testing import CliRunner
 from tests.acceptance.model_service import Reply, chat, delta, error, events
 from tests.integration.models.test_batch import plan
 from tests.integration.models.test_usage import LEDGER, finished
+from tests.integration.timeouts import deferred_timeouts
+from tests.polling import eventually
 from tests.unit.batches.bench import Listener
 from wsaios import Scheduler, Usage
 from wsaios.batches.run.file_run import BatchRun
@@ -95,13 +97,13 @@ async def test_a_call_that_is_given_up_is_charged_its_input(service, ending):
         scheduler.add_model("chat", base_url=service.url, price=PRICE, **own)
         await view_of(scheduler).registry.models.load()
         options = {"timeout_s": 0.3} if ending == "task timeout" else {}
-        task = await scheduler.submit("model/chat", PROMPT, max_attempts=1, **options)
+        with deferred_timeouts():
+            task = await scheduler.submit("model/chat", PROMPT, max_attempts=1, **options)
+            if ending != "request timeout":
+                await asyncio.to_thread(arrived.wait, 60)
         if ending == "cancel":
-            await asyncio.to_thread(arrived.wait, 60)
             await scheduler.cancel(task)
-        async with asyncio.timeout(60):
-            while not (total := (await scheduler.usage())[0]).calls:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        total, *_ = await eventually(scheduler.usage, lambda totals: totals[0].calls)
         released.set()
     assert (total.input_tokens, total.cost, total.estimated) == (100, 0.1, 1)
 

@@ -9,6 +9,7 @@ import pytest
 
 from tests.acceptance.model_service import KEY, error
 from tests.integration.models.backend import loaded, question, refusing_url
+from tests.polling import eventually
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Scheduler
 from wsaios.config.cluster import cluster_config
@@ -77,9 +78,7 @@ async def test_the_list_of_models_shows_each_endpoints_state(service, spare, mon
     async with server.lifespan(), httpx.AsyncClient(transport=httpx.ASGITransport(server.app), headers=headers) as http:
         assert await states() == ["unchecked", "unchecked"]
         await (await scheduler.submit("model/chat", {"prompt": "tea"})).result()
-        async with asyncio.timeout(60):
-            while await states() != ["unhealthy", "healthy"]:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        await eventually(states, lambda current: current == ["unhealthy", "healthy"])
 
 
 @pytest.mark.parametrize("count, checked", [(1, False), (2, True)])

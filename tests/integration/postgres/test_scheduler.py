@@ -12,6 +12,7 @@ import pytest
 
 from tests.conformance.ledger.ledger_owner import LedgerOwner
 from tests.integration.embedded.conftest import Gate
+from tests.polling import eventually
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, Scheduler
 from wsaios.bootstrap.ledgers import live_owner
@@ -189,8 +190,7 @@ async def test_doctor_names_work_that_a_live_scheduler_on_a_server_will_not_do(p
     async with _scheduler(url) as scheduler, AsyncClient(url) as client:
         stranger = await client.submit("nobody")
         await client.pause("lane:thread")
-        while "no handler 'nobody'" not in (await stranger.why()).detail:  # noqa: ASYNC110  # no event to await
-            await asyncio.sleep(0.01)
+        await eventually(stranger.why, lambda why: "no handler 'nobody'" in why.detail)
         health = await asyncio.to_thread(examine, url)
         assert [trouble.what for trouble in health.wrong] == [
             "tasks cannot start: no handler 'nobody' is registered in the scheduler's process"

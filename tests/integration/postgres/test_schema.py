@@ -13,6 +13,7 @@ from typer.testing import CliRunner
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, outcome, shard, task
 from tests.integration.postgres.older import stop_migrations_at
+from tests.polling import eventually
 from tests.servers.postgres import PostgresServer
 from wsaios import Scheduler
 from wsaios.cli.root import app
@@ -240,7 +241,5 @@ async def test_a_standby_of_a_newer_version_takes_over_when_the_older_owner_stop
             with pytest.raises(LedgerUnavailable, match="stop any older scheduler"):
                 await newer.submit("one")
             older.close()
-            async with asyncio.timeout(30):
-                while newer.on_standby:  # noqa: ASYNC110  # no event to await
-                    await asyncio.sleep(0.01)
+            await eventually(lambda: not newer.on_standby)
             assert await (await newer.submit("one")).result(timeout_s=30) == 1

@@ -15,6 +15,8 @@ from typing import Any
 import pytest
 
 from tests.integration.processes import handlers
+from tests.integration.timeouts import deferred_timeouts
+from tests.polling import eventually
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict, WorkerLost
@@ -263,9 +265,7 @@ async def test_a_worker_killed_while_idle_loses_nothing() -> None:
     async with workers(slots=1) as served:
         before = await served.value("pid")
         os.kill(before, signal.SIGKILL)
-        async with asyncio.timeout(TIMEOUT_S):
-            while lane(served).pids:  # noqa: ASYNC110  # nothing is reported
-                await asyncio.sleep(LOOK_S)
+        await eventually(lambda: not lane(served).pids)
         assert await served.value("pid") != before
         assert lost(served) == []
 
@@ -282,8 +282,9 @@ async def test_a_crash_of_a_batched_call_loses_all_of_its_rows() -> None:
 async def test_a_call_that_times_out_is_killed_with_what_it_started_and_its_worker_replaced(tmp_path: Path) -> None:
     async with workers(slots=1) as served:
         await served.value("pid")
-        (ref,) = await served.submit(served.work("born", {"mark": str(tmp_path / "born")}, timeout_s=1.0))
-        child = int(await appeared(tmp_path / "born"))
+        with deferred_timeouts():
+            (ref,) = await served.submit(served.work("born", {"mark": str(tmp_path / "born")}, timeout_s=0.05))
+            child = int(await appeared(tmp_path / "born"))
         await served.until(lambda: bool(served.of(Ended, ref)))
         (end,) = served.of(Ended, ref)
         assert (end.verdict, end.freed) == (Verdict.TIMED_OUT, True)

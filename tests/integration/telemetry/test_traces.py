@@ -10,6 +10,7 @@ import threading
 import pytest
 
 import wsaios
+from tests.polling import eventually
 from tests.servers.otlp import collecting, tree
 from wsaios import Context, Scheduler
 from wsaios.monitoring.traces import export
@@ -84,8 +85,7 @@ async def test_submissions_continue_the_current_span_also_from_clients_and_handl
 async def test_a_run_keeps_its_trace_across_a_restart(traced, collector, url, traceparent):
     async with traced(url) as scheduler:
         run = await scheduler.run_workflow(FLOW, traceparent=traceparent)
-        while "waiting" not in [step.state for step in await run.steps()]:  # noqa: ASYNC110  # no event signals it
-            await asyncio.sleep(0.01)
+        await eventually(run.steps, lambda steps: "waiting" in [step.state for step in steps])
     async with traced(url) as scheduler:
         again = wsaios.Run(scheduler, run.number)
         await again.signal("go")

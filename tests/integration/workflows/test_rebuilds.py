@@ -8,6 +8,7 @@ import pytest
 
 from tests.integration.embedded.conftest import Gate
 from tests.integration.embedded.test_faults import Faults
+from tests.polling import eventually
 from wsaios import Limit, Scheduler, Workflow, errors
 from wsaios.kernel.policy import Fcfs
 from wsaios.kernel.ports.ledger import Commit
@@ -72,8 +73,7 @@ async def test_a_cancel_ends_what_runs_although_that_commit_failed(url: str) -> 
         await asyncio.gather(scheduler.cancel(run.id), return_exceptions=True)
         async with asyncio.timeout(10):
             await told.wait()
-            while (await run.status()).state != "cancelled":  # noqa: ASYNC110  # a cancelled run has no result
-                await asyncio.sleep(0.01)
+            await eventually(run.status, lambda status: status.state == "cancelled")
     assert faults.hit == 1
 
 

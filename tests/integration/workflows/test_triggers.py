@@ -1,6 +1,5 @@
 """Triggers that start workflows: declared in code, by clients and on the command line, on both databases."""
 
-import asyncio
 import json
 import sys
 from pathlib import Path
@@ -10,6 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.integration.workflows.conftest import Site
+from tests.polling import eventually
 from wsaios import AsyncClient, Scheduler, Workflow
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InvalidInput, RunFailed, UnknownWorkflow
@@ -64,8 +64,7 @@ async def test_what_code_declares_continues_over_a_restart_and_waits_for_its_wor
         assert (await first.triggers.get("greeting")).waiting == 1
     second = await site.open()
     site.gate.set()
-    while (await second.triggers.get("greeting")).fired < 2:  # noqa: ASYNC110  # no event to await
-        await asyncio.sleep(0.01)
+    await eventually(lambda: second.triggers.get("greeting"), lambda trigger: trigger.fired >= 2)
     assert await (await last(second, "greeting")).result(SOON) == "hello Bob"
     assert [run.state for run in await second.runs()] == ["succeeded"] * 2
 
@@ -141,8 +140,7 @@ async def test_what_could_not_be_imported_is_tried_again_with_the_next_run(
     await scheduler.triggers.on_event("came", workflow="greeting", input={"who": "${ event.data }"}, name="t")
     await scheduler.emit("came", "Ann")
     first = await last(scheduler, "t")
-    while "an unfinished run needs a missing handler" not in capsys.readouterr().err:  # noqa: ASYNC110  # it is logged
-        await asyncio.sleep(0.01)
+    await eventually(lambda: "an unfinished run needs a missing handler" in capsys.readouterr().err)
     (tmp_path / f"{work}.py").write_text("def greet(value):\n    return value.upper()\n", encoding="utf-8")
     await scheduler.emit("came", "Bob")
     assert await (await last(scheduler, "t")).result(SOON) == "HELLO BOB"
@@ -159,8 +157,7 @@ async def test_a_client_declares_and_emits_while_no_scheduler_runs(site: Site) -
         await client.emit("came", "Ann")
     scheduler = await site.open()
     await scheduler.flush()
-    while not (await scheduler.triggers.get("t")).fired:  # noqa: ASYNC110  # no event to await
-        await asyncio.sleep(0.01)
+    await eventually(lambda: scheduler.triggers.get("t"), lambda trigger: trigger.fired)
     assert await (await last(scheduler, "t")).result(SOON) == "hello Ann"
 
 
