@@ -80,7 +80,7 @@ def run_and_follow(
             "if the definition or the failed function is wrong, correct it and run it again; answers are reused "
             "(if you correct only the input, model steps without foreach need `reuse: true` for that)"
         )
-        print_stderr(f"an unchanged command would repeat the finished steps; to keep them, run: {retry}")
+        print_stderr(f"an unchanged command would repeat finished steps and model calls; to keep them, run: {retry}")
     if files.unreadable:
         print_stderr(f"{amount(files.unreadable, 'document')} could not be read, so the run's input is incomplete")
     raise typer.Exit(SOME_FAILED if files.unreadable or (view.ended and view.state != "succeeded") else OK)
