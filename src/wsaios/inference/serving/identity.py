@@ -69,7 +69,7 @@ def model_revision(model: ServedModel) -> str | None:
 
 
 def serving_revisions(handler: str, serving: Serving) -> dict[str, str]:
-    """Return the revision of which endpoints get a model's calls, by its name; none unless there are several."""
+    """Return a revision that changes when other endpoints get a model's calls. A single endpoint needs none."""
     weighted = [endpoint for endpoint in serving.endpoints if endpoint.weighted]
     names = sorted({endpoint.name for endpoint in weighted})
     ids = sorted({endpoint.id for endpoint in weighted})
