@@ -13,6 +13,7 @@ import pytest
 
 from tests.acceptance.model_service import model_service
 from tests.compatibility.releases import environment_of
+from tests.polling import eventually
 from tests.servers.wsaios_serve import Served
 from wsaios import Scheduler
 
@@ -50,12 +51,10 @@ async def test_a_new_standby_finishes_the_old_leaders_work_and_pays_for_nothing_
     with Served(tmp_path, "--ledger", ledger, env=previous) as old:
         body = {"handler": "model/chat", "rows": ROWS, "token_budget": 30}
         batch = old.http.post("/batches", json=body).raise_for_status().json()["id"]
-        while not old.http.get(f"/batches/{batch}").json()["stopped"]:  # noqa: ASYNC110  # a stop has no wait of its own
-            await asyncio.sleep(0.02)
+        await eventually(lambda: old.http.get(f"/batches/{batch}").json()["stopped"])
         async with Scheduler(ledger, standby=True) as new:
             assert await asyncio.to_thread(old.stop) == 0
-            while new.on_standby:  # noqa: ASYNC110  # a takeover has no wait of its own
-                await asyncio.sleep(0.02)
+            await eventually(lambda: not new.on_standby)
             paid = (await new.batch_status(batch)).done
             assert 0 < paid < len(ROWS)
             await new.update_batch(batch, token_budget=10_000)

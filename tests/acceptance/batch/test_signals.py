@@ -8,19 +8,32 @@ import pytest
 
 from tests.acceptance.batch.folder import Folder, batch_arguments, traced
 
-COMMAND = batch_arguments("in.csv", "work:slow", "--id", "name")
+COMMAND = batch_arguments("in.csv", "held:slow", "--id", "name")
+HELD = """
+import os, time
+from work import said
+
+def slow(text):
+    said(text)
+    while int(text.split()[1]) >= 40 and not os.path.exists("release"):
+        time.sleep(0.01)
+    time.sleep(0.3)
+    return text
+"""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_running_rows_may_finish_and_the_next_run_does_the_rest(folder: Folder, number: signal.Signals) -> None:
     folder.texts("in.csv", 100)
+    folder.write("held.py", HELD)
     with traced(folder, COMMAND) as run:
         assert run.wait_for(40)
         run.send(number)
+        run.wait_for_note(number.name)
+        folder.write("release", "")
         stopped = run.end()
     assert stopped.status == 128 + number
-    assert number.name in stopped.err
     assert "run the same command again" in stopped.out
     assert "r.jsonl" not in folder.names()
     assert sorted(folder.ended()) == sorted(run.calls)

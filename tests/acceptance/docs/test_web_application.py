@@ -6,7 +6,6 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from contextlib import ExitStack
 
 import httpx
@@ -16,6 +15,7 @@ from tests.acceptance.docs.documents import DOCS, blocks
 from tests.acceptance.docs.following import commands
 from tests.acceptance.docs.test_killed_batch import environment
 from tests.acceptance.model_service import USAGE, model_service
+from tests.polling import until
 from wsaios import Client
 from wsaios.bootstrap.ledgers import live_owner
 
@@ -29,14 +29,6 @@ COMMANDS = [command for block in BLOCKS if block.language == "console" for comma
 def shown(prefix):
     """Return the words and the output of each of the tutorial's commands that begins with this."""
     return [(shlex.split(command), output) for command, output in COMMANDS if command.startswith(prefix)]
-
-
-def wait_for(condition):
-    deadline_s = time.monotonic() + LIMIT_S
-    while not (outcome := condition()):
-        assert time.monotonic() < deadline_s
-        time.sleep(0.05)
-    return outcome
 
 
 def test_a_job_waits_for_the_workers_shows_its_progress_and_the_second_worker_takes_over(tmp_path):
@@ -76,18 +68,18 @@ def test_a_job_waits_for_the_workers_shows_its_progress_and_the_second_worker_ta
         ((work, _),) = shown("wsaios work")
         workers = [start(work), start(work)]
         stack.callback(progress_seen.set)
-        wait_for(lambda: browser.get(job).json().get("note") == "1 of 3 reviews")
+        until(lambda: browser.get(job).json().get("note") == "1 of 3 reviews")
         progress_seen.set()
-        wait_for(lambda: browser.get(job).json() == json.loads(succeeded))
+        until(lambda: browser.get(job).json() == json.loads(succeeded))
         assert len(service.requests) == 3
 
         ledger = str(tmp_path / "wsaios.db")
         client = stack.enter_context(Client(ledger, retry_s=LIMIT_S))
-        wait_for(lambda: len(client.workers().items) == 2)
+        until(lambda: len(client.workers().items) == 2)
         (leader,) = (worker for worker in workers if worker.pid == live_owner(ledger).pid)
         leader.terminate()
         assert leader.wait(LIMIT_S) == 0
-        wait_for(lambda: client.overview().owned)
+        until(lambda: client.overview().owned)
         run("wsaios trigger fire")
-        wait_for(lambda: client.tasks(["succeeded"], handler="report_usage"))
+        until(lambda: client.tasks(["succeeded"], handler="report_usage"))
         assert json.loads(run("wsaios state get")) == {"tokens": 3 * sum(USAGE.values())}

@@ -5,7 +5,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,6 +13,7 @@ from typing import Any
 import asyncpg
 
 from tests.architecture.modules import ROOT
+from tests.polling import eventually
 from tests.servers.postgres import PostgresServer
 
 LIMIT_S = 60.0
@@ -81,12 +81,8 @@ async def ask(server: PostgresServer, url: str, text: str) -> list[Any]:
 
 async def all_ended(server: PostgresServer, url: str, rows: int) -> Counter[int]:
     """Wait until the rows of the batch have ended; how many each state has, and each of them once."""
-    until_s = time.monotonic() + LIMIT_S
-    while time.monotonic() < until_s:
-        found = await ask(server, url, "SELECT state, convert_from(result, 'UTF8')::json ->> 0 FROM outcome")
-        if len(found) >= rows:
-            assert sorted(int(number) for _, number in found) == list(range(rows))
-            assert await ask(server, url, "SELECT 1 FROM live") == []
-            return Counter(state for state, _ in found)
-        time.sleep(0.05)
-    raise AssertionError(f"{len(found)} of {rows} rows have ended")
+    query = "SELECT state, convert_from(result, 'UTF8')::json ->> 0 FROM outcome"
+    outcomes = await eventually(lambda: ask(server, url, query), lambda ended: len(ended) >= rows, timeout_s=LIMIT_S)
+    assert sorted(int(number) for _, number in outcomes) == list(range(rows))
+    assert await ask(server, url, "SELECT 1 FROM live") == []
+    return Counter(state for state, _ in outcomes)

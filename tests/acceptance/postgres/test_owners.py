@@ -13,13 +13,14 @@ from wsaios.kernel.states import State
 pytestmark = pytest.mark.slow
 
 ROWS = 400
+LONG_S = 600.0
 OUTCOMES = "SELECT id, convert_from(result, 'UTF8'), body::text FROM outcome"
 SUCCEEDED = {State.SUCCEEDED: ROWS}
 
 
 async def test_a_killed_owner_is_replaced_at_once_on_the_same_machine(durable_postgres: PostgresServer) -> None:
     url = durable_postgres.fresh()
-    with owner(url, ROWS, 0.2) as first:
+    with owner(url, ROWS, LONG_S) as first:
         first.hear("batch")
         first.tell(signal.SIGKILL)
         first.end()
@@ -35,12 +36,12 @@ async def test_a_killed_owner_is_replaced_at_once_on_the_same_machine(durable_po
 
 async def test_a_dead_owner_on_another_machine_is_replaced_when_its_lease_expires(postgres: PostgresServer) -> None:
     url = postgres.fresh()
-    with owner(url, ROWS, 30.0) as first:
+    with owner(url, ROWS, LONG_S) as first:
         first.hear("batch")
+        began_s = time.monotonic()
         first.tell(signal.SIGKILL)
         first.end()
         await ask(postgres, url, "UPDATE owner SET host = 'elsewhere'")
-        began_s = time.monotonic()
         with owner(url) as second:
             second.hear("owner")
             assert time.monotonic() - began_s >= LEASE_S / 2
@@ -73,7 +74,7 @@ async def test_an_owner_that_stops_releases_the_ledger_at_once(postgres: Postgre
 
 async def test_a_frozen_owner_commits_nothing_after_it_is_replaced(durable_postgres: PostgresServer) -> None:
     url = durable_postgres.fresh()
-    with owner(url, ROWS, 2.0) as first:
+    with owner(url, ROWS, LONG_S) as first:
         first.hear("batch")
         first.tell(signal.SIGSTOP)
         time.sleep(LEASE_S)

@@ -1,7 +1,8 @@
 """A process that owns a ledger on PostgreSQL and does its work until it is told to stop, or worse.
 
 Usage: ``python -m tests.acceptance.postgres.worker URL ROWS SECONDS``: with ROWS it submits a batch of so many, whose
-rows take so many seconds each. It says ``owner`` when it owns, and ``batch ID`` when the batch is durable.
+rows take so many seconds each, or end at a SIGCONT. It says ``owner`` when it owns, and ``batch ID`` when the batch is
+durable.
 """
 
 import asyncio
@@ -22,11 +23,14 @@ async def main(url: str, rows: int, each_s: float) -> None:
 
     @scheduler.handler("work")
     async def work(n: int) -> list[int]:
-        await asyncio.sleep(each_s)
+        await asyncio.wait([continued], timeout=each_s)
         return [n, os.getpid()]
 
+    loop = asyncio.get_running_loop()
+    continued = loop.create_future()
+    loop.add_signal_handler(signal.SIGCONT, continued.set_result, None)
     asked = asyncio.Event()
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asked.set)
+    loop.add_signal_handler(signal.SIGTERM, asked.set)
     try:
         await scheduler.start()
     except WsaiosError as error:

@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,12 +14,12 @@ from uuid import uuid4
 
 import apsw
 
+from tests.polling import until
 from wsaios.kernel.states import State
 
 ROOT: Final = Path(__file__).parents[3]
 MARK: Final = "WSAIOS_TEST_MARK"
 LIMIT_S: Final = 30.0
-LOOK_S: Final = 0.02
 
 
 @dataclass
@@ -58,10 +57,7 @@ class Program:
 
     def errors_say(self, words: str) -> None:
         """Wait until it has said that on standard error."""
-        until_s = time.monotonic() + LIMIT_S
-        while words not in self.errors.read_text("utf-8"):
-            assert time.monotonic() < until_s, f"{words!r} was not said"
-            time.sleep(LOOK_S)
+        until(lambda: self.errors.read_text("utf-8"), lambda errors: words in errors, timeout_s=LIMIT_S)
 
     def family(self) -> set[int]:
         """The processes that live and come from it, itself included."""

@@ -8,7 +8,8 @@ from pathlib import Path
 import asyncpg
 import pytest
 
-from tests.acceptance.shutdown.running import LIMIT_S, LOOK_S, left_in_order, started, tasks
+from tests.acceptance.shutdown.running import LIMIT_S, left_in_order, started, tasks
+from tests.polling import eventually
 from tests.servers.postgres import PostgresServer
 from wsaios import Scheduler, Settings
 from wsaios.kernel.errors import NotPossible
@@ -218,9 +219,7 @@ async def test_a_signal_ends_a_run_whose_start_is_stuck_behind_a_lock(
         await holder.execute(f"BEGIN; LOCK TABLE {table}")
         with started([*PROGRAM, str(tmp_path), ledger, "run", "0"], tmp_path) as stuck:
             waits = "SELECT 1 FROM pg_locks WHERE NOT granted AND relation = $1::text::regclass"
-            async with asyncio.timeout(LIMIT_S):
-                while not await holder.fetchval(waits, table):  # noqa: ASYNC110  # no event to await
-                    await asyncio.sleep(LOOK_S)
+            await eventually(lambda: holder.fetchval(waits, table))
             stuck.tell(number)
             assert (stuck.end(), stuck.errors.read_text("utf-8")) == ("stopped\n", "")
     finally:

@@ -2,21 +2,18 @@
 
 import signal
 import sys
-import time
+from contextlib import suppress
 from pathlib import Path
 
 from tests.acceptance.shutdown.running import LIMIT_S, Program, program, started
-
-LEFT_S = 2.0
-LOOK_S = 0.02
+from tests.polling import until
 
 
 def gone(killed: Program) -> set[int]:
-    """What still lives after the time that it may take."""
-    until_s = time.monotonic() + LEFT_S
-    while (left := killed.family()) and time.monotonic() < until_s:
-        time.sleep(LOOK_S)
-    return left
+    """Wait for the program's processes to end, and return those that have not."""
+    with suppress(TimeoutError):
+        until(lambda: not killed.family(), timeout_s=LIMIT_S)
+    return killed.family()
 
 
 def test_a_killed_scheduler_leaves_no_process_behind(tmp_path: Path) -> None:

@@ -1,13 +1,13 @@
 """An owner that was stopped, lost its ledger to another one and then goes on: it can no longer write."""
 
 import signal
-import time
 from pathlib import Path
 
 import apsw
 import pytest
 
-from tests.acceptance.shutdown.running import LIMIT_S, LOOK_S, executions, program, release, started
+from tests.acceptance.shutdown.running import LIMIT_S, executions, program, release, started
+from tests.polling import until
 
 pytestmark = pytest.mark.slow
 
@@ -31,9 +31,7 @@ def test_a_stale_owner_steps_down_and_changes_nothing(tmp_path: Path) -> None:
         release(tmp_path)
         with started(program(tmp_path, LONG_S), tmp_path) as second:
             second.serving()
-            until_s = time.monotonic() + LIMIT_S
-            while len(outcomes(tmp_path)) < len(names) and time.monotonic() < until_s:
-                time.sleep(LOOK_S)
+            until(lambda: len(outcomes(tmp_path)) >= len(names))
             second.tell(signal.SIGTERM)
             second.end()
             successor = second.process.pid

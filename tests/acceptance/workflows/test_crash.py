@@ -2,16 +2,18 @@
 
 import os
 import random
-import signal
 import subprocess
 import sys
 import time
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.acceptance.workflows.program import ITEMS, flow
+from tests.polling import until
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import LedgerUnavailable
@@ -38,13 +40,26 @@ class Site:
         self.journal = folder / "journal"
         self.plan = flow().check()
 
-    def start(self, failpoint: str = "", *more: str) -> "subprocess.Popen[str]":
-        return subprocess.Popen(
+    @contextmanager
+    def started(self, failpoint: str = "", *more: str) -> Iterator["subprocess.Popen[str]"]:
+        """Run the program during the block, and kill it at the end."""
+        with subprocess.Popen(
             [sys.executable, "-m", "tests.acceptance.workflows.program", self.url, str(self.journal), *more],
             stdout=subprocess.PIPE,
             text=True,
             env={**os.environ, "WSAIOS_FAILPOINT": failpoint},
-        )
+        ) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
+
+    def kill_after(self, calls: int) -> None:
+        """Run the program until the journal has so many calls."""
+        with self.started() as process:
+            # `until` pauses for as long as many calls take.
+            while len(self.calls()) < calls and process.poll() is None:
+                time.sleep(0.002)
 
     def calls(self) -> list[str]:
         return self.journal.read_text(encoding="utf-8").splitlines() if self.journal.exists() else []
@@ -66,8 +81,8 @@ class Site:
 
     def finish(self) -> str:
         """Let it run to its end; what it gave back."""
-        process = self.start()
-        told, _ = process.communicate(timeout=60)
+        with self.started() as process:
+            told, _ = process.communicate(timeout=60)
         assert process.returncode == 0
         return told.splitlines()[-1]
 
@@ -94,12 +109,7 @@ def test_killed_at_random_moments_it_continues_in_the_middle(site: Site, seed: i
     deaths = 0
     for _ in range(3):
         over, before = site.ended(), len(site.calls())
-        process = site.start()
-        wanted = before + rng.randrange(1, 16)
-        while len(site.calls()) < wanted and process.poll() is None:
-            time.sleep(0.002)
-        process.send_signal(signal.SIGKILL)
-        process.communicate()
+        site.kill_after(before + rng.randrange(1, 16))
         deaths += 1
         assert over.isdisjoint(site.calls()[before:])
     over, before = site.ended(), len(site.calls())
@@ -110,11 +120,8 @@ def test_killed_at_random_moments_it_continues_in_the_middle(site: Site, seed: i
 
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_an_event_that_was_kept_for_a_run_is_taken_after_a_crash(site: Site) -> None:
-    process = site.start("", "hold")
-    while not Path(f"{site.journal}.sent").exists() and process.poll() is None:
-        time.sleep(0.002)
-    process.send_signal(signal.SIGKILL)
-    process.communicate()
+    with site.started("", "hold") as process:
+        until(lambda: Path(f"{site.journal}.sent").exists() or process.poll() is not None)
     assert site.finish() == str(WHOLE_RUN)
 
 
@@ -122,8 +129,8 @@ def test_an_event_that_was_kept_for_a_run_is_taken_after_a_crash(site: Site) -> 
 @pytest.mark.sample(3)
 def test_killed_between_two_writes_it_continues_in_the_middle(tmp_path: Path, place: str) -> None:
     site = Site(f"sqlite:///{tmp_path}/work.db", tmp_path)
-    process = site.start(place)
-    process.communicate(timeout=60)
+    with site.started(place) as process:
+        process.communicate(timeout=60)
     assert process.returncode != 0
     over, before = site.ended(), len(site.calls())
     assert site.finish() == str(WHOLE_RUN)

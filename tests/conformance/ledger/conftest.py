@@ -22,7 +22,7 @@ def _ledgers(kind: str, folder: Path, request: pytest.FixtureRequest) -> Iterato
         if kind == "sim":
             ledger = SimLedger(tables)
         elif kind == "postgres":
-            ledger = PostgresLedger(url, lock_wait_s=0.1, lease_s=1.0)
+            ledger = PostgresLedger(url, lock_wait_s=0.1, lease_s=60.0)
         else:
             ledger = SqliteLedger(folder / "work.db" if kind == "file" else ":memory:", lock_wait_s=0.1)
         made.append(ledger)

@@ -13,6 +13,7 @@ from wsaios.batches.run.file_run import BatchRun
 from wsaios.batches.run.summary import Summary
 
 HANDLERS = """
+from pathlib import Path
 from wsaios import RetryAfter
 
 CALLS = []
@@ -23,7 +24,7 @@ async def shout(text):
 
 async def busy(text):
     CALLS.append(text)
-    if len(CALLS) < 4:
+    if not Path(__file__).with_name("ready").exists():
         raise RetryAfter(0.5, "come back later")
 
 async def picky(text):

@@ -5,6 +5,7 @@ import threading
 
 import pytest
 
+from tests.polling import eventually
 from wsaios.engines.program import Finished, run_program
 from wsaios.system import processes
 
@@ -33,10 +34,8 @@ async def test_a_missing_program_is_reported(tmp_path):
 
 async def test_a_cancellation_kills_the_program(tmp_path):
     running = asyncio.create_task(run_program(["sh", "-c", "echo $$ > new; mv new pid; exec sleep 600"], cwd=tmp_path))
-    while not (tmp_path / "pid").exists():  # noqa: ASYNC110
-        await asyncio.sleep(0.01)
+    await eventually((tmp_path / "pid").exists)
     running.cancel()
     with pytest.raises(asyncio.CancelledError):
         await running
-    while processes.started(int((tmp_path / "pid").read_text())):  # noqa: ASYNC110
-        await asyncio.sleep(0.01)
+    await eventually(lambda: not processes.started(int((tmp_path / "pid").read_text())))

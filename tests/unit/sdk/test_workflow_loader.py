@@ -6,6 +6,7 @@ from typing import Any, cast
 
 import pytest
 
+from tests.polling import eventually
 from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config
@@ -73,8 +74,7 @@ async def test_what_failed_is_tried_again_with_the_next_run_and_not_with_each(mo
     await asyncio.sleep(0)
     assert tried == [{"fine", "late"}]
     good.add("late")
-    while len(tried) < 2:  # noqa: ASYNC110  # no event to await
-        await asyncio.sleep(0.01)
+    await eventually(lambda: len(tried) >= 2)
     resolver.begun(["fine", "late"])
     await resolver.close()
     await asyncio.sleep(0.1)

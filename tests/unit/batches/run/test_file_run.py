@@ -42,6 +42,7 @@ async def test_where_nothing_ends_for_a_while_it_says_what_the_rows_wait_for(
 ) -> None:
     monkeypatch.setattr(driver, "STALL_S", 0.1)
     listener = Listener()
+    listener.on_note = lambda _: (bench.folder / "ready").touch()
     assert (await bench.run(bench.plan("busy"), listener)).succeeded == 3
     assert "rows are waiting for a retry; the next one: the handler asked to be called again" in listener.notes[0]
 

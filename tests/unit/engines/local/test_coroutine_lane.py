@@ -67,7 +67,7 @@ async def test_a_coroutine_may_clean_up_when_it_times_out() -> None:
             await asyncio.sleep(0)
             cleaned.set()
 
-    async with running() as served:
+    async with running(grace_s=60) as served:
         served.handlers.add("work", work)
         (end,) = await served.ends(served.work("work", timeout_s=0.01))
         assert (end.verdict, end.freed) == (Verdict.TIMED_OUT, True)

@@ -8,11 +8,14 @@ import gc
 import os
 import sys
 import threading
+import time
 import weakref
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from tests.polling import eventually
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local import thread_lane
 from wsaios.kernel.ports.engine import Ended, Freed, Prefetch, Replaced, Returned, Verdict
@@ -204,7 +207,7 @@ async def test_a_lane_that_loses_slots_says_so_once_until_all_stuck_threads_came
             event.set()
 
 
-async def test_the_timeout_of_a_call_runs_from_its_start() -> None:
+async def test_the_timeout_of_a_call_runs_from_its_start(monkeypatch: pytest.MonkeyPatch) -> None:
     async with running(lanes=ONE | {"default": LaneSpec("default", 1)}) as served:
         served.handlers.add("never", asyncio.Event().wait)
         gate = Gate(served, "one")
@@ -215,6 +218,9 @@ async def test_the_timeout_of_a_call_runs_from_its_start() -> None:
         (timer,) = await served.ends(served.work("never", timeout_s=0.12))
         assert timer.verdict == Verdict.TIMED_OUT
         assert not served.of(Ended, wanted[1])
+        # With the lane's clock stopped, the second call ends in time however slow its thread is.
+        now_s = time.monotonic()
+        monkeypatch.setattr(thread_lane, "time", SimpleNamespace(monotonic=lambda: now_s))
         gate.open["second"].set()
         gate.open["first"].set()
         await served.until(lambda: bool(served.of(Ended, wanted[1])))
@@ -239,9 +245,11 @@ async def test_an_idle_thread_keeps_no_reference_to_its_last_call() -> None:
         assert watched[0]() is None
 
 
-async def test_a_micro_batch_that_times_out_is_halved_no_further() -> None:
+async def test_a_micro_batch_that_times_out_is_halved_no_further(monkeypatch: pytest.MonkeyPatch) -> None:
     calls: list[int] = []
     open_ = threading.Event()
+    # The time runs out only once the handler has been called.
+    monkeypatch.setattr(thread_lane, "time", SimpleNamespace(monotonic=lambda: 1.0 + len(calls)))
 
     def work(rows: list[dict[str, Any]]) -> list[Any]:
         calls.append(len(rows))
@@ -339,22 +347,17 @@ async def test_threads_that_had_nothing_to_do_leave_down_to_one_and_come_back(mo
         gate.begun.clear()
         gate.open.clear()
 
-    async def left(count: int) -> None:
-        async with asyncio.timeout(TIMEOUT_S):
-            while len(threads("idle")) != count:  # noqa: ASYNC110  # no event to await
-                await asyncio.sleep(0.01)
-
     async with running(lanes=lanes) as served:
         gate = Gate(served, "idle")
         await busy(4)
         assert len(threads("idle")) == 4
         held = gate.work(served, "held")
         (ref,) = await served.submit(held)
-        await left(1)
+        await eventually(lambda: len(threads("idle")) == 1)
         gate.open["held"].set()
         await served.until(lambda: bool(served.of(Ended, ref)))
         gate.begun.clear()
         await busy(3)
         assert len(threads("idle")) == 3
-        await left(1)
+        await eventually(lambda: len(threads("idle")) == 1)
         assert (await served.end("free")).verdict == Verdict.SUCCEEDED

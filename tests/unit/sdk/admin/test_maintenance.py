@@ -5,10 +5,12 @@ import subprocess
 import threading
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, outcome, shard, task
+from tests.polling import until
 from tests.servers.postgres import PostgresServer, programs
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
@@ -107,8 +109,13 @@ def test_days_that_are_no_time_are_refused(days: float, tmp_path: Path) -> None:
 
 
 def test_an_owner_that_starts_meanwhile_gets_the_ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def pause_until_owned(_seconds: float) -> None:
+        paused.set()
+        owned.wait(60)
+
+    paused, owned = threading.Event(), threading.Event()
     monkeypatch.setattr(maintenance, "_HOLD_S", 1e-9)
-    monkeypatch.setattr(maintenance, "_PAUSE_S", 0.2)
+    monkeypatch.setattr(maintenance, "time", SimpleNamespace(monotonic=time.monotonic, sleep=pause_until_owned))
     url, said = f"sqlite:///{tmp_path}/work.db", []
     _filled(url)
 
@@ -120,9 +127,9 @@ def test_an_owner_that_starts_meanwhile_gets_the_ledger(tmp_path: Path, monkeypa
 
     thread = threading.Thread(target=pruning)
     thread.start()
-    while (tmp_path / "work.db.lock").stat().st_size == 0 and thread.is_alive():
-        time.sleep(0.001)
+    until(lambda: (tmp_path / "work.db.lock").stat().st_size or paused.is_set() or not thread.is_alive())
     owner = _open_as_owner(url)
+    owned.set()
     thread.join(30)
     rows = len(owner.ask(EVERYTHING).outcomes)
     owner.ledger.close()
