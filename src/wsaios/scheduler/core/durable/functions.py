@@ -33,7 +33,7 @@ from wsaios.scheduler.core.dispatch.account_book import Book
 from wsaios.scheduler.core.durable.children import Children
 from wsaios.scheduler.core.durable.clean_ups import CleanUps, steps_of
 from wsaios.scheduler.core.durable.notices import Notices
-from wsaios.scheduler.core.durable.parked import ParkedCalls
+from wsaios.scheduler.core.durable.parked import ParkedCallKeys
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.waits import Waits
 from wsaios.scheduler.core.durable.watchers import Watcher, Watchers
@@ -76,7 +76,7 @@ class Functions:
         self._clean_ups = CleanUps(table, store, admission)
         self._notices = Notices(table, store, self.watchers, control, book, self._clean_ups)
         self._children = Children(table, admission, batches, control)
-        self._parked = ParkedCalls(table, store, self.watchers)
+        self._parked = ParkedCallKeys(table, store, self.watchers)
         self._waits = Waits(table, store, self.watchers, self._children, self._notices.wake)
         self.handlers: dict[type, Callable[[Any], None]] = {
             ev.ReadSteps: self._read,

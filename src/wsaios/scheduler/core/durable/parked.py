@@ -11,7 +11,7 @@ from wsaios.scheduler.core.durable.watchers import Watchers
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 
-class ParkedCalls:
+class ParkedCallKeys:
     """Releases the key of a parked call, and gives it back before any task that has not started can take it.
 
     Attributes:
