@@ -103,7 +103,7 @@ test-setup: $(TEST_READY) ## install the servers of the integration tests; syste
 	@tools/conda_install.sh $(VENV) grpcurl
 	@$(COMPILE)
 
-test: $(QUICK_READY) ## run the unit tests and the README's jobs; installs nothing outside .venv but the built-in model
+test: $(QUICK_READY) ## run the unit tests and the README's jobs; needs no root and no server
 	-@$(PULL)
 	@$(COMPILE)
 	$(PYTEST) -m "not slow" --suite basic

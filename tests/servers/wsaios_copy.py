@@ -8,6 +8,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from tests.polling import until
 from tests.servers.postgres import tied
 
 ROOT = Path(__file__).parents[2]
@@ -40,11 +41,12 @@ class CopyProcess:
 
     def wait_for(self, text, times=1):
         """Wait until it has printed the text, and return itself."""
-        until_s = time.monotonic() + TIMEOUT_S
-        while self.output.count(text) < times:
-            assert self.process.poll() is None, self.output
-            assert time.monotonic() < until_s, self.output
-            time.sleep(0.02)
+        until(
+            lambda: self.output,
+            lambda output: output.count(text) >= times or self.process.poll() is not None,
+            timeout_s=TIMEOUT_S,
+        )
+        assert self.output.count(text) >= times, self.output
         return self
 
     def signal_group(self, number):

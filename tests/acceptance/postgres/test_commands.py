@@ -3,7 +3,6 @@
 import os
 import pty
 import subprocess
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -12,6 +11,7 @@ from threading import Thread
 import pytest
 
 from tests.acceptance.batch.folder import TIMEOUT_S, Folder, batch_arguments
+from tests.polling import until
 from tests.servers.postgres import PostgresServer
 
 pytestmark = pytest.mark.slow
@@ -39,12 +39,9 @@ def test_losing_the_progress_terminal_does_not_stop_the_work(
             while piece := terminal.read(65_536):
                 shown.extend(piece)
 
-    def until(holds: Callable[[], bool]) -> None:
-        until_s = time.monotonic() + TIMEOUT_S
-        while not holds():
-            assert process.poll() is None, shown.decode()
-            assert time.monotonic() < until_s, shown.decode()
-            time.sleep(0.02)
+    def wait_for(holds: Callable[[], bool]) -> None:
+        until(lambda: shown, lambda _: holds() or process.poll() is not None, timeout_s=TIMEOUT_S)
+        assert holds(), shown.decode()
 
     folder, shown = Folder(tmp_path), bytearray()
     folder.texts("in.csv", 1)
@@ -58,10 +55,10 @@ def test_losing_the_progress_terminal_does_not_stop_the_work(
     reading = Thread(target=read)
     reading.start()
     try:
-        until((tmp_path / "begun").exists)
+        wait_for((tmp_path / "begun").exists)
         durable_postgres.stop()
         try:
-            until(lambda: b"waiting for the ledger" in shown)
+            wait_for(lambda: b"waiting for the ledger" in shown)
         finally:
             durable_postgres.start()
         folder.write("release", "")

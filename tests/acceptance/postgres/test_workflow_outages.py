@@ -3,12 +3,12 @@
 import json
 import shlex
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
 
 from tests.acceptance.batch.folder import TIMEOUT_S, Done, Folder
+from tests.polling import until
 from tests.servers.postgres import PostgresServer
 
 pytestmark = pytest.mark.slow
@@ -51,10 +51,7 @@ def run_with_outage(folder: Folder, server: PostgresServer, held_request: str) -
     """Run the workflow. The server is down from that request until the command and its scheduler wait, or end."""
 
     def wait_unless_ended(holds) -> None:
-        deadline_s = time.monotonic() + TIMEOUT_S
-        while process.poll() is None and not holds():
-            assert time.monotonic() < deadline_s, errors.read_text()
-            time.sleep(0.02)
+        until(errors.read_text, lambda _: process.poll() is not None or holds(), timeout_s=TIMEOUT_S)
 
     errors = folder.path / "errors"
     command = folder.command("workflow", "run", "flow.json", "--out", "out.json", "--ledger", server.fresh())

@@ -12,6 +12,7 @@ import httpx
 import pytest
 
 from tests.acceptance.docs.documents import DOCS, blocks
+from tests.polling import until
 from wsaios.bootstrap.ledgers import live_owner
 
 LIMIT_S = 90
@@ -44,10 +45,7 @@ def words_in(client, text):
 
 
 def wait_until_released(ledger, pid):
-    until_s = time.monotonic() + LIMIT_S
-    while (owner := live_owner(ledger)) is not None and owner.pid == pid:
-        assert time.monotonic() < until_s, "the stopped worker still owns the ledger"
-        time.sleep(0.05)
+    until(lambda: live_owner(ledger), lambda owner: owner is None or owner.pid != pid, timeout_s=LIMIT_S)
 
 
 @pytest.mark.slow

@@ -26,9 +26,7 @@ QUICK = {"interval_s": 0.01, "failures": 1, **LONG_TIMEOUT}
 
 
 async def until_health(model, *expected):
-    async with asyncio.timeout(60):
-        while model.health() != list(expected):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await eventually(model.health, lambda health: health == list(expected))
 
 
 @asynccontextmanager
