@@ -2,6 +2,7 @@
 
 import dataclasses
 import random
+import sys
 import threading
 from collections.abc import Iterable
 from datetime import date
@@ -194,6 +195,22 @@ async def test_the_check_does_not_use_up_an_iterable(scheduler, caplog):
     assert await (await scheduler.enqueue(export, Export(ids=[1, 2]))).result(TIMEOUT_S) == [1, 2]
     assert await (await scheduler.enqueue(start_exports)).result(TIMEOUT_S) == [1, 2]
     assert caplog.messages == []
+
+
+class OnlyOnWorkers(BaseModel):
+    path: Annotated[str, AfterValidator(lambda path: sys.exit(f"{path} is missing"))]
+
+
+async def test_a_validator_that_exits_does_not_end_the_sender(scheduler):
+    @scheduler.handler()
+    def read(request: OnlyOnWorkers): ...
+
+    await scheduler.drain()
+    request = OnlyOnWorkers.model_construct(path="weights")
+    task = await scheduler.enqueue(read, request)
+    batch = await scheduler.submit_many("read", [{"request": request}])
+    assert (await task.status()).state == "ready"
+    assert [view.id for view in await scheduler.batches()] == [batch.id]
 
 
 def by_order(requests):

@@ -68,7 +68,7 @@ class _ModelCheck:
     def add(self, row: Row) -> None:
         """Check a row. It must have been encoded already, because this uses up an iterator in it."""
         self._count += 1
-        with suppress(Exception):  # this runs the user's code
+        with suppress(Exception, SystemExit):  # this runs the user's code
             types = tuple(map(type, row.values()))
             if self._count > _FIRST_ROWS and types in self._types:
                 return
