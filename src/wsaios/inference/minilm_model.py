@@ -29,14 +29,14 @@ class MiniLmModel:
     def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Compute a vector for each input, or a label for one that has labels."""
         model = self._model
-        outputs = model.answer(
-            [{"text": given.text, "schema": given.schema, EXAMPLES: given.examples} for given in inputs]
-        )
+        rows: list[dict[str, object]] = [
+            {"text": given.text, "schema": given.schema, EXAMPLES: given.examples} for given in inputs
+        ]
         return [
-            replace(output, input_tokens=len(model.token_ids(given.text)))
+            replace(output, input_tokens=model.count_tokens(row))
             if given.params.get("dimensions", model.dimensions) == model.dimensions
             else InvalidRequest(f"dimensions: the vectors of {model.name} always have {model.dimensions}")
-            for given, output in zip(inputs, outputs, strict=True)
+            for given, row, output in zip(inputs, rows, model.answer(rows), strict=True)
         ]
 
 

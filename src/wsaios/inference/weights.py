@@ -52,6 +52,12 @@ BUILT_IN: Final = {
 }
 
 
+def names_built_in(model: str, base_url: str | None) -> bool:
+    """Return whether an undeclared name means a built-in model, in a command that was given this `base_url`."""
+    # Up to release 0.7.0 the multilingual model was not built in, so a user's server may have one of its name.
+    return model in BUILT_IN and not (model == MULTILINGUAL and base_url)
+
+
 def pull_command(model: str) -> str:
     """Return the command that downloads a model."""
     return f"wsaios model pull {model}"

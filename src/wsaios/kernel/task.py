@@ -327,6 +327,13 @@ class Body(msgspec.Struct, array_like=True, gc=False):
     hints: bytes = b""
     delay_us: int = 0
 
+    def reported_spend(self) -> Spend | None:
+        """Return `spend`, or None if it is there only to hold a label's margin or warning."""
+        spend = self.spend
+        if spend is None or self.flags & Flag.REUSED or (spend.margin is None and not spend.label_warning):
+            return spend
+        return spend if spend.calls or spend.tokens or spend.nanocost else None
+
 
 class Task(msgspec.Struct, array_like=True, gc=False):
     """An unfinished task: both a row of the live table and the core's in-memory record.

@@ -14,11 +14,13 @@ from tests.integration.weights import required_weights
 from wsaios.cli.workflow.notes import _row_lines
 from wsaios.inference.minilm import MiniLm
 from wsaios.inference.minilm.encoder import BertEncoder
+from wsaios.inference.minilm_model import MiniLmModel
 from wsaios.inference.models import resolve
 from wsaios.inference.verify import verify
 from wsaios.inference.weights import MINILM, MULTILINGUAL
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.ports.model import ModelInput
 
 pytestmark = pytest.mark.slow
 
@@ -145,9 +147,43 @@ async def test_a_service_learns_from_examples_and_marks_rows(request, server):
     assert 0 < english["margin"] < 1
 
 
-def test_a_server_keeps_its_model_with_the_name_of_the_multilingual_one(monkeypatch):
+def test_the_tokens_of_labels_count_towards_the_first_row():
+    model = MiniLmModel()
+    row = ModelInput([{"role": "user", "content": "tea"}], {}, schema=label_schema({"food": "", "drink": ""}))
+    assert [output.input_tokens for output in model.embed([row, row]) + model.embed([row])] == [9, 3, 3]
+
+
+async def test_a_mark_gives_a_task_no_usage():
+    (row,) = await asyncio.to_thread(label, ["我忘记密码了"])
+    assert row["prompt_warning"] == "unreadable"
+    async with wsaios.Scheduler() as scheduler:
+        (batch,) = await scheduler.batches()
+        (task,) = await scheduler.tasks(batch=batch.id)
+        assert (await scheduler.status(task.id)).usage is None
+
+
+@pytest.fixture
+def own_server(monkeypatch):
     with model_service() as server:
         monkeypatch.setenv("OPENAI_API_KEY", server.environment["OPENAI_API_KEY"])
-        (row,) = wsaios.map([{"text": "tea"}], model=MULTILINGUAL, base_url=server.url, prompt="{text}", quiet=True)
-    assert row["error"] is None
-    assert [request.body["model"] for request in server.requests] == [MULTILINGUAL]
+        yield server
+
+
+@pytest.mark.parametrize(
+    "run, options",
+    [
+        (wsaios.map, {"model": MULTILINGUAL}),
+        (wsaios.map, {"model": "chat", "then": [f"model/{MULTILINGUAL}"]}),
+        (wsaios.compare, {"model": ["chat", MULTILINGUAL], "labels": ["positive", "negative"]}),
+    ],
+)
+def test_a_server_keeps_its_model_with_the_name_of_the_multilingual_one(own_server, run, options):
+    run([{"text": "great"}], base_url=own_server.url, prompt="{text}", quiet=True, **options)
+    assert [request.body["model"] for request in own_server.requests].count(MULTILINGUAL) == 1
+
+
+def test_a_declared_model_with_a_built_in_name_may_get_an_instruction(own_server, tmp_path, capsys):
+    (tmp_path / "wsaios.toml").write_text(f'[models.{MULTILINGUAL}]\nbase_url = "{own_server.url}"\n')
+    (row,) = label(["great"], model=MULTILINGUAL, prompt="Classify: {text}", labels=["positive", "negative"])
+    assert row["result"] == "positive"
+    assert not capsys.readouterr().err

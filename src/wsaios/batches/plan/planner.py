@@ -403,7 +403,7 @@ def prepare(
     attachments = given.attachments or _attachments(request, file, table, folder, models, prompt_columns)
     schema = result_schema(request.stages, prompts, models.served)
     note_fields(request, models, on_note, quiet=given.quiet)
-    for note in (*request.example_notes, *built_in_warnings(request, handler, prompts)):
+    for note in (*request.example_notes, *built_in_warnings(request, handler, prompts, models.config.models)):
         on_note(note)
     try:
         intake = RowSelection(

@@ -19,6 +19,7 @@ from contextlib import contextmanager
 from functools import cached_property, lru_cache, partial
 from pathlib import Path
 from typing import Any, Final
+from weakref import WeakSet
 
 import msgspec
 import numpy as np
@@ -65,6 +66,7 @@ class MiniLm:
         self._max_tokens = max_tokens or self._facts.max_tokens
         self._labels_lock = threading.Lock()
         self._label_set = lru_cache(KEPT_LABEL_SETS)(self._fit_labels)
+        self._counted_labels = WeakSet[LabelSet]()
 
     def __call__(self, rows: list[dict[str, object]]) -> list[Any]:
         """Embed the `text` of every row. Returns 384 numbers per row, rounded to 6 decimals, in the order of the rows.
@@ -90,6 +92,17 @@ class MiniLm:
             else:
                 outputs |= self._label(texts, labels)
         return [outputs[at] for at in range(len(rows))]
+
+    def count_tokens(self, row: dict[str, object]) -> int:
+        """Count the tokens of a row's text. Those of labels and examples count towards the first row that has them."""
+        texts = [_text(row)]
+        labels = self._labels_of(row)
+        if labels is not None:
+            with self._labels_lock:
+                if labels not in self._counted_labels:
+                    self._counted_labels.add(labels)
+                    texts += labels.texts
+        return sum(len(self.token_ids(text)) for text in texts)
 
     def alike_labels(self, labels: Mapping[str, str]) -> list[str]:
         """Return the labels that have the same tokens as another, and so the same vector."""

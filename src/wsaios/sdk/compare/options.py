@@ -12,7 +12,7 @@ from wsaios.batches.map.options import MapCall, parse
 from wsaios.batches.plan.text_forms import parse_price
 from wsaios.config.file import read_config
 from wsaios.definitions.batch_options import Rule, check_options, number, text
-from wsaios.inference.weights import BUILT_IN
+from wsaios.inference.weights import names_built_in
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.tables.files.opening import Named, names_of
@@ -99,7 +99,9 @@ def _without(options: Mapping[str, Any], names: Container[str]) -> dict[str, Any
 
 
 def _is_built_in(model: str, given: Mapping[str, Any]) -> bool:
-    return model in BUILT_IN and model not in read_config(given.get("config"), Path.cwd()).models
+    if not names_built_in(model, given.get("base_url")):
+        return False
+    return model not in read_config(given.get("config"), Path.cwd()).models
 
 
 def _models(given: Mapping[str, Any]) -> list[dict[str, Any]]:

@@ -123,7 +123,7 @@ class Notices:
         body = closed.outcome.body
         step = StepRecord(name_in(durable.step), "call", "succeeded", body.accepted_us, outcome.ended_us, closed.result)
         step.child = outcome.id
-        step.spend = body.spend
+        step.spend = body.reported_spend()
         step.arguments = durable.arguments
         if outcome.state == State.SUCCEEDED:
             # An agent sends the whole conversation each turn, so keeping the arguments would take quadratic space.

@@ -193,7 +193,7 @@ class Inspector:
 
     async def _usage(self, task_id: int, body: Body) -> Usage | None:
         """Return a task's usage, with that of all the work that it started."""
-        spend = body.spend
+        spend = body.reported_spend()
         if body.flags & (Flag.STARTED_WORK | Flag.OUTLIVED) or body.durable is not None:
             below = (await self.accounts.statement(encode(task_id))).below
             spend = spend if below == NOTHING else (spend or NOTHING) + below
