@@ -53,9 +53,17 @@ BUILT_IN: Final = {
 
 
 def names_built_in(model: str, base_url: str | None) -> bool:
-    """Return whether an undeclared name means a built-in model, in a command that was given this `base_url`."""
-    # Up to release 0.7.0 the multilingual model was not built in, so a user's server may have one of its name.
-    return model in BUILT_IN and not (model == MULTILINGUAL and base_url)
+    """Return whether an undeclared name means a built-in model, in a command that was given this `base_url`.
+
+    Up to release 0.7.0 the multilingual model was not built in, so a user's server may have one of its name.
+    With a `base_url`, that name therefore means the built-in model only once it has been downloaded.
+    """
+    if model == MULTILINGUAL and base_url:
+        try:
+            minilm_folder(model)
+        except (MissingExtra, ModelUnavailable):
+            return False
+    return model in BUILT_IN
 
 
 def pull_command(model: str) -> str:

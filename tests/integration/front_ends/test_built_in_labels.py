@@ -177,9 +177,19 @@ def own_server(monkeypatch):
         (wsaios.compare, {"model": ["chat", MULTILINGUAL], "labels": ["positive", "negative"]}),
     ],
 )
-def test_a_server_keeps_its_model_with_the_name_of_the_multilingual_one(own_server, run, options):
+def test_a_server_keeps_its_model_with_the_name_of_the_multilingual_one(own_server, run, options, monkeypatch):
+    monkeypatch.setenv("WSAIOS_MODELS", "no-downloads")
     run([{"text": "great"}], base_url=own_server.url, prompt="{text}", quiet=True, **options)
     assert [request.body["model"] for request in own_server.requests].count(MULTILINGUAL) == 1
+
+
+def test_the_downloaded_multilingual_model_can_be_compared_with_a_model_on_a_server(own_server):
+    required_weights(MULTILINGUAL)
+    options = {"base_url": own_server.url, "prompt": "{text}", "labels": ["positive", "negative"], "quiet": True}
+    wsaios.compare([{"text": "great"}], model=["chat", MULTILINGUAL], **options)
+    assert [request.body["model"] for request in own_server.requests] == ["chat"]
+    wsaios.map([{"text": "great"}], model=MULTILINGUAL, **options)
+    assert own_server.requests[-1].body["model"] == MULTILINGUAL
 
 
 def test_a_declared_model_with_a_built_in_name_may_get_an_instruction(own_server, tmp_path, capsys):

@@ -8,7 +8,7 @@ from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.rows.prompts import Prompts
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.models import BuiltInHandler, open_model
-from wsaios.inference.weights import names_built_in, other_model_hint
+from wsaios.inference.weights import BUILT_IN, MULTILINGUAL, other_model_hint
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import MissingExtra, ModelUnavailable
 from wsaios.kernel.message import option
@@ -29,7 +29,8 @@ def built_in_warnings(
 ) -> Iterator[str]:
     """Yield the warnings for a batch whose first `handler` is a built-in model that chooses labels."""
     name = request.model or ""
-    if not names_built_in(name, request.base_url) or name in declared or prompts is None or prompts.labels is None:
+    is_on_server = name == MULTILINGUAL and request.base_url is not None
+    if name not in BUILT_IN or is_on_server or name in declared or prompts is None or prompts.labels is None:
         return
     template = prompts.template
     if template is not None and any(map(_is_instruction, template.literals)):

@@ -33,6 +33,7 @@ from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.registry import Models
+from wsaios.inference.weights import MULTILINGUAL
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.limit import REQUESTS
 from wsaios.kernel.message import option
@@ -59,7 +60,9 @@ def registry_with_models(request: BatchRequest, folder: Path, given: Supplied) -
         models.find(name, base_url, **settings)
     if request.model is not None:
         own = _without_none(price=request.price, requests_per_minute=request.rpm, tokens_per_minute=request.tpm)
-        models.find(request.model, base_url, request.running, **own, **settings)
+        # Up to release 0.7.0 this name was not built in, so a user's server may have it.
+        on_server = request.model == MULTILINGUAL and base_url is not None
+        models.find(request.model, base_url, request.running, on_server=on_server, **own, **settings)
     if request.cheap_model is not None:
         models.find(request.cheap_model, base_url, **_without_none(price=request.cheap_price), **settings)
     if request.cache and not models.served:

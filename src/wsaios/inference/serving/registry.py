@@ -262,10 +262,13 @@ class Models:
         if self._loop is not None and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(begin)
 
-    def find(self, name: str, base_url: str | None, running: int | None = None, **settings: Any) -> ServedModel | None:
+    def find(
+        self, name: str, base_url: str | None, running: int | None = None, *, on_server: bool = False, **settings: Any
+    ) -> ServedModel | None:
         """Add and return the model that a command names; None if it is built in. The keywords override its settings.
 
-        If there is a `base_url` or OPENAI_BASE_URL, any other name is a model on that server.
+        If there is a `base_url` or OPENAI_BASE_URL, any other name is a model on that server. With `on_server`, so is
+        a built-in model's name.
 
         Raises:
             UnknownModel: no model has this name.
@@ -276,7 +279,7 @@ class Models:
         elif config is None:
             server = base_url or os.environ.get(PROVIDERS[OPENAI].url_variable)
             bare = server and name not in {"", *_SHORT_FORMS} and not names_built_in(name, base_url)
-            if not (bare or is_served(name, self.config.models)):
+            if not (on_server or bare or is_served(name, self.config.models)):
                 return None
             config = ModelConfig(backend=backend_in(name) or OPENAI, base_url=base_url)
         config = msgspec.structs.replace(config, running=running or config.running, **settings)
