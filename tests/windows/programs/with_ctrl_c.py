@@ -8,6 +8,7 @@ import signal
 import sys
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
 
@@ -16,6 +17,10 @@ def press_when_asked(request: Path) -> None:
         time.sleep(0.05)
     signal.raise_signal(signal.SIGINT)
 
+
+# Wine refuses a send while another thread sends on that socket, as if its buffer were full. The signal's thread
+# and the main thread both send to wake asyncio's loop. One byte is enough, but Python would print a traceback.
+signal.set_wakeup_fd = partial(signal.set_wakeup_fd, warn_on_full_buffer=False)
 
 threading.Thread(target=press_when_asked, args=(Path(sys.argv.pop(1)),), daemon=True).start()
 if sys.argv[1] == "-m":
