@@ -28,6 +28,9 @@ GPU_LIBRARIES = ("cuda-", "nvidia-", "triton")
 NEWEST_PYTHON = "3.15"
 ON_NEWEST_PYTHON = {"numpy": "2.6.0", "scipy": "1.18.1"}
 """No release of these has wheels for both the oldest and the newest supported Python, so each has a second pin."""
+PATCHED_PYTHON = "3.11.5"
+BEFORE_PATCHED_PYTHON = {"pymdown-extensions": "12.3", "soupsieve": "2.10"}
+"""The current releases of these refuse an earlier 3.11, such as Debian 12's, so each has a second pin."""
 HEADER = """\
 # Every version that is installed, exact. Rewritten by `python -m tools.pins --write`, compared by `make pins`.
 """
@@ -50,7 +53,12 @@ def main(arguments: list[str]) -> int:
 
 
 def pin_lines(name: str, version: str) -> str:
-    """Return the line that pins a package, or two lines if the newest Python needs another version."""
+    """Return the line that pins a package, or two lines if some Python needs another version."""
+    if name in BEFORE_PATCHED_PYTHON:
+        return (
+            f'{name}=={BEFORE_PATCHED_PYTHON[name]}; python_full_version < "{PATCHED_PYTHON}"\n'
+            f'{name}=={version}; python_full_version >= "{PATCHED_PYTHON}"\n'
+        )
     if name not in ON_NEWEST_PYTHON:
         return f"{name}=={version}\n"
     return (
@@ -108,7 +116,7 @@ def read_pins(text: str) -> tuple[dict[str, str], list[str]]:
     for number, line in enumerate(text.splitlines(), 1):
         if not line.strip() or line.startswith("#"):
             continue
-        match = re.fullmatch(r'([a-z0-9-]+)==([A-Za-z0-9.!]+)(?:; (python_version (?:<|>=) "[0-9.]+"))?', line)
+        match = re.fullmatch(r'([a-z0-9-]+)==([A-Za-z0-9.!]+)(?:; (python(?:_full)?_version (<|>=) "[0-9.]+"))?', line)
         if match is None:
             problems.append(f"{VERSIONS.name}, line {number}: {line!r} is not an exact pin of the form name==version")
         elif match[1].startswith(GPU_LIBRARIES):
