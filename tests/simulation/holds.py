@@ -3,7 +3,7 @@
 from collections import Counter
 from random import Random
 
-from tests.unit.scheduler.core.dispatch.test_breakers import MODEL, Job
+from tests.unit.scheduler.core.dispatch.model_job import MODEL, Job
 from wsaios.kernel.batch_definition import stop_of
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.ports.events import Act, DefineBatch, Reported, Scope, SetQuotas

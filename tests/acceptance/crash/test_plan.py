@@ -1,4 +1,4 @@
-from tests.acceptance.batch.test_crash import PLACES
+from tests.acceptance.batch.crash_places import PLACES
 from tests.acceptance.crash.plan import OF_A_WORKER, OF_BATCH_RUN, OF_MODELS, OF_THE_INTAKE, SELDOM, plan
 from wsaios.kernel.ports.failpoints import FAILPOINTS
 

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from tests.acceptance.docs.documents import DOCS, blocks
-from tests.acceptance.docs.test_killed_batch import environment
+from tests.acceptance.docs.environments import environment
 from tests.acceptance.model_service import Reply, model_service
 from wsaios import Client
 

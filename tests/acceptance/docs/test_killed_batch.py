@@ -1,6 +1,5 @@
 """The batch of the guide to functions, killed in the middle and started again, with fewer rows."""
 
-import os
 import signal
 import subprocess
 import sys
@@ -8,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.acceptance.docs.documents import DOCS, ROOT, blocks
+from tests.acceptance.docs.documents import DOCS, blocks
+from tests.acceptance.docs.environments import environment
 
 pytestmark = pytest.mark.slow
 
@@ -22,11 +22,6 @@ def prepared(folder: Path) -> Path:
             (folder / block.file).write_text(block.text, encoding="utf-8")
     (folder / "many.csv").write_text("id,review\n" + "".join(f"r{number},great and fast\n" for number in range(ROWS)))
     return folder
-
-
-def environment() -> dict[str, str]:
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("WSAIOS_")}
-    return kept | {"PYTHONPATH": str(ROOT / "src")}
 
 
 def killed_on_its_way(folder: Path) -> str:

@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from tests.acceptance.docs.documents import DOCS, blocks
-from tests.acceptance.docs.test_killed_batch import environment
+from tests.acceptance.docs.environments import environment
 from tests.servers.wsaios_copy import CopyProcess
 from wsaios import Client
 

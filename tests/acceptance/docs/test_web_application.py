@@ -12,8 +12,8 @@ import httpx
 import pytest
 
 from tests.acceptance.docs.documents import DOCS, blocks
+from tests.acceptance.docs.environments import environment
 from tests.acceptance.docs.following import commands
-from tests.acceptance.docs.test_killed_batch import environment
 from tests.acceptance.model_service import USAGE, model_service
 from tests.polling import until
 from wsaios import Client

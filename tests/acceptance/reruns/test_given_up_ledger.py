@@ -5,9 +5,9 @@ import signal
 import pytest
 
 from tests.acceptance.model_service import Reply, model_service
+from tests.acceptance.reruns.command_lines import EACH, workflow
 from tests.acceptance.reruns.terminals import two_terminals
-from tests.acceptance.reruns.test_taking_turns import APPROVE, PUBLISH, approve, start_and_hold, start_and_wait
-from tests.acceptance.reruns.test_workflow_commands import EACH, workflow
+from tests.acceptance.reruns.waiting_workflows import APPROVE, PUBLISH, approve, start_and_hold, start_and_wait
 from tests.polling import until
 
 pytestmark = pytest.mark.slow

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.acceptance.reruns.command_lines import BROKEN, EACH, TEXTS, batch, workflow
 from tests.acceptance.reruns.terminals import declare, two_terminals
-from tests.acceptance.reruns.test_workflow_commands import BROKEN, EACH, TEXTS, batch, workflow
 from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY
 

@@ -5,15 +5,14 @@ import signal
 
 import pytest
 
+from tests.acceptance.reruns.command_lines import EACH, batch, workflow
 from tests.acceptance.reruns.terminals import two_terminals
-from tests.acceptance.reruns.test_workflow_commands import EACH, batch, workflow
+from tests.acceptance.reruns.waiting_workflows import APPROVE, PUBLISH, approve, start_and_hold, start_and_wait
 from tests.polling import until
 from wsaios import AsyncClient
 from wsaios.scheduler.api.requests import AskForLedger
 
 pytestmark = pytest.mark.slow
-APPROVE = {"id": "approve", "wait_for": {"event": "approved"}, "depends_on": ["each"]}
-PUBLISH = {"id": "publish", "model": "chat", "args": {"prompt": "publish"}, "depends_on": ["approve"]}
 GAVE_UP = "another `workflow run` gets the ledger"
 on_both_databases = pytest.mark.parametrize("terminals", ["sqlite", "postgres"], indirect=True)
 
@@ -23,28 +22,6 @@ def terminals(tmp_path, request):
     url = request.getfixturevalue("postgres").fresh() if getattr(request, "param", "") == "postgres" else None
     with two_terminals(tmp_path, url) as both:
         yield both
-
-
-def start_and_wait(terminal, *steps, texts=("draft",)):
-    """Start a workflow. Once it or its child waits for an approval, return the command and the id of that run."""
-    before = len(terminal.bought)
-    command = terminal.start(*workflow(terminal, *steps, texts=texts))
-    until(lambda: terminal.bought[before:])
-    with terminal.client() as client:
-        run = client.runs()[0].id
-        until(lambda: client.run_steps(run)[1].state == "waiting")
-    return command, run
-
-
-def start_and_hold(terminal):
-    command = terminal.start(*workflow(terminal, EACH, texts=["HOLD"], name="busy"))
-    until(lambda: "HOLD" in terminal.bought)
-    return command
-
-
-def approve(terminal, run):
-    with terminal.client() as client:
-        client.signal("approved", run=run)
 
 
 @on_both_databases

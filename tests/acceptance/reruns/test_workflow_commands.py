@@ -1,20 +1,17 @@
 """``workflow run`` when it is stopped, corrected or repeated, and beside other commands."""
 
-import json
 import re
 import signal
 import sys
 
 import pytest
 
+from tests.acceptance.reruns.command_lines import BROKEN, EACH, TEXTS, batch, workflow
 from tests.acceptance.reruns.terminals import answer, declare, two_terminals
 from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY
 
 pytestmark = pytest.mark.slow
-TEXTS = [f"text {number}" for number in range(6)]
-EACH = {"id": "each", "model": "chat", "foreach": "input.texts", "args": {"prompt": "${item}"}, "max_attempts": 1}
-BROKEN = {"id": "last", "model": "chat", "args": {"prompt": "FAIL"}, "depends_on": ["each"], "max_attempts": 1}
 MENDED = BROKEN | {"args": {"prompt": "last"}}
 
 
@@ -27,18 +24,6 @@ def terminals(tmp_path):
 @pytest.fixture
 def left(terminals):
     return terminals[0]
-
-
-def workflow(terminal, *steps, texts=TEXTS, name="flow", **top):
-    """Write a definition, and return the command that runs it."""
-    definition = {"name": name, "input": {"texts": {"type": "array"}}, "steps": list(steps), **top}
-    (terminal.folder / f"{name}.json").write_text(json.dumps(definition))
-    return "workflow", "run", f"{name}.json", "--input", f"texts={json.dumps(texts)}"
-
-
-def batch(terminal, texts=TEXTS, out="out.jsonl"):
-    (terminal.folder / "in.csv").write_text("\n".join(["text", *texts]))
-    return "batch", "run", "in.csv", "--model", "chat", "--prompt", "{text}", "--out", out
 
 
 def bought_by(terminal, *words, status=0):

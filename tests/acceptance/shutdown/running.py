@@ -6,7 +6,7 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -124,3 +124,10 @@ def left_in_order(folder: Path) -> bool:
     clean = bool(connection.execute("SELECT clean FROM owner").get)
     connection.close()
     return clean
+
+
+def gone(killed: Program) -> set[int]:
+    """Wait for the program's processes to end, and return those that have not."""
+    with suppress(TimeoutError):
+        until(lambda: not killed.family(), timeout_s=LIMIT_S)
+    return killed.family()

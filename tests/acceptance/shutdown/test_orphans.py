@@ -2,18 +2,9 @@
 
 import signal
 import sys
-from contextlib import suppress
 from pathlib import Path
 
-from tests.acceptance.shutdown.running import LIMIT_S, Program, program, started
-from tests.polling import until
-
-
-def gone(killed: Program) -> set[int]:
-    """Wait for the program's processes to end, and return those that have not."""
-    with suppress(TimeoutError):
-        until(lambda: not killed.family(), timeout_s=LIMIT_S)
-    return killed.family()
+from tests.acceptance.shutdown.running import LIMIT_S, gone, program, started
 
 
 def test_a_killed_scheduler_leaves_no_process_behind(tmp_path: Path) -> None:

@@ -13,8 +13,7 @@ import pytest
 
 from tests.acceptance.batch.folder import Folder, traced
 from tests.acceptance.shutdown import short_program
-from tests.acceptance.shutdown.running import ROOT, left_in_order, release, started, tasks
-from tests.acceptance.shutdown.test_orphans import gone
+from tests.acceptance.shutdown.running import ROOT, gone, left_in_order, release, started, tasks
 from wsaios import Client
 from wsaios.kernel.states import State
 

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 import pytest
 
+from tests.integration.accounts.cancellations import cancellations_done, waiting_after_parent
 from tests.integration.accounts.conftest import asking
 from tests.integration.accounts.handlers import WAYS, start, with_keys, with_keys_elsewhere
 from tests.integration.durable.conftest import LIMIT_S
@@ -103,28 +104,6 @@ async def test_subtasks_outlast_a_task_that_fails_but_not_the_run_that_is_cancel
     await run.cancel()
     with pytest.raises(errors.TaskFailed, match=f"the work that started it was cancelled: {run.id}"):
         await subtask.result(LIMIT_S)
-
-
-async def waiting_after_parent(scheduler):
-    """Return a run whose step `parent` has ended, and that waits for an event."""
-    steps = [
-        {"id": "a", "handler": "parent", "on_failure": "continue"},
-        {"id": "b", "depends_on": ["a"], "wait_for": {"event": "go"}},
-    ]
-    run = await scheduler.run_workflow({"name": "job", "steps": steps})
-
-    async def waiting():
-        return (await run.steps())[1].state == "waiting"
-
-    await eventually(waiting)
-    return run
-
-
-async def cancellations_done(scheduler):
-    async def done():
-        return not scheduler._wiring.loop.core._cancellations.pending  # noqa: SLF001  # nothing else shows it
-
-    await eventually(done)
 
 
 async def test_below_a_task_that_succeeded_only_model_calls_batches_and_runs_are_cancelled(scheduler):

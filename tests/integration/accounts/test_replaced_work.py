@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.integration.accounts.test_cancellation import cancellations_done
+from tests.integration.accounts.cancellations import cancellations_done
 from tests.integration.durable.conftest import LIMIT_S
 from wsaios import Context, errors
 

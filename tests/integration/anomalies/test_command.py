@@ -11,7 +11,7 @@ import httpx
 import pytest
 from typer.testing import CliRunner
 
-from tests.integration.telemetry.test_prometheus import has_data, program, promtool
+from tests.integration.telemetry.prometheus_tools import has_data, program, promtool
 from tests.servers.postgres import free_port, tied
 from wsaios.cli.root import app
 

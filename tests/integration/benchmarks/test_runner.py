@@ -19,18 +19,8 @@ from benchmarks.comparison.systems import ACROSS, System
 from benchmarks.harness.processes import BenchmarkFailed
 from benchmarks.harness.servers import Servers
 from tests.architecture.modules import ROOT
+from tests.integration.benchmarks.fake_system import WORKER, fake
 
-WORKER = """
-import os, signal, sys, time
-def stubborn(where):
-    signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    open(where, "w").write(str(os.getpid()))
-    time.sleep(60)
-if not os.fork():
-    stubborn("grandchild.pid")
-open("worker.pid", "w").write(str(os.getpid()))
-time.sleep(60)
-"""
 CLIENT = """
 import json, os, time
 told = json.loads(os.environ["BENCH_CONFIG"])
@@ -84,10 +74,6 @@ def written(folder: Path, *names: str) -> bool:
 
 def pids(folder: Path) -> list[int]:
     return [int((folder / f"{name}.pid").read_text()) for name in ("worker", "grandchild", "client")]
-
-
-def fake(name: str, end: str) -> System:
-    return System(name, ACROSS, "a fake", 100, module="fake", worker=("python", "-c", WORKER), config={"end": end})
 
 
 @pytest.fixture
@@ -171,7 +157,7 @@ def test_nothing_outlives_a_harness_that_is_killed_alone_or_with_its_group(folde
         from pathlib import Path
         from benchmarks.comparison import runner
         from benchmarks.harness.servers import Servers
-        from tests.integration.benchmarks.test_runner import fake
+        from tests.integration.benchmarks.fake_system import fake
         runner.PEERS = Path({str(runner.PEERS)!r})
         with Servers() as servers:
             runner.run(fake("fake", "never"), Path({str(folder)!r}), servers, timeout_s=60)

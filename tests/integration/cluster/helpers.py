@@ -1,6 +1,8 @@
 """A lane on a real Redis server, with workers in processes of their own."""
 
 import shutil
+import subprocess
+import sys
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -52,3 +54,8 @@ async def joined(scheduler, count=1):
         return workers if len(workers) == count else None
 
     return await eventually(enough)
+
+
+def wsaios_command(cluster, *arguments):
+    command = [sys.executable, "-m", "wsaios", *arguments]
+    return subprocess.run(command, cwd=cluster.folder, capture_output=True, text=True, check=False, timeout=100)

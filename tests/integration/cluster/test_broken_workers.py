@@ -4,8 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.integration.cluster.helpers import joined
-from tests.integration.cluster.test_lanes import wsaios_command
+from tests.integration.cluster.helpers import joined, wsaios_command
 from tests.polling import eventually
 from wsaios.sdk.admin.health import examine
 

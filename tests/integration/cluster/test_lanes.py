@@ -2,25 +2,18 @@
 
 import asyncio
 import json
-import subprocess
-import sys
 import threading
 
 import pytest
 
 import wsaios
-from tests.integration.cluster.helpers import joined
+from tests.integration.cluster.helpers import joined, wsaios_command
 from tests.polling import eventually
 from tests.servers.wsaios_serve import Served
 from wsaios.kernel.errors import InvalidInput, TaskFailed
 
 pytestmark = pytest.mark.slow
 MODEL = 'handlers = ["model/echo"]\n[models.echo]\nbackend = "jobs:Echo"\n'
-
-
-def wsaios_command(cluster, *arguments):
-    command = [sys.executable, "-m", "wsaios", *arguments]
-    return subprocess.run(command, cwd=cluster.folder, capture_output=True, text=True, check=False, timeout=100)
 
 
 async def test_handlers_that_only_a_worker_has_behave_as_local_ones(cluster):

@@ -6,8 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.acceptance.model_service import chat, error, model_service
-from tests.integration.cluster.helpers import joined
-from tests.integration.cluster.test_lanes import wsaios_command
+from tests.integration.cluster.helpers import joined, wsaios_command
 from tests.polling import eventually
 from wsaios.sdk.embedded.scheduler import view_of
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import wsaios
-from tests.integration.cluster import test_faults
+from tests.integration.cluster import shared_faults
 from tests.integration.cluster.helpers import Cluster, joined
 from tests.polling import eventually
 from tests.servers.postgres import tied
@@ -41,11 +41,11 @@ def connect(url):
 
 
 async def test_a_new_owner_adopts_a_hundred_attempts(cluster):
-    await test_faults.test_a_new_owner_adopts_a_hundred_attempts(cluster, signal.SIGKILL)
+    await shared_faults.test_a_new_owner_adopts_a_hundred_attempts(cluster, signal.SIGKILL)
 
 
 async def test_a_silent_workers_task_moves_and_finds_its_checkpoint(cluster):
-    await test_faults.test_a_silent_workers_task_moves_and_finds_its_checkpoint(cluster)
+    await shared_faults.test_a_silent_workers_task_moves_and_finds_its_checkpoint(cluster)
 
 
 async def test_each_new_scheduler_gets_the_recent_reports_and_large_messages_pass_over_tls(rabbitmq, monkeypatch):

@@ -1,22 +1,18 @@
 """Schedulers with a real three-member etcd."""
 
 import asyncio
-import json
 import time
 from contextlib import AsyncExitStack, ExitStack
-from secrets import token_hex
 
 import pytest
 from typer.testing import CliRunner
 
-from tests.polling import eventually
+from tests.integration.coordination.etcd_cluster import configure, until
 from tests.servers.etcd import served_etcd
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client, Scheduler
 from wsaios.cli.root import app
-from wsaios.config.file import read_config
 from wsaios.transport.cluster.members import Member, leader_of, successor_of
-from wsaios.transport.cluster.status import cluster_status
 
 DOUBLE = "tests.integration.coordination.jobs:double"
 TIMEOUT_S = 90
@@ -32,16 +28,6 @@ def servers(tmp_path_factory):
 def etcd(servers):
     assert servers.start()
     return servers
-
-
-def configure(folder, etcd, lease_s):
-    path = folder / "wsaios.toml"
-    path.write_text(f'[cluster]\netcd = {json.dumps(etcd.urls)}\nname = "{token_hex(4)}"\nlease_s = {lease_s}')
-    return path, read_config(path, folder).cluster
-
-
-async def until(config, condition):
-    return await eventually(lambda: cluster_status(config), condition)
 
 
 def roles(status):

@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.acceptance.model_service import model_service
-from tests.integration.coordination.test_etcd import configure, until
+from tests.integration.coordination.etcd_cluster import configure, until
 from tests.servers.certificates import server_context
 from tests.servers.etcd import served_etcd
 from wsaios import Scheduler

@@ -5,7 +5,7 @@ import re
 import httpx
 import pytest
 
-from tests.integration.copies.test_health import start_copy
+from tests.integration.copies.blocking_copy import start_copy
 from tests.polling import TIMEOUT_S, until
 from wsaios.kernel.errors import TaskFailed
 from wsaios.sdk.admin.health import examine

@@ -7,6 +7,7 @@ import httpx
 import psutil
 import pytest
 
+from tests.integration.copies.blocking_copy import APP, start_copy
 from tests.integration.copies.helpers import TIMEOUT_S
 from tests.polling import until
 from tests.servers.output import has_crash
@@ -16,40 +17,6 @@ from wsaios.sdk.admin.health import examine
 pytestmark = pytest.mark.slow
 
 REPLACED = "starting a new worker process"
-APP = """
-import asyncio, os, threading, wsaios
-from concurrent.futures import ThreadPoolExecutor
-
-scheduler = wsaios.Scheduler(lanes={"thread": 1}, grace_s=0.01)
-
-
-@scheduler.handler(timeout_s=0.05, max_attempts=1)
-def hang():
-    threading.Event().wait()
-
-
-@scheduler.handler(timeout_s=0.05, max_attempts=1)
-def hang_in_pool():
-    # The interpreter waits for this thread when it exits.
-    ThreadPoolExecutor().submit(threading.Event().wait).result()
-
-
-@scheduler.handler()
-def pid():
-    return os.getpid()
-
-
-@scheduler.handler(max_attempts=1)
-async def healthy():
-    while not os.path.exists("gate"):
-        await asyncio.sleep(0.02)
-    return os.getpid()
-"""
-
-
-def start_copy(site, *arguments, app=APP):
-    (site.folder / "app.py").write_text(app)
-    return site.start("work", "--app", "app:scheduler", *arguments).wait_for("working on")
 
 
 def time_out(site, handler="hang", **options):

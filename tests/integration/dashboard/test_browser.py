@@ -9,33 +9,15 @@ import pytest
 
 from tests.acceptance.model_service import chat, error
 from tests.acceptance.two_models import answer, asked, number_in
+from tests.integration.dashboard.pages import ENGLISH, expect, open_form, press, shows_state, sign_in
 from tests.integration.service.helpers import finished, ok, problem, submit, unique
 from tests.servers.wsaios_serve import ADMIN_KEY
 from tests.servers.wsaios_worker import WorkerProcess
 from wsaios.batches.trial.order import random_order
-from wsaios.server.dashboard.files import FOLDER
 
 pytestmark = pytest.mark.slow
 HTML = "<img src=x onerror=alert(1)><script>alert(2)</script>"
-CHINESE = dict(re.findall(r'^  "(.+)": "(.+)",$', (FOLDER / "lib/chinese.js").read_text("utf-8"), re.MULTILINE))
-ENGLISH = re.compile(r"[a-z]+ [a-z]+ [a-z]+")
 SCHEMA = {"type": "object", "required": ["label"], "properties": {"label": {"type": "string"}}}
-
-
-def expect(locator):
-    from playwright import sync_api  # noqa: PLC0415  # slow to import
-
-    return sync_api.expect(locator)
-
-
-def press(page, name):
-    page.get_by_role("button", name=name, exact=True).click()
-
-
-def sign_in(page, key, address=""):
-    page.goto(address or "./")
-    page.get_by_label("API key").fill(key)
-    press(page, "Sign in")
 
 
 def open_tab(page, name):
@@ -45,10 +27,6 @@ def open_tab(page, name):
 
 def scrolls_sideways(table):
     return table.evaluate("table => table.parentElement.scrollWidth > table.parentElement.clientWidth")
-
-
-def shows_state(page, state):
-    expect(page.locator("header .badge")).to_have_text(state)
 
 
 @pytest.fixture
@@ -297,15 +275,6 @@ def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp
         press(page, "Download")
     with download.value.path().open(encoding="utf-8-sig", newline="") as file:
         assert [row["prompt"] for row in csv.DictReader(file)] == [f"row {n}" for n in range(5)]
-
-
-def open_form(page, key, *, chinese=False):
-    """Sign in, open the form for a new batch, and return the function that translates the page's words."""
-    sign_in(page, key, "#/upload")
-    expect(page.locator("form.new-batch")).to_be_visible()
-    if chinese:
-        press(page, "中文")
-    return lambda text, *values: (CHINESE[text] if chinese else text).format(*values)
 
 
 def fill_in(page, key, file, rows, *, chinese=False):

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.acceptance.model_service import error
-from tests.integration.dashboard.test_browser import ENGLISH, expect, open_form, press, sign_in
+from tests.integration.dashboard.pages import ENGLISH, expect, open_form, press, sign_in
 from tests.integration.service.helpers import finished, ok, unique
 from tests.servers.wsaios_serve import ADMIN_KEY
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.dashboard.test_browser import expect, press, shows_state, sign_in
+from tests.integration.dashboard.pages import expect, press, shows_state, sign_in
 from tests.integration.service.helpers import ok
 from tests.servers.wsaios_serve import ADMIN_KEY
 

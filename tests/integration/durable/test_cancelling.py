@@ -5,16 +5,9 @@ import asyncio
 import pytest
 
 from tests.integration.durable.conftest import LIMIT_S, suspended
-from tests.integration.durable.test_restarts import in_group
+from tests.integration.durable.helpers import has_step, in_group
 from tests.polling import eventually
 from wsaios import Context, errors
-
-
-async def has_step(task, name, state="succeeded"):
-    async def check():
-        return (name, state) in [(step.name, step.state) for step in await task.steps()]
-
-    await eventually(check)
 
 
 @pytest.mark.parametrize("where", ["suspended", "row", "at_most_once", "child"])

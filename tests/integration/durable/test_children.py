@@ -7,7 +7,7 @@ import pytest
 
 from tests.acceptance.model_service import KEY, error, model_service
 from tests.integration.durable.conftest import LIMIT_S, in_state, suspended
-from tests.integration.durable.test_waits import advance
+from tests.integration.durable.helpers import advance
 from tests.polling import eventually
 from wsaios import AsyncClient, Context, GiveUp, Scheduler, Settings, Workflow, errors
 from wsaios.kernel.durable import FUNCTIONS, KEPT, SIGNALS, STEPS

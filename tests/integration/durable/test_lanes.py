@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from tests.integration.cluster.helpers import Cluster
 from tests.integration.durable import functions
 from tests.integration.durable.conftest import LIMIT_S, suspended
-from tests.integration.durable.test_cancelling import has_step
+from tests.integration.durable.helpers import has_step
 from tests.integration.service.helpers import finished, ok, problem, submit
 from tests.polling import eventually
 from tests.servers.redis import served_redis

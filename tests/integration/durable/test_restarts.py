@@ -14,7 +14,7 @@ import pydantic
 import pytest
 
 from tests.integration.durable.conftest import LIMIT_S, suspended
-from tests.integration.durable.test_steps import run, twice, validation_error
+from tests.integration.durable.helpers import in_group, run, twice, validation_error
 from wsaios import Context, errors, restart_after_each_step
 from wsaios.engines.invoke.durable.exceptions import revived, stored
 from wsaios.engines.invoke.durable.results import result_of
@@ -71,12 +71,6 @@ def returning(value, annotation=None):
 
     function.__annotations__ = {} if annotation is None else {"return": annotation}
     return function
-
-
-async def in_group(*steps):
-    async with asyncio.TaskGroup() as group:
-        for step in steps:
-            group.create_task(step)
 
 
 @pytest.mark.parametrize("together", [asyncio.gather, in_group])

@@ -6,12 +6,12 @@ import threading
 from collections import Counter
 from datetime import date
 
-import pydantic
 import pytest
 
 from tests.integration.durable.conftest import LIMIT_S, suspended
-from tests.integration.embedded.test_faults import Faults
-from wsaios import Context, RetryAfter, errors
+from tests.integration.durable.helpers import run, twice, validation_error
+from tests.integration.embedded.commit_faults import Faults
+from wsaios import Context, errors
 
 
 @dataclasses.dataclass
@@ -24,23 +24,6 @@ class Declined(Exception):
     def __init__(self, card: str, *, code: int):
         super().__init__(f"{card} was declined")
         self.code = code
-
-
-def twice(scheduler, function, **options):
-    """Register a handler that runs `function`, and then starts again. Return what each run returned."""
-    seen = []
-
-    async def handler(context: Context):
-        seen.append(await function(context))
-        if len(seen) == 1:
-            raise RetryAfter(0)
-
-    scheduler.add_handler("twice", handler, **options)
-    return seen
-
-
-async def run(scheduler, handler, **options):
-    return await (await scheduler.submit(handler, **options)).result(LIMIT_S)
 
 
 async def test_steps_run_once_and_return_their_annotated_types(scheduler):
@@ -126,13 +109,6 @@ def local_error():
         pass
 
     return Local("missing")
-
-
-def validation_error():
-    try:
-        pydantic.TypeAdapter(int).validate_python("x")
-    except pydantic.ValidationError as error:
-        return error
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,9 @@ import weakref
 import pytest
 
 from tests.integration.durable.conftest import LIMIT_S, in_state, suspended
+from tests.integration.durable.helpers import advance
 from tests.polling import eventually
 from wsaios import AsyncClient, Context, Scheduler, errors
-from wsaios.bootstrap.clock import SystemClock
 from wsaios.kernel.ids import decode
 from wsaios.scheduler.api.requests import ListWaits, SignalTask
 from wsaios.sdk.embedded.scheduler import view_of
@@ -22,11 +22,6 @@ async def approval(context: Context, timeout_s: float | None = None):
 
 def waits(scheduler, tenant="", cursor="", limit=100):
     return view_of(scheduler).ask(ListWaits(tenant, cursor, limit))
-
-
-def advance(monkeypatch, seconds):
-    now_us = SystemClock.now_us
-    monkeypatch.setattr(SystemClock, "now_us", lambda clock: now_us(clock) + int(seconds * 1e6))
 
 
 async def test_a_waiting_function_holds_no_slot_memory_attempt_or_timeout(scheduler):

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from tests.integration.embedded.commit_faults import Faults
 from tests.integration.embedded.conftest import Gate, frozen_time
-from tests.integration.embedded.test_faults import Faults
 from wsaios import Context, Limit, Rate, Scheduler, errors
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ports.ledger import Commit, Committed

@@ -1,9 +1,7 @@
 """Photos and other large values reach the provider whole, stay with their tenant, and are pruned with their tasks."""
 
 import asyncio
-import base64
 import json
-import os
 import subprocess
 import sys
 import uuid
@@ -15,14 +13,13 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import chat
-from tests.integration.front_ends.test_map import MAPS
+from tests.integration.front_ends.maps import MAPS
+from tests.integration.front_ends.photos import ASK, data_url, photo, with_image
 from tests.integration.front_ends.ways import CONFIG
 from wsaios import AsyncClient, Scheduler
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput, TaskFailed
 from wsaios.sdk.admin.maintenance import prune
-
-ASK = {"model": "chat", "prompt": "What is it?", "attach": "photo", "quiet": True}
 
 
 @pytest.fixture(autouse=True)
@@ -30,18 +27,6 @@ def folder(provider, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("wsaios.toml").write_text(CONFIG)
     provider.script = lambda _: chat("a cat")
-
-
-def photo(size_bytes=2000):
-    return b"\xff\xd8\xff" + os.urandom(size_bytes)
-
-
-def data_url(content):
-    return "data:image/jpeg;base64," + base64.b64encode(content).decode()
-
-
-def with_image(url):
-    return {"messages": [{"role": "user", "content": [{"type": "image_url", "image_url": {"url": url}}]}]}
 
 
 def images(provider):

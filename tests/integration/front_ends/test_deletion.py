@@ -9,7 +9,7 @@ import uuid
 import pytest
 
 from tests.acceptance.model_service import chat
-from tests.integration.front_ends.test_attachments import ASK, data_url, photo, with_image
+from tests.integration.front_ends.photos import ASK, data_url, photo, with_image
 from tests.integration.front_ends.ways import CONFIG, HANDLER, finished, rows_of
 from tests.servers.wsaios_serve import Served
 from wsaios import AsyncClient, Client, Scheduler

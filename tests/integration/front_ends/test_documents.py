@@ -10,7 +10,8 @@ from msgspec.structs import replace
 import wsaios
 from tests.acceptance.model_service import chat, error
 from tests.doubles.documents import SCAN, drawn_pdf, typed
-from tests.integration.front_ends.test_many_files import ASK, read, write
+from tests.integration.front_ends.folders import ASK, read, write
+from tests.integration.front_ends.logged_handler import logged
 from tests.integration.front_ends.ways import CONFIG
 from wsaios.batches.plan import planner
 from wsaios.kernel.errors import InvalidInput
@@ -36,12 +37,6 @@ def scans(provider):
 
 def has_file(request):
     return ";base64," in str(request.body)
-
-
-def logged(text: str) -> str:
-    with Path("calls.log").open("a") as log:
-        log.write(f"{text}\n")
-    return text
 
 
 def test_the_note_on_an_attachment_says_how_to_have_it_read(command):

@@ -7,10 +7,10 @@ import pandas as pd
 import pytest
 
 import wsaios
-from tests.integration.front_ends.test_documents import logged
-from tests.integration.front_ends.test_many_files import write
+from tests.integration.front_ends.folders import write
+from tests.integration.front_ends.logged_handler import logged
 from tests.integration.front_ends.ways import CONFIG, RUNNING
-from tests.unit.tables.test_reading_once import workbook
+from tests.unit.tables.workbooks import workbook
 from wsaios.tables.source import Source
 
 NUMBERS = ["46023", "46024"]

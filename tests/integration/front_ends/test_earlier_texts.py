@@ -7,8 +7,8 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import chat
-from tests.integration.front_ends.test_many_files import write
-from tests.integration.front_ends.test_stored_texts import TAB, as_release, ask, letter
+from tests.integration.front_ends.folders import write
+from tests.integration.front_ends.stored_texts import TAB, as_release, ask, letter
 from tests.integration.front_ends.ways import CONFIG, RUNNING
 from wsaios.batches.hosts.driver import BatchDriver
 

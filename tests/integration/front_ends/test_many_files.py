@@ -1,6 +1,5 @@
 """Folders, patterns and skipped rows in every front end: the ids, the failed rows, and what is paid for."""
 
-import csv
 from pathlib import Path
 
 import openpyxl
@@ -9,20 +8,8 @@ import pytest
 import wsaios
 from tests.acceptance.model_service import chat
 from tests.doubles.documents import pdf
+from tests.integration.front_ends.folders import ASK, read, write
 from tests.integration.front_ends.ways import CONFIG
-
-ASK = ("--model", "chat", "--prompt", "{text}")
-
-
-def write(files):
-    for name, content in files.items():
-        Path(name).parent.mkdir(exist_ok=True)
-        Path(name).write_bytes(content.encode() if isinstance(content, str) else content)
-
-
-def read(name, *columns):
-    with Path(name).open(encoding="utf-8-sig", newline="") as file:
-        return [tuple(row[each] for each in columns) for row in csv.DictReader(file)]
 
 
 def length(text: str) -> int:

@@ -3,7 +3,6 @@
 import asyncio
 import threading
 import uuid
-from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 
@@ -12,8 +11,9 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import error
-from tests.integration.front_ends.ways import CONFIG, RUNNING, embedded, local_client, service_client
-from wsaios import AsyncClient, BatchStopped, Client, Scheduler
+from tests.integration.front_ends.maps import MAPS
+from tests.integration.front_ends.ways import CONFIG, RUNNING
+from wsaios import AsyncClient, BatchStopped, Scheduler
 from wsaios.kernel.errors import InvalidInput, NoOwner, NotPossible, UnknownHandler, UnknownModel
 
 
@@ -21,37 +21,6 @@ from wsaios.kernel.errors import InvalidInput, NoOwner, NotPossible, UnknownHand
 class Verdict:
     sentiment: str
     review: str
-
-
-@asynccontextmanager
-async def on_its_own(_fixture):
-    async with AsyncClient("sqlite:///work.db") as client:
-        yield partial(asyncio.to_thread, wsaios.map, ledger="work.db"), client
-
-
-@asynccontextmanager
-async def through(way, fixture):
-    async with way(fixture) as found:
-        yield found.api.map, found.api
-
-
-@asynccontextmanager
-async def as_submitter(fixture):
-    server = fixture("server")
-    key = server.new_key(f"t{uuid.uuid4().hex}", "submitter")
-    with Client(server.url, api_key=key) as blocking:
-        async with AsyncClient(server.url, api_key=key) as client:
-            yield partial(asyncio.to_thread, blocking.map), client
-
-
-MAPS = [
-    pytest.param(on_its_own, id="function"),
-    pytest.param(partial(through, embedded), id="scheduler"),
-    pytest.param(partial(through, local_client), id="socket", marks=pytest.mark.slow),
-    pytest.param(partial(through, partial(local_client, postgres=True)), id="postgres", marks=pytest.mark.slow),
-    pytest.param(partial(through, service_client), id="service", marks=pytest.mark.slow),
-    pytest.param(as_submitter, id="submitter"),
-]
 
 
 @pytest.fixture

@@ -3,24 +3,20 @@
 import json
 import secrets
 import sqlite3
-from contextlib import closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 import wsaios
-from tests.doubles.documents import word_file
-from tests.integration.front_ends.test_many_files import ASK, write
+from tests.integration.front_ends.folders import ASK, write
+from tests.integration.front_ends.stored_texts import TAB, as_release, ask, letter
 from tests.integration.front_ends.ways import CONFIG, HANDLER
-from wsaios.batches.plan import planner
 from wsaios.kernel.stored_text import STORED_TEXTS
-from wsaios.tables.documents.html.controls import Controls
 from wsaios.tables.files import texts
-from wsaios.tables.source import Source
 
 RUN = ("batch", "run", "in", *ASK, "--out", "out.csv")
 PAGES = {"in/a.html": "apricot", "in/b.html": "bilberry", "in/c.html": "cherry<p hidden>a longer hidden text"}
-TAB = "Lamp<p role=tabpanel hidden>40 watts</p>"
 
 
 @pytest.fixture(autouse=True)
@@ -39,27 +35,6 @@ def stored(*, of_work=False):
     with closing(sqlite3.connect("wsaios.db")) as database:
         query = "SELECT value FROM record WHERE collection = ? AND (key LIKE '%/%') = ?"
         return [value for (value,) in database.execute(query, [STORED_TEXTS, of_work])]
-
-
-def ask(**options):
-    return wsaios.map("in", model="chat", prompt="{text}", quiet=True, **options)
-
-
-@contextmanager
-def as_release(version):
-    with pytest.MonkeyPatch.context() as patch:
-        for module in (texts, planner):
-            patch.setattr(module, "readers_version", lambda: version)
-        if version == "0.5.0":
-            patch.setattr(Controls, "can_open", lambda *_: True)
-        else:
-            patch.setattr(Source, "is_legacy", True)
-        yield
-
-
-def letter(text):
-    body = f'<w:p><w:r><w:t>{text}</w:t></w:r></w:p><w:sectPr><w:headerReference w:id="header"/></w:sectPr>'
-    return word_file(body, header="<w:p><w:r><w:t>Mill</w:t></w:r></w:p>")
 
 
 def test_a_sample_the_full_run_and_a_repeat_parse_each_file_once(command, parsed):

@@ -10,8 +10,8 @@ import wsaios
 from tests.acceptance.model_service import chat
 from tests.acceptance.two_models import with_logprobs
 from tests.doubles.readers import storing_as, swap_pdf_reader, write_pdfs
-from tests.integration.front_ends.test_documents import logged
-from tests.integration.front_ends.test_many_files import write
+from tests.integration.front_ends.folders import write
+from tests.integration.front_ends.logged_handler import logged
 from tests.integration.front_ends.ways import CONFIG, RUNNING
 from wsaios.kernel.errors import InvalidInput
 from wsaios.tables.documents.document import Document

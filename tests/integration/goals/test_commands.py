@@ -1,20 +1,12 @@
 """Goals from clients and the command line, with and without a running scheduler."""
 
-import asyncio
 import json
 
 import pytest
-from typer.testing import CliRunner
 
+from tests.integration.goals.goal_command import command
 from tests.integration.goals.goal_helpers import in_state
 from wsaios import AsyncClient, Scheduler, errors
-from wsaios.cli.root import app
-
-
-async def command(ledger, *arguments, code=0):
-    done = await asyncio.to_thread(CliRunner().invoke, app, ["goal", *arguments, "--ledger", ledger])
-    assert done.exit_code == code, done.output
-    return done.output
 
 
 async def test_a_goal_that_a_client_adds_offline_is_pursued_by_the_next_scheduler(url):

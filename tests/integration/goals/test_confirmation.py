@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.integration.goals.goal_command import command
 from tests.integration.goals.goal_helpers import FAST, in_state
-from tests.integration.goals.test_commands import command
 from tests.polling import eventually
 from wsaios import Scheduler, errors
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.integration.goals.goal_command import command
 from tests.integration.goals.goal_helpers import FAST, after_cycles, in_state, until
-from tests.integration.goals.test_commands import command
 from wsaios import Context, Scheduler
 from wsaios.kernel.goals.cycle import WINDOW
 

@@ -12,8 +12,9 @@ import msgspec
 import pytest
 from typer.testing import CliRunner
 
+from tests.integration.http_client.declarations import APP, WORKFLOW
 from tests.integration.service.helpers import unique
-from tests.integration.transport import test_operations as local
+from tests.integration.transport.shared import operations as local
 from tests.servers.certificates import server_context
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
@@ -22,14 +23,6 @@ from wsaios.cli.root import app
 from wsaios.kernel import errors
 from wsaios.scheduler.api import http_frames, requests
 from wsaios.scheduler.api.records import Records
-
-APP = ("--app", "tests.integration.http_client.app:scheduler")
-WORKFLOW = {
-    "name": "loud",
-    "input": {"text": {"type": "string"}},
-    "steps": [{"id": "shout", "handler": "shout", "args": {"text": "${input.text}"}}],
-    "output": "${steps.shout.result}",
-}
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from tests.integration.http_client.test_client import APP, WORKFLOW
+from tests.integration.http_client.declarations import APP, WORKFLOW
 from tests.integration.service.helpers import unique
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import AsyncClient

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.transport.test_many_clients import (
+from tests.integration.transport.shared.many_clients import (
     test_an_iterable_that_raises_leaves_nothing,
     test_fifty_clients_at_once,
     test_rows_may_come_asynchronously,
@@ -11,7 +11,7 @@ from tests.integration.transport.test_many_clients import (
     test_threads_share_one_blocking_client,
     test_twenty_thousand_rows_arrive_in_order_and_end_once_each,
 )
-from tests.integration.transport.test_offline import (
+from tests.integration.transport.shared.offline import (
     test_a_batch_without_an_owner_runs_when_one_comes,
     test_a_result_is_not_waited_for_when_no_scheduler_can_produce_it,
     test_an_owner_that_starts_among_writing_clients_gets_all_of_their_work,
@@ -22,7 +22,7 @@ from tests.integration.transport.test_offline import (
     test_what_ran_when_its_owner_died_can_be_cancelled_and_is_not_run_again,
     test_with_a_timeout_an_owner_is_waited_for,
 )
-from tests.integration.transport.test_operations import (
+from tests.integration.transport.shared.operations import (
     test_a_lane_is_paused_from_outside,
     test_a_paused_batch_says_so_with_or_without_an_owner,
     test_a_reason_with_a_nul_is_refused,
@@ -37,7 +37,7 @@ from tests.integration.transport.test_operations import (
     test_times_that_could_not_be_shown_are_refused,
     test_waiters_get_an_error_when_the_client_is_closed,
 )
-from tests.integration.transport.test_owner_crashes import (
+from tests.integration.transport.shared.owner_crashes import (
     test_a_graceful_stop_answers_what_was_asked_and_loses_nothing,
     test_a_wait_continues_with_the_next_owner,
     test_an_owner_that_does_not_come_back_is_named,

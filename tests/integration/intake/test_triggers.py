@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.integration.transport.owners import Owner
-from tests.integration.transport.test_triggers import (
+from tests.integration.transport.shared.triggers import (
     test_the_blocking_client_has_the_same_methods,
     test_triggers_are_declared_and_events_emitted_beside_an_owner,
     test_without_an_owner_triggers_and_events_are_kept_for_the_next_one,

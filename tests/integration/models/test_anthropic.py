@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration.models.backend import question, refusing_url
-from tests.integration.models.test_batch import plan, run
+from tests.integration.models.batch_plans import plan, run
+from tests.integration.models.weather_tool import CITY, TOOLS
 from tests.servers.anthropic_service import KEY, PRICES, THINKING, anthropic_service, error, events_of, stream
 from wsaios import ModelInput, Scheduler
 from wsaios.config.models import model_config
@@ -23,11 +24,6 @@ from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import BrokenOffAnswer
 
 RULES = "".join(f"Rule {number} is to be brief and to stay polite.\n" for number in range(60))
-CITY = {"type": "object", "properties": {"city": {"type": "string", "maxLength": 20}}, "required": ["city"]}
-TOOLS = [
-    {"type": "function", "function": {"name": "weather", "description": "Look up", "parameters": CITY, "strict": True}},
-    {"type": "function", "function": {"name": "time"}},
-]
 both_ways = pytest.mark.parametrize("streamed", [False, True])
 
 

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.model_service import error
-from tests.unit.batches.bench import Listener, request_with
-from wsaios.batches.plan.planner import BatchPlan, prepare
+from tests.integration.models.batch_plans import plan, run
+from tests.unit.batches.bench import Listener
+from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 
@@ -23,18 +24,6 @@ def files(environment, service, monkeypatch):
     Path("in.csv").write_bytes(b"id,prompt\na,tea\nb,milk\n")
     yield
     sys.modules.pop("edited_job", None)
-
-
-def plan(source="in.csv", template=None, file=None, **options):
-    defaults = {"out": "out.jsonl"} | ({} if "handler" in options else {"model": "small"})
-    request = request_with(source=source, prompt=template, prompt_file=file, **defaults | options)
-    return prepare(request, Path.cwd(), lambda _: None, lambda _: None)
-
-
-async def run(listener=None, **options):
-    planned = plan(**options)
-    await BatchRun(planned, listener or Listener(), ledger="sqlite:///work.db").go()
-    return [json.loads(line)["result"] for line in planned.paths.results.read_text().splitlines()]
 
 
 def arguments(row, **options):

@@ -8,8 +8,8 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.acceptance.model_service import Reply, chat, delta, error, events
-from tests.integration.models.test_batch import plan
-from tests.integration.models.test_usage import LEDGER, finished
+from tests.integration.models.batch_plans import plan
+from tests.integration.models.single_tasks import LEDGER, finished
 from tests.integration.timeouts import deferred_timeouts
 from tests.polling import eventually
 from tests.unit.batches.bench import Listener

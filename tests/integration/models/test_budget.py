@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.model_service import Reply, chat, error
-from tests.integration.models.test_batch import plan
+from tests.integration.models.batch_plans import plan
 from tests.unit.batches.bench import Listener
 from wsaios import Limit, Rate, Scheduler, Usage
 from wsaios.batches.costs.estimate import estimate

@@ -1,6 +1,5 @@
 """A cheap model before an expensive one, in a scheduler."""
 
-import asyncio
 import json
 from itertools import count, pairwise
 from threading import Event
@@ -9,11 +8,10 @@ import pytest
 
 from tests.acceptance.model_service import chat, error
 from tests.acceptance.two_models import COSTS, PRICES, answer, asked, is_hard, number_in, with_logprobs
+from tests.integration.models.cascades import finish
 from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ids import decode
-from wsaios.scheduler.api.requests import BatchResults
 from wsaios.scheduler.core.cascade import procedure
 from wsaios.scheduler.core.dispatch import breakers
 from wsaios.scheduler.service.reuse import index
@@ -39,11 +37,6 @@ async def scheduler(service):
 async def submit(scheduler, rows=ROWS, **options):
     options = {"prompt": "row {n}", "cheap_model": "small", "agreement": 0.8} | options
     return await scheduler.submit_many("model/big", [{"n": n} for n in range(rows)], **options)
-
-
-async def finish(scheduler, batch):
-    view = await asyncio.wait_for(scheduler.wait(batch.id), 60)
-    return view, await scheduler._send(BatchResults(decode(batch.id, "batch"), 0, 1000))  # noqa: SLF001
 
 
 async def test_each_row_names_its_model_and_the_saving_agrees_with_the_bill(scheduler, service):

@@ -16,28 +16,16 @@ import pytest
 import wsaios
 from tests.acceptance.model_service import Reply, chat, error
 from tests.acceptance.two_models import PRICES, is_hard, number_in
-from tests.unit.batches.bench import Listener, request_with
+from tests.integration.models.labelling import mapped, run
 from tests.unit.batches.read_back import read_back
 from wsaios import Scheduler
-from wsaios.batches.plan.planner import prepare
 from wsaios.batches.results.export import BatchExport
-from wsaios.batches.run.file_run import BatchRun
 from wsaios.definitions.fields import schema_of_fields
 from wsaios.kernel.errors import InputError
 
 
 def first_line(request):
     return request.body["messages"][0]["content"].partition("\n")[0]
-
-
-async def run(service, source, out, **options):
-    request = request_with(source=source, out=out, model="m", base_url=service.url, prompt="{text}", **options)
-    plan = prepare(request, Path.cwd(), lambda _: None, lambda _: None)
-    return await BatchRun(plan, Listener(), ledger="sqlite:///work.db").go()
-
-
-def mapped(service, rows, **options):
-    return wsaios.map(rows, model="m", base_url=service.url, prompt="{text}", quiet=True, **options)
 
 
 async def test_each_result_is_a_label_or_fails_and_the_summary_counts_them(service):

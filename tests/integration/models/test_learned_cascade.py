@@ -4,7 +4,6 @@ import json
 import random
 import sys
 from functools import partial
-from importlib import import_module
 from itertools import count
 from threading import Event
 
@@ -12,29 +11,17 @@ import pytest
 
 from tests.acceptance.learned_labels import LABELS, PROMPT, answer, embedded, label_of, labelled, rows_of
 from tests.acceptance.model_service import error
-from tests.acceptance.two_models import COSTS, PRICES
-from tests.integration.models.test_cascade import finish
+from tests.acceptance.two_models import COSTS
+from tests.integration.models.cascades import (
+    finish,
+    imported_library,  # noqa: F401
+    scheduler_for,
+)
 from tests.polling import eventually
-from wsaios import Scheduler
 from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.errors import MissingExtra
 
 ROWS = 400
-
-
-def scheduler_for(service, ledger="work.db", vector_price=1):
-    scheduler = Scheduler(f"sqlite:///{ledger}")
-    scheduler.add_model("big", backend="openai", base_url=service.url, price=PRICES["big"])
-    price = {"input": vector_price, "output": 0}
-    scheduler.add_model("vectors", backend="openai", base_url=service.url, api="embeddings", price=price)
-    return scheduler
-
-
-@pytest.fixture(autouse=True)
-def imported_library(request):
-    """On a busy machine, the import would use up the time that a batch is given."""
-    if request.node.get_closest_marker("slow"):
-        import_module("wsaios.scheduler.service.learning.classifier")
 
 
 @pytest.fixture

@@ -11,8 +11,7 @@ import wsaios
 from tests.acceptance.learned_labels import labelled, number_in, rows_of
 from tests.acceptance.model_service import Reply, chat
 from tests.acceptance.two_models import with_logprobs
-from tests.integration.models.test_cascade import finish
-from tests.integration.models.test_learned_cascade import imported_library, scheduler_for  # noqa: F401
+from tests.integration.models.cascades import finish, imported_library, scheduler_for  # noqa: F401
 from tests.polling import eventually
 from wsaios.cli.application import build_app
 from wsaios.kernel.cascade import Cascade, CascadeView, RareLabel, describe_cascade, rare_label_warnings, view_of

@@ -5,36 +5,20 @@ from pathlib import Path
 
 import pytest
 
-import wsaios
 from tests.acceptance.model_service import Reply
+from tests.integration.models.reviews import GUIDE, LUNA, MOODS, SOL, ask, label
 from tests.servers.gpt_service import refusal
 from wsaios import Scheduler
 from wsaios.config.file import read_config
 from wsaios.inference.formats import shutdowns
 from wsaios.kernel.errors import BatchStopped, InvalidInput, TaskFailed
 
-LUNA, SOL = "gpt-6-luna", "gpt-6.2-sol"
-MOODS = ["negative", "positive"]
-GUIDE = "".join(f"Rule {number}: weigh what the customer says about the parcel.\n" for number in range(110))
 TOOLS = [{"type": "function", "function": {"name": "look_up", "parameters": {"properties": {}}}}]
 
 
 @pytest.fixture
 def warnings(capsys):
     return lambda words: [each for each in capsys.readouterr().err.splitlines() if words in each]
-
-
-def label(model, rows=6, **options):
-    reviews = [{"review": f"Parcel {number} was {'great' if number % 2 else 'late'}."} for number in range(rows)]
-    options = {"prompt": "Mood of: {review}", "labels": MOODS, "running": 1, "quiet": True} | options
-    return [each["result"] for each in wsaios.map(reviews, model=model, **options)]
-
-
-async def ask(*tasks, **settings):
-    async with Scheduler("sqlite:///work.db") as scheduler:
-        scheduler.add_model("m", **settings)
-        rows = [{"prompt": each} if isinstance(each, str) else each for each in tasks]
-        return [await scheduler.result(await scheduler.submit("model/m", each)) for each in rows]
 
 
 @pytest.mark.parametrize("stream", [False, True])

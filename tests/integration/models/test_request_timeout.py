@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import wsaios
-from tests.integration.models.test_batch import plan
+from tests.integration.models.batch_plans import plan
 from wsaios.kernel.errors import InvalidInput
 
 

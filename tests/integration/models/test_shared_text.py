@@ -5,7 +5,7 @@ import json
 import pytest
 
 import wsaios
-from tests.integration.models.test_request_rules import GUIDE, LUNA, MOODS, ask, label
+from tests.integration.models.reviews import GUIDE, LUNA, MOODS, ask, label
 from tests.servers.gpt_service import refusal
 from wsaios.definitions.json_schema import instruction_for, with_instruction
 from wsaios.inference.formats.instruction import instruction_first

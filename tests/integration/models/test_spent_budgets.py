@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.model_service import Reply, error
-from tests.integration.models.test_labels import mapped, run
+from tests.integration.models.labelling import mapped, run
 
 pytestmark = pytest.mark.slow
 LITELLM = Reply(429, {"error": {"message": "Ask your administrator.", "type": "budget_exceeded"}})

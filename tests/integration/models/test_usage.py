@@ -7,22 +7,13 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.acceptance.model_service import chat, error
+from tests.integration.models.single_tasks import LEDGER, finished
 from wsaios import AsyncClient, Context, GiveUp, Scheduler, Usage, UsageRow
 from wsaios.cli.root import app
-from wsaios.kernel.errors import InvalidInput, TaskFailed, UnknownTask
+from wsaios.kernel.errors import InvalidInput, UnknownTask
 
-LEDGER = "sqlite:///work.db"
 PRICE = {"input": 1000, "output": 4000}
 ONE_ANSWER = Usage(calls=1, input_tokens=7, output_tokens=2, tokens=9, cost=0.015)
-
-
-async def finished(scheduler, handler, arguments=None, **options):
-    task = await scheduler.submit(handler, arguments or {}, **options)
-    try:
-        await scheduler.result(task)
-    except TaskFailed:
-        assert (await scheduler.status(task)).state == "failed"
-    return await scheduler.status(task)
 
 
 def paid(context: Context):

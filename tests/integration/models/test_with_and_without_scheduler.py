@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import wsaios
-from tests.integration.models.test_changed_command import LEDGER, files, run  # noqa: F401
+from tests.integration.models.repeated_batch import LEDGER, files, run  # noqa: F401
 from tests.unit.batches.bench import Listener
 from wsaios.kernel.errors import BatchStopped, LedgerOwned
 from wsaios.kernel.ids import encode

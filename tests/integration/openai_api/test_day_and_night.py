@@ -13,8 +13,8 @@ from threading import Event, Lock, Thread
 import pytest
 
 from tests.integration.openai_api.batch_helpers import CHAT, answers, chat, client_of, counts, create, poll
+from tests.integration.openai_api.chat_requests import ENV
 from tests.integration.openai_api.online_provider import USAGE
-from tests.integration.openai_api.test_online import ENV
 from tests.polling import until
 from tests.servers.wsaios_serve import Served
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.integration.openai_api.batch_helpers import client_of
 from tests.integration.openai_api.responses_provider import Provider
-from tests.integration.openai_api.test_responses import ENV
+from tests.integration.openai_api.responses_requests import ENV
 from tests.integration.service.helpers import all_pages, ok
 from tests.polling import until
 from tests.servers.output import has_crash

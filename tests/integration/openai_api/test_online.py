@@ -12,7 +12,8 @@ from http.client import HTTPConnection
 import pytest
 
 from tests.integration.openai_api.batch_helpers import chat, client_of, create, poll, refused
-from tests.integration.openai_api.online_provider import EXTRAS, KEY, TOOL_CALL, USAGE, Provider
+from tests.integration.openai_api.chat_requests import ENV, ask, tasks, text_of
+from tests.integration.openai_api.online_provider import EXTRAS, TOOL_CALL, USAGE, Provider
 from tests.integration.service.helpers import ok, unique
 from tests.polling import until
 from tests.servers.output import has_crash
@@ -42,7 +43,6 @@ request_limit = "1/s"
 [access.quotas.low]
 max_priority = 0
 """
-ENV = {"OPENAI_API_KEY": KEY, "NO_PROXY": "127.0.0.1"}
 WITH_USAGE = {"stream": True, "stream_options": {"include_usage": True}}
 
 
@@ -75,18 +75,6 @@ def client(server, key):
 @pytest.fixture
 def rest(server, key):
     return server.client(key)
-
-
-def ask(client, text, model="remote", **options):
-    return client.chat.completions.create(model=model, messages=[{"role": "user", "content": text}], **options)
-
-
-def text_of(chunks):
-    return "".join(choice.delta.content or "" for chunk in chunks for choice in chunk.choices)
-
-
-def tasks(rest, *states):
-    return ok(rest.get("/tasks", params={"state": states}))["items"]
 
 
 def usage_of(rest):

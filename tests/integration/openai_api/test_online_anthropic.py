@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.models.test_anthropic import TOOLS
+from tests.integration.models.weather_tool import TOOLS
 from tests.integration.openai_api.batch_helpers import client_of
 from tests.servers.anthropic_service import THINKING, anthropic_service, events_of, stream
 from tests.servers.output import has_crash

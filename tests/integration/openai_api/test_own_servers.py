@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.integration.openai_api.batch_helpers import chat, client_of, create
+from tests.integration.openai_api.chat_requests import ENV, ask, tasks
 from tests.integration.openai_api.online_provider import Provider
-from tests.integration.openai_api.test_online import ENV, ask, tasks
 from tests.polling import until
 from tests.servers.wsaios_serve import ROOT, Served
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.integration.openai_api.batch_helpers import client_of, refused
 from tests.integration.openai_api.responses_provider import Provider
-from tests.integration.openai_api.test_responses import ENV, TOOL, URL, both_ways, respond
+from tests.integration.openai_api.responses_requests import ENV, TOOL, URL, both_ways, respond
 from tests.integration.service.helpers import unique
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served

@@ -8,7 +8,8 @@ import sys
 import pytest
 
 from tests.integration.openai_api.batch_helpers import client_of, create, jsonl, lines_of, poll, refused
-from tests.integration.openai_api.responses_provider import KEY, USAGE, Provider
+from tests.integration.openai_api.responses_provider import USAGE, Provider
+from tests.integration.openai_api.responses_requests import ENV, SCHEMA, TOOL, URL, both_ways, respond
 from tests.integration.service.helpers import finished, ok, unique
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
@@ -42,11 +43,6 @@ params = {{ max_completion_tokens = 500, seed = 1, reasoning_effort = "low" }}
 [models.local]
 backend = "tests.integration.openai_api.online_models:Counter"
 """
-ENV = {"OPENAI_API_KEY": KEY, "NO_PROXY": "127.0.0.1"}
-SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}}
-TOOL = {"type": "function", "name": "weather", "parameters": SCHEMA, "strict": False}
-URL = "/v1/responses"
-both_ways = pytest.mark.parametrize("stream", [False, True], ids=["whole", "streamed"])
 
 
 @pytest.fixture(scope="module")
@@ -74,19 +70,6 @@ def key(server, provider):
 def client(server, key):
     with client_of(server, key, max_retries=0) as official:
         yield official
-
-
-def respond(client, model, given, *, stream=False, **options):
-    """Return the response. The events of a stream must be numbered, and their text must add up to it."""
-    answer = client.responses.create(model=model, input=given, stream=stream, **options)
-    if not stream:
-        return answer
-    events = list(answer)
-    response = events[-1].response
-    assert (events[0].type, events[-1].type) == ("response.created", f"response.{response.status}")
-    assert [each.sequence_number for each in events] == list(range(len(events)))
-    assert "".join(each.delta for each in events if each.type == "response.output_text.delta") == response.output_text
-    return response
 
 
 def line(custom_id, model):

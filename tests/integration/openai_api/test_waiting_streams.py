@@ -3,8 +3,8 @@
 import pytest
 
 from tests.integration.openai_api.batch_helpers import chat, client_of, refused
+from tests.integration.openai_api.chat_requests import ENV, ask, text_of
 from tests.integration.openai_api.online_provider import Provider
-from tests.integration.openai_api.test_online import ENV, ask, text_of
 from tests.integration.service.helpers import ok, unique
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served

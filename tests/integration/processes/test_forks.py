@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.processes import forking, handlers
-from tests.integration.processes.test_workers import appeared, gone, lane, lost
+from tests.integration.processes.lanes import appeared, gone, lane, lost
 from tests.unit.engines.local.running import Running, running
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.task import LaneSpec

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from tests.integration.processes import forking
-from tests.integration.processes.test_workers import left, lost
+from tests.integration.processes.lanes import left, lost
 from tests.unit.engines.local.running import Running, running
 from wsaios.kernel.ports.engine import Verdict
 from wsaios.kernel.task import Failure, LaneSpec

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from tests.integration.processes import handlers
+from tests.integration.processes.lanes import appeared, ended, gone, lane
 from tests.integration.processes.modules import Modules
-from tests.integration.processes.test_workers import appeared, ended, gone, lane
 from tests.unit.engines.local.running import Running, running
 from wsaios import LaneSpec, Processes, Scheduler, errors
 from wsaios.kernel.ports.engine import Delayed, Ended, Verdict, WorkerLost

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.integration.processes import handlers
-from tests.integration.processes.test_workers import appeared
+from tests.integration.processes.lanes import appeared
 from wsaios import LaneSpec, Processes, Scheduler, errors
 
 LIMIT_S = 60.0

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import wsaios
-from tests.integration.processes.test_workers import lost, workers
+from tests.integration.processes.lanes import lost, workers
 from wsaios.kernel.ports.engine import Ended, Verdict
 
 ELSEWHERE = """

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from tests.integration.processes import handlers
-from tests.integration.processes.test_workers import appeared, gone, lost
+from tests.integration.processes.lanes import appeared, gone, lost
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local.process.log_relay import LogRelay
 from wsaios.engines.local.process.wire import LogMessage

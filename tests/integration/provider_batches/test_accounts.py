@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.accounts.test_spared_work import Study
+from tests.integration.accounts.study import Study
 from tests.integration.durable.conftest import LIMIT_S
 from tests.integration.provider_batches.helpers import LEDGER, rows_of, submit
 from tests.polling import eventually

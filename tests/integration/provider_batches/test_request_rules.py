@@ -3,7 +3,7 @@
 import pytest
 
 import wsaios
-from tests.integration.models.test_request_rules import GUIDE, LUNA, MOODS, SOL, label
+from tests.integration.models.reviews import GUIDE, LUNA, MOODS, SOL, label
 from tests.integration.provider_batches.helpers import outcome, rows_of
 from tests.servers.batch_apis import batch_service
 from tests.servers.gpt_service import GptService, refusal

@@ -3,72 +3,26 @@
 import asyncio
 import io
 import json
-from contextlib import asynccontextmanager
 
-import httpx
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from tests.integration.access.service import echo
 from tests.integration.service.helpers import ok
+from tests.integration.service.quota_service import ADMIN, declare, ended, run, serving, trigger, waiting
 from tests.polling import eventually
-from wsaios import Context, Scheduler
+from wsaios import Context
 from wsaios.kernel.errors import QuotaExceeded
 from wsaios.scheduler.api.requests import SubmitOne
 from wsaios.server import slow_clients, uploaded_file
-from wsaios.server.app import Server
 from wsaios.server.http import HttpListener
 from wsaios.server.rest import bodies, row_work
-
-ADMIN = "the-admin-key-of-these-tests-only"
-ON_EVENT = {"on": "event", "event": "go"}
 
 
 @pytest.fixture(autouse=True)
 def _own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("WSAIOS_API_KEY", ADMIN)
-
-
-@asynccontextmanager
-async def serving(tmp_path, quota=""):
-    """Yield the server and a client of the tenant `a`, whose quota is given."""
-    (tmp_path / "wsaios.toml").write_text(f"[access.quotas.a]\n{quota}")
-    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0)
-    scheduler.add_handler("echo", echo)
-    server = Server(scheduler)
-    transport, headers = httpx.ASGITransport(server.app), {"authorization": f"Bearer {ADMIN}"}
-    async with (
-        server.lifespan(),
-        httpx.AsyncClient(transport=transport, base_url="http://test/api/v1", headers=headers) as http,
-    ):
-        key = ok(await http.post("/keys", json={"tenant": "a", "role": "operator"}), 201)["key"]
-        http.headers["authorization"] = f"Bearer {key}"
-        yield server, http
-
-
-async def run(http, steps, **values):
-    definition = {"name": "w", "input": {name: {} for name in values}, "steps": steps}
-    return ok(await http.post("/runs", json={"definition": definition, "input": values}), 201)["id"]
-
-
-async def ended(http, run_id):
-    return ok(await http.get(f"/runs/{run_id}?wait=60"))
-
-
-async def declare(http, start, name="t"):
-    answer = await http.put(f"/triggers/{name}", json={"when": ON_EVENT, "start": start, "overlap": "allow"})
-    assert answer.is_success, answer.text
-
-
-async def trigger(http, name="t"):
-    return ok(await http.get(f"/triggers/{name}"))
-
-
-async def waiting(http):
-    live = ok(await http.get("/overview"))["live"]
-    return sum(live.values()) - live.get("running", 0)
 
 
 async def test_parallel_batches_fill_the_quota_without_exceeding_it(tmp_path):

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.service.helpers import finished, ok
-from tests.integration.service.test_local_only_steps import flow, run
+from tests.integration.service.single_steps import flow, run
 from tests.servers.wsaios_serve import Served
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,7 @@ import pytest
 
 from tests.integration.accounts.conftest import service  # noqa: F401
 from tests.integration.service.helpers import ok
-from tests.integration.service.test_bounds import ADMIN, declare, ended, run, serving, trigger, waiting
+from tests.integration.service.quota_service import ADMIN, declare, ended, run, serving, trigger, waiting
 from tests.polling import eventually
 from wsaios import Context
 from wsaios.kernel.errors import QuotaExceeded

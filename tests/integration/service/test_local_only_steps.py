@@ -9,6 +9,7 @@ import pytest
 
 from tests.integration.rpc.helpers import GRPC_APP, Caller, channel_to, refused
 from tests.integration.service.helpers import finished, ok, unique
+from tests.integration.service.single_steps import flow, run
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client
@@ -30,10 +31,6 @@ STEPS = [
     {"workflow": {"name": "inline", "steps": [{"id": "a", "command": ["touch", "made"]}]}},
     {"handler": "wsaios.workflow", "args": {"name": "other:secret", "version": None, "values": {}}},
 ]
-
-
-def flow(name="w", **step):
-    return {"name": name, "steps": [{"id": "a", **step}], "output": "${steps.a.result}"}
 
 
 def constant(name, value):
@@ -60,10 +57,6 @@ def served(tmp_path_factory):
 @pytest.fixture(scope="module", params=["global admin", "tenant"])
 def key(request, served):
     return ADMIN_KEY if request.param == "global admin" else served.new_key(unique(), "operator")
-
-
-def run(http, **body):
-    return finished(http, f"/runs/{ok(http.post('/runs', json=body), 201)['id']}")
 
 
 def is_refused(response, *causes):

@@ -1,12 +1,11 @@
 """The files in deploy/monitoring, against a real Prometheus that scrapes `wsaios serve` and a worker."""
 
 import json
-import math
 import re
 import shutil
 import subprocess
 import time
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 import httpx
@@ -14,23 +13,14 @@ import pytest
 
 from tests.integration.cluster.helpers import TIMEOUT_S, Cluster
 from tests.integration.service.helpers import finished, submit
+from tests.integration.telemetry.prometheus_tools import has_data, program, promtool
 from tests.integration.telemetry.scraping import parse
-from tests.servers.postgres import free_port, lacking, tied
+from tests.servers.postgres import free_port, tied
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import ADMIN_KEY, ROOT, Served
 
 MONITORING = ROOT / "deploy" / "monitoring"
 PAID = "tests.integration.telemetry.scraping:paid"
-
-
-def program(name):
-    return shutil.which(name) or lacking(f"no {name} on this machine; run: sudo apt-get install prometheus")
-
-
-def promtool(*arguments, text=None):
-    command = [program("promtool"), *arguments]
-    done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @contextmanager
@@ -54,15 +44,6 @@ def prometheus(folder, target):
             yield http
         finally:
             process.kill()
-
-
-def has_data(http, query):
-    with suppress(httpx.TransportError):
-        response = http.get("/query", params={"query": query})
-        if response.status_code != httpx.codes.SERVICE_UNAVAILABLE:
-            assert response.is_success, response.text
-            return any(math.isfinite(float(each["value"][1])) for each in response.json()["data"]["result"])
-    return False
 
 
 @pytest.mark.slow

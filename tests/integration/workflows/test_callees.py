@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.integration.workflows.conftest import Site
-from tests.integration.workflows.test_command import SLOW, Shell
+from tests.integration.workflows.shell import SLOW, Shell
 from wsaios import Client
 from wsaios.sdk.embedded.folder_watcher import Folder
 

@@ -1,32 +1,28 @@
 """Steps that run a program."""
 
+# ruff: noqa: F811  # the fixture is imported
+
 import asyncio
 import json
 import sys
 
 import pytest
 
+from tests.integration.workflows.results import (
+    result_of,
+    scheduler,  # noqa: F401
+)
 from tests.polling import eventually
 from tests.servers.process_groups import HANGING, gone, pids_in
-from wsaios import Scheduler, Workflow
+from wsaios import Workflow
 from wsaios.kernel.errors import InvalidDefinition, RunFailed, TaskFailed
 
 SHOW = "import json, os, sys; print(json.dumps([sys.argv[1:], os.environ['WHO'], os.getcwd(), sys.stdin.read()]))"
 
 
-@pytest.fixture
-async def scheduler(tmp_path):
-    async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0) as started:
-        yield started
-
-
 def one(command, declared=(), **fields):
     step = {"id": "a", "command": command, "max_attempts": 1, **fields}
     return {"name": "w", "input": {name: {} for name in declared}, "steps": [step], "output": "${steps.a.result}"}
-
-
-async def result_of(scheduler, definition, **values):
-    return await (await scheduler.run_workflow(definition, input=values)).result(60)
 
 
 async def test_each_expression_fills_one_argument_as_text(scheduler, tmp_path):

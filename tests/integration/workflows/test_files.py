@@ -12,7 +12,7 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.acceptance.model_service import KEY, chat, model_service
-from tests.integration.front_ends.test_stored_texts import TAB, letter
+from tests.integration.front_ends.stored_texts import TAB, letter
 from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.cli.workflow.files import limits

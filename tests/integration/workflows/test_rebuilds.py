@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.embedded.commit_faults import Faults
 from tests.integration.embedded.conftest import Gate
-from tests.integration.embedded.test_faults import Faults
 from tests.polling import eventually
 from wsaios import Limit, Scheduler, Workflow, errors
 from wsaios.kernel.policy import Fcfs

@@ -11,7 +11,7 @@ from typing import Any
 import apsw
 import pytest
 
-from tests.integration.embedded.test_faults import Faults
+from tests.integration.embedded.commit_faults import Faults
 from tests.integration.workflows.conftest import Site, until
 from wsaios import Workflow
 from wsaios.definitions.workflow.definition import OnFailure

@@ -1,6 +1,6 @@
 """The outputs of a command's elements may differ widely in size."""
 
-from tests.integration.workflows.test_command_steps import result_of, scheduler  # noqa: F401
+from tests.integration.workflows.results import result_of, scheduler  # noqa: F401
 from wsaios import Workflow
 
 

@@ -6,20 +6,16 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from tests.unit.ledger.read_only_folder import refusals
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 from wsaios.ledger import ownership
-from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder, Kind, OwnerLock, current_holder
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ledger.sqlite.backup import backup
-from wsaios.ledger.sqlite.copy import SqliteCopyEndpoint
-from wsaios.sdk.admin.maintenance import prune
 from wsaios.system import processes
 
 ROOT = Path(__file__).parents[3]
@@ -39,7 +35,7 @@ mount -o remount,ro "$1" && echo shut && exec "$3" -c "$4" "$1/work.db"
 LOOK = """
 import sys
 from pathlib import Path
-from tests.unit.ledger.test_ownership import refusals
+from tests.unit.ledger.read_only_folder import refusals
 print(refusals(Path(sys.argv[1])))
 """
 
@@ -249,24 +245,6 @@ def test_a_folder_that_is_missing_or_no_folder_is_named(tmp_path: Path) -> None:
     (tmp_path / "folder.db").mkdir()
     with pytest.raises(LedgerUnavailable, match="check that it is a file"):
         SqliteLedger(tmp_path / "folder.db").open(1, "me")
-
-
-def refusals(ledger: Path) -> list[str]:
-    """What everybody is told who reads or writes a ledger in a folder that cannot be written."""
-    verbs: tuple[Callable[[], object], ...] = (
-        lambda: SqliteLedger(ledger).open(1, "me"),
-        lambda: backup(locate(ledger), str(ledger.with_name("copy.db")), lambda *_: None),
-        lambda: SqliteLedger(ledger).check(),
-        lambda: SqliteLedger(ledger).reads(),
-        lambda: prune(str(ledger), 1.0),
-        lambda: SqliteCopyEndpoint(locate(ledger), "me").enter(make=False),
-    )
-    said = set()
-    for verb in verbs:
-        with pytest.raises(LedgerUnavailable) as caught:
-            verb()
-        said.add(caught.value.reason)
-    return sorted(said)
 
 
 def _made(path: Path) -> Path:

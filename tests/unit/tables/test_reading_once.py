@@ -9,6 +9,7 @@ import pytest
 import xlsxwriter
 
 from tests.doubles.documents import pdf
+from tests.unit.tables.workbooks import workbook
 from wsaios.tables.files import reader_process
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.options import DETECT
@@ -26,15 +27,6 @@ def crashing(path, options):
 reader_process.read_file = crashing
 reader_process.serve()
 """
-
-
-def workbook(folder, cells):
-    with xlsxwriter.Workbook(path := folder / "a.xlsx") as book:
-        sheet = book.add_worksheet()
-        sheet.write(0, 0, "when")
-        for line, (value, number_format) in enumerate(cells, 1):
-            sheet.write(line, 0, value, book.add_format({"num_format": number_format}))
-    return open_source(str(path))
 
 
 def loaded(source, column):

@@ -1,6 +1,6 @@
 """Which workers a retry may go to, and when a worker is reported as failing."""
 
-from tests.unit.engines.remote.test_sessions import works
+from tests.unit.engines.remote.lanes import works
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.failing_workers import RECENT_S, FailingWorkers
 from wsaios.engines.remote.messages import Registration

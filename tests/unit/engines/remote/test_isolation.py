@@ -5,30 +5,19 @@ import asyncio
 import pytest
 
 from tests.polling import eventually
-from tests.unit.engines.remote.test_sessions import Lane, ended, works
+from tests.unit.engines.remote.lanes import Lane, ended
+from tests.unit.engines.remote.members import call, member
 from tests.unit.scheduler.rig import Rig
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.calls import Calls
 from wsaios.engines.remote.engine import Ownership
-from wsaios.engines.remote.messages import Codec, Command, Heartbeat, Load, Offer, Registration
-from wsaios.engines.remote.roster import Member
+from wsaios.engines.remote.messages import Codec, Command
 from wsaios.engines.remote.stalls import OVERRUN_S, stall_notice
 from wsaios.kernel.ports.engine import AttemptRef, SlotReleased, WorkerLost
 from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.states import State
 from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
-
-
-def call(number, deaths=0):
-    (work,) = works(number)
-    work.worker_deaths = deaths
-    return work
-
-
-def member(slots):
-    offer = Registration(slots, {"h": Offer(HandlerSpec("h", ""))})
-    return Member("w", (1, 1), Heartbeat(offer, Load(), "active", 0, 0, 0, hears=True), lambda _: None)
 
 
 @pytest.mark.parametrize("slots, deaths, most", [(4, 1, 4), (4, 2, 1), (100, 2, 12), (100, 3, 1), (1000, 3, 15)])

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from tests.unit.engines.remote.test_isolation import call, member
+from tests.unit.engines.remote.members import call, member
 from wsaios.engines.remote.calls import Calls
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.kernel.ports.engine import Returned, SlotReleased

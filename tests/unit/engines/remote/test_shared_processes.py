@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.engines.remote.test_isolation import call, member
+from tests.unit.engines.remote.members import call, member
 from wsaios.engines.remote.calls import Calls
 from wsaios.engines.remote.shared_processes import CLAIM_S, SUSPECT_DEATHS, SharedProcesses
 from wsaios.kernel.ports.engine import SlotReleased

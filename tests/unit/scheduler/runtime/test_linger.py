@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.doubles.ledger import SimLedger
-from tests.unit.scheduler.core.test_core import NOW_US, ended, new_core, submitted
+from tests.unit.scheduler.core.cores import NOW_US, ended, new_core, submitted
 from wsaios.kernel.ports.events import Effects, Event
 from wsaios.kernel.task import NO_OPTIONS, HandlerSpec, Options
 from wsaios.scheduler.core.core import Core

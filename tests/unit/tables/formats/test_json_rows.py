@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.unit.tables.formats.chunking import MARK, cuts, read_rows, refusal, rows_of, values_of
-from tests.unit.tables.formats.test_jsonl_rows import objects
+from tests.unit.tables.formats.json_values import objects
 from wsaios.kernel.errors import InputError
 from wsaios.tables.formats.rows import MAX_ROW_BYTES
 

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from tests.unit.scheduler.core.dispatch.test_breakers import MODEL, Job
+from tests.unit.scheduler.core.dispatch.model_job import MODEL, Job
 from wsaios.config.prices import Price
 from wsaios.kernel.ports.engine import Ended, SlotReleased, Verdict
 from wsaios.kernel.ports.events import DefineBatch, HandlerRegistered, Reported, SetQuotas

@@ -2,25 +2,12 @@
 
 import pytest
 
-from tests.unit.scheduler.core.dispatch.test_limits import end, rig, task, why
-from tests.unit.scheduler.rig import Rig
+from tests.unit.scheduler.core.dispatch.limit_rig import after, end, rig, task, tell, why
 from wsaios.kernel.limit import Limit, Rate
-from wsaios.kernel.ports.engine import Delayed, Verdict
-from wsaios.kernel.ports.events import Reported, SetLimits
+from wsaios.kernel.ports.engine import Verdict
+from wsaios.kernel.ports.events import SetLimits
 
 pytestmark = pytest.mark.parametrize("rate", [Rate(1, 1.0), Rate(1, 1.0, burst=1)])
-
-
-def tell(made: Rig, *, over: bool = False) -> None:
-    (attempt,) = made.works[0].attempts
-    made.step(Reported(None, [Delayed(attempt.task, attempt.fence, over)]))
-
-
-def after(made: Rig, seconds: float) -> int:
-    """How many calls are out so much later."""
-    made.now_us += int(seconds * 1e6)
-    made.step()
-    return len(made.works)
 
 
 @pytest.mark.parametrize("meanwhile", ["nothing", "told again", "rebuilt", "changed"])

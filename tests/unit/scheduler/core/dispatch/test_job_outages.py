@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.unit.scheduler.core.dispatch.test_breakers import MODEL, Job
+from tests.unit.scheduler.core.dispatch.model_job import MODEL, Job
 from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, INPUT_FIELDS, check_request
 from wsaios.kernel.batch_definition import OPENAI_JOB
 from wsaios.kernel.limit import Learn, Limit

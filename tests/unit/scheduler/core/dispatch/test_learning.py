@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.scheduler.core.dispatch.test_limits import task, view
+from tests.unit.scheduler.core.dispatch.limit_rig import task, view
 from tests.unit.scheduler.rig import Rig
 from wsaios.config.models import ModelConfig
 from wsaios.inference.serving.online_share import online_calls

@@ -1,12 +1,12 @@
 """Limits of lanes, handlers, tenants and keys: what waits, what goes on at once, what passes, and what is kept."""
 
 from collections import Counter
-from typing import Any
 
 import pytest
 
+from tests.unit.scheduler.core.dispatch.limit_rig import SPECS, end, rig, task, view, why
 from tests.unit.scheduler.rig import NOW_US, Rig
-from wsaios.kernel.limit import Learn, Limit, LimitView, Rate, amounts
+from wsaios.kernel.limit import Learn, Limit, Rate, amounts
 from wsaios.kernel.ports.engine import (
     AttemptRef,
     Ended,
@@ -21,54 +21,11 @@ from wsaios.kernel.ports.events import Act, OpenBatch, Reported, Scope, SealBatc
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, Batch, Failure, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-
-SPECS: tuple[LaneSpec | HandlerSpec, ...] = (
-    LaneSpec("default", 100),
-    LaneSpec("other", 100),
-    HandlerSpec("echo", "default"),
-    HandlerSpec("far", "other"),
-    HandlerSpec("rows", "default", 8, 0),
-)
-
-
-def rig(*limits: Limit, specs: tuple[LaneSpec | HandlerSpec, ...] = SPECS) -> Rig:
-    made = Rig(specs)
-    made.step(SetLimits("set", list(limits)))
-    return made
-
-
-def task(handler: str = "echo", tenant: str = "default", *, priority: int = 0, **asks: dict[str, float]) -> NewTask:
-    resources, costs = asks.get("resources"), asks.get("costs")
-    options = Options(resources=amounts(resources or {}), costs=amounts(costs or {})) if asks else None
-    return NewTask(handler, b"{}", tenant=tenant, priority=priority, options=options)
 
 
 def running(made: Rig) -> Counter[str]:
     held = (made.core.executor.slots.reservation(ref) for ref in made.core.executor.slots)
     return Counter(reservation.shard.tenant for reservation in held if reservation is not None)
-
-
-def end(made: Rig, *, place: int = 0, verdict: Verdict = Verdict.SUCCEEDED, **more: Any) -> Work:
-    work = made.works.pop(place)
-    result = b"1" if verdict == Verdict.SUCCEEDED else b""
-    ends = [Ended(each.task, each.fence, verdict, result, **more) for each in work.attempts]
-    made.step(Reported(None, list(ends)))
-    return work
-
-
-def view(made: Rig, on: str) -> LimitView:
-    return next(each for each in made.core.executor.slots.limiters.views(made.now_us) if each.limit.on == on)
-
-
-def window_of(made: Rig, number: int) -> ShardWindow:
-    return made.core.executor.windows[made.core.table.tasks[number].shard]
-
-
-def why(made: Rig, number: int) -> str:
-    held = made.core.executor.arbiter.why(window_of(made, number), made.now_us)
-    assert held is not None
-    return held.detail
 
 
 @pytest.mark.parametrize("on", ["lane:default", "handler:echo", "tenant:acme", "key:lock", "tenant:*", "key:*"])

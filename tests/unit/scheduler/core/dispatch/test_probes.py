@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.scheduler.core.dispatch.test_breakers import MODEL, SLOTS, Job
+from tests.unit.scheduler.core.dispatch.model_job import MODEL, SLOTS, Job
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.task import Options

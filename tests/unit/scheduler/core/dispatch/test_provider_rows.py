@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from tests.unit.scheduler.core.dispatch.test_breakers import Job
+from tests.unit.scheduler.core.dispatch.model_job import Job
 from wsaios.kernel import provider_batch as pb
 from wsaios.kernel.limit import REQUESTS, TASKS, Limit, Rate
 from wsaios.kernel.ports.engine import Ended, Returned, Verdict

@@ -4,8 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.unit.scheduler.core.dispatch.test_delays import after, tell
-from tests.unit.scheduler.core.dispatch.test_limits import SPECS, end, rig, task, why
+from tests.unit.scheduler.core.dispatch.limit_rig import SPECS, after, end, rig, task, tell, why
 from tests.unit.scheduler.rig import Rig
 from wsaios.definitions.limits import given
 from wsaios.kernel.ports.engine import ProgressReport, Verdict

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.scheduler.core.dispatch.test_limits import SPECS, end, rig, task, view
+from tests.unit.scheduler.core.dispatch.limit_rig import SPECS, end, rig, task, view
 from wsaios.kernel.limit import Learn, Limit, Rate
 from wsaios.kernel.ports.engine import Returned, Verdict
 from wsaios.kernel.ports.events import Act, Reported, Scope

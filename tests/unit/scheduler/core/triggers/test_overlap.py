@@ -3,24 +3,17 @@
 import pytest
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
-from tests.unit.scheduler.rig import NOW_US
+from tests.unit.scheduler.core.triggers.minutely import MINUTE_US, MINUTELY, minutes
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Verdict
 from wsaios.kernel.ports.events import Act, Emit, Reported, Scope
 from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.kernel.trigger import OnCron, OnEvent, StartBatch, StartTask
+from wsaios.kernel.trigger import OnEvent, StartBatch, StartTask
 from wsaios.scheduler.core.triggers import firing
 
-MINUTE_US = 60_000_000
-MINUTELY = OnCron("* * * * *", catch_up="all")
 AT = StartTask("echo", {"at": "${ trigger.at_us }"})
 NUMBER = StartTask("echo", {"number": "${ event.data }"})
-
-
-def minutes(count: int) -> list[int]:
-    first = -(-NOW_US // MINUTE_US) * MINUTE_US
-    return [first + number * MINUTE_US for number in range(count)]
 
 
 def at(alarm: Alarm) -> list[int]:

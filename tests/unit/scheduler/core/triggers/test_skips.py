@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
-from tests.unit.scheduler.core.triggers.test_overlap import MINUTELY, minutes
+from tests.unit.scheduler.core.triggers.minutely import MINUTELY, minutes
 from tests.unit.scheduler.rig import NOW_US
 from wsaios import Workflow
 from wsaios.kernel.ids import decode

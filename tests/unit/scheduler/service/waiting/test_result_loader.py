@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.doubles.ledger import SimLedger
-from tests.unit.scheduler.core.test_core import NOW_US, ended, new_core, submitted
+from tests.unit.scheduler.core.cores import NOW_US, ended, new_core, submitted
 from wsaios.kernel.errors import LedgerUnavailable, UnknownTask
 from wsaios.kernel.task import HandlerSpec
 from wsaios.scheduler.runtime.call_thread import CallThread

@@ -1,0 +1,37 @@
+"""Actions and checks on the dashboard's pages in a browser."""
+
+import re
+
+from wsaios.server.dashboard.files import FOLDER
+
+CHINESE = dict(re.findall(r'^  "(.+)": "(.+)",$', (FOLDER / "lib/chinese.js").read_text("utf-8"), re.MULTILINE))
+ENGLISH = re.compile(r"[a-z]+ [a-z]+ [a-z]+")
+
+
+def expect(locator):
+    from playwright import sync_api  # noqa: PLC0415  # slow to import
+
+    return sync_api.expect(locator)
+
+
+def press(page, name):
+    page.get_by_role("button", name=name, exact=True).click()
+
+
+def sign_in(page, key, address=""):
+    page.goto(address or "./")
+    page.get_by_label("API key").fill(key)
+    press(page, "Sign in")
+
+
+def shows_state(page, state):
+    expect(page.locator("header .badge")).to_have_text(state)
+
+
+def open_form(page, key, *, chinese=False):
+    """Sign in, open the form for a new batch, and return the function that translates the page's words."""
+    sign_in(page, key, "#/upload")
+    expect(page.locator("form.new-batch")).to_be_visible()
+    if chinese:
+        press(page, "中文")
+    return lambda text, *values: (CHINESE[text] if chinese else text).format(*values)
