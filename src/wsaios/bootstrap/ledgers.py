@@ -1,13 +1,12 @@
 """Selection of the ledger adapter for a URL."""
 
-import os
 from typing import Any, cast
 
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Ledger, Reads, RecoveryState
-from wsaios.ledger.location import is_service, locate
+from wsaios.ledger.location import is_service, ledger_url, locate
 from wsaios.ledger.ownership import Holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 
@@ -63,11 +62,6 @@ def ledger_of(url: str, settings: Settings, failpoint: Failpoint = nothing, *, f
         raise MissingExtra("asyncpg, the driver of PostgreSQL,", "postgres") from error
     kind = TemporaryPostgresLedger if settings.only_client else PostgresLedger
     return kind(url, failpoint=failpoint, lease_s=settings.lease_s)
-
-
-def ledger_url(given: str | None) -> str:
-    """Return `given`, or else ``WSAIOS_LEDGER``, or else ``sqlite:///wsaios.db`` in the working directory."""
-    return given or os.environ.get("WSAIOS_LEDGER") or "sqlite:///wsaios.db"
 
 
 def remote_holder(url: str) -> Holder | None:

@@ -5,7 +5,6 @@ import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
-from zoneinfo import ZoneInfo
 
 import msgspec
 
@@ -18,6 +17,7 @@ from wsaios.bootstrap.scheduler_reads import SchedulerReads
 from wsaios.bootstrap.settings import Settings, callback_keys, check_settings
 from wsaios.bootstrap.step_handlers import StepHandlers
 from wsaios.bootstrap.stored_failures import StoredFailures
+from wsaios.bootstrap.trigger_parsers import TRIGGER_PARSERS
 from wsaios.bootstrap.unpriced_models import UnpricedModels
 from wsaios.config.lanes import RemoteLane
 from wsaios.config.secrets import add_settings
@@ -35,7 +35,7 @@ from wsaios.kernel.ports.ledger import Reads, RecoveryState
 from wsaios.kernel.ports.quotas import CreatedWorkQuotas
 from wsaios.kernel.reuse import LookUp
 from wsaios.kernel.task import MODEL, HandlerSpec, LaneSpec
-from wsaios.kernel.trigger import TriggerParsers, TriggerSpec
+from wsaios.kernel.trigger import TriggerSpec
 from wsaios.kernel.usage import Cap
 from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.ledger.ownership import COPY_OF
@@ -69,7 +69,6 @@ if TYPE_CHECKING:
     from wsaios.engines.remote.messages import Offer, Registration
     from wsaios.engines.remote.transport import CopyTransport
 
-TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())
 CEL_STEPS: Final = 1_000_000
 """The cost limit for a workflow expression, in evaluation steps: about 50 ms, during which the core is blocked."""
 CEL_PIECE_STEPS: Final = 20_000_000

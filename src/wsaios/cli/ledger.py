@@ -42,8 +42,7 @@ def backup(
 ) -> None:
     """Write a snapshot of the ledger, as of the start of the command, to a file. A scheduler may keep running."""
     with reporting_errors(as_json=as_json):
-        from wsaios.bootstrap.ledgers import ledger_url
-        from wsaios.ledger.location import locate
+        from wsaios.ledger.location import ledger_url, locate
         from wsaios.sdk.admin.maintenance import backup as copied
 
         with _copy_progress(quiet=as_json) as advance:

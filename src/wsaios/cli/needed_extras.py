@@ -70,10 +70,9 @@ class Needs:
 
     def extras(self) -> Iterator[str]:
         """Yield the extras, some of them repeatedly. This lists the folders among the inputs."""
-        from wsaios.bootstrap.ledgers import ledger_url
         from wsaios.config.file import FILE_NAME
         from wsaios.inference.weights import BUILT_IN
-        from wsaios.ledger.location import is_service
+        from wsaios.ledger.location import is_service, ledger_url
         from wsaios.ledger.postgres.driver.address import is_postgres
 
         yield from (extra for extra, is_needed in self.flags.items() if is_needed)

@@ -103,3 +103,8 @@ def resolve_path(text: str, where: str) -> Path:
     except UnicodeEncodeError:
         raise InvalidInput(where, f"{path!r} is not UTF-8, which SQLite requires; rename it") from None
     return Path(path)
+
+
+def ledger_url(given: str | None) -> str:
+    """Return `given`, or else ``WSAIOS_LEDGER``, or else ``sqlite:///wsaios.db`` in the working directory."""
+    return given or os.environ.get("WSAIOS_LEDGER") or "sqlite:///wsaios.db"

@@ -6,10 +6,9 @@ from pathlib import Path
 import msgspec
 
 from wsaios.bootstrap.lanes import lanes_of
-from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.task import LaneSpec, Processes
-from wsaios.ledger.location import is_service, locate
+from wsaios.ledger.location import is_service, ledger_url, locate
 from wsaios.system import features, shell
 
 

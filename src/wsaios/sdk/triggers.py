@@ -8,7 +8,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final, Protocol, TypeVar
 
-from wsaios.bootstrap.wiring import TRIGGER_PARSERS
+from wsaios.bootstrap.trigger_parsers import TRIGGER_PARSERS
 from wsaios.definitions.calls import check_integer
 from wsaios.definitions.triggers import declare
 from wsaios.definitions.triggers.cron import Cron, zone_of

@@ -5,10 +5,9 @@ import getpass
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.task import DEFAULT_TENANT
-from wsaios.ledger.location import is_service
+from wsaios.ledger.location import is_service, ledger_url
 from wsaios.scheduler.api.requests import Responder
 from wsaios.sdk.embedded.responder import SchedulerResponder
 from wsaios.sdk.remote.client import AsyncClient

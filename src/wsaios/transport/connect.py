@@ -1,17 +1,14 @@
-"""Selection of the client transport and of the scheduler's server for a ledger URL."""
+"""Selection of the client transport for a ledger URL."""
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 from typing import TYPE_CHECKING, Protocol, cast
 
-from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.task import Batch
 from wsaios.ledger.location import is_service, locate
-from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.requests import A, BatchOpen, Ranges, Request
 from wsaios.transport.owner_upload import OwnerBatchUpload
 from wsaios.transport.unix.client import SocketClient
-from wsaios.transport.unix.server import NullServer, SocketServer
 
 if TYPE_CHECKING:
     from wsaios.transport.http.client import HttpClient
@@ -55,19 +52,6 @@ class Transport(Protocol):
         """Close the connection."""
 
 
-class Server(Protocol):
-    """The scheduler's side of a transport."""
-
-    async def open(self) -> None:
-        """Start accepting clients."""
-
-    def stop_accepting(self) -> None:
-        """Stop accepting clients. Call it while the scheduler still owns the ledger."""
-
-    async def close(self) -> None:
-        """Close every connection. Call it after the scheduler has stopped."""
-
-
 def transport_for(url: str, retry_s: float, api_key: str | None = None) -> Transport:
     """Return the client transport for a ledger: a Unix socket for SQLite, the intake for PostgreSQL, or HTTP.
 
@@ -100,25 +84,6 @@ async def open_upload(transport: Transport, request: BatchOpen) -> OpenUpload:
     upload = OwnerBatchUpload(transport, request)
     await upload.start()
     return upload
-
-
-def server_for(url: str, wiring: Wiring, of_run: Callable[..., Dispatcher] | None = None) -> Server:
-    """Return the server for a scheduler; a `NullServer` if it serves no clients or its ledger is in memory.
-
-    The scheduler of a command gives `of_run`, which creates the dispatchers that decide what its clients may do.
-    """
-    location = locate(url)
-    dispatcher = of_run or Dispatcher
-    if of_run is None and not wiring.settings.serves:
-        return NullServer()
-    if location.remote:
-        # Imported late because the driver is optional. The ledger has already loaded it, so this cannot fail.
-        from wsaios.transport.postgres.server import IntakeServer  # noqa: PLC0415  # see above
-
-        return IntakeServer(url, wiring, dispatcher, admits=wiring.settings.serves)
-    if location.path is None:
-        return NullServer()
-    return SocketServer(location.path, wiring.service, wiring.log, dispatcher=dispatcher)
 
 
 Going = OpenUpload

@@ -4,15 +4,17 @@ import asyncio
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
 from wsaios.kernel.errors import Interrupted, LedgerOwned, NotRunning, Unacknowledged
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.scheduler.api.requests import BatchAbort, BatchFind, BatchOpen, BatchRows, BatchSeal, Responder
-from wsaios.transport.offline import OfflineAccess
 from wsaios.transport.retry import ConnectionLost, RetryState
+
+if TYPE_CHECKING:
+    from wsaios.transport.offline import OfflineAccess
 
 _IN_MEMORY_BYTES: Final = 8 << 20
 _ROWS: Final = msgspec.msgpack.Decoder(list[bytes])
@@ -24,7 +26,10 @@ class OwnerClient(Protocol):
 
     name: str
     retry_s: float
-    offline: OfflineAccess
+
+    @property
+    def offline(self) -> "OfflineAccess":
+        """The access to the ledger while it has no owner."""
 
     async def connect(self) -> Responder | None:
         """Return the running owner, or None if there is none."""

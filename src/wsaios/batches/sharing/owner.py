@@ -40,7 +40,7 @@ from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.requests import A, BatchEnd, Request
 from wsaios.scheduler.service.inspection.explain import NO_WORKER
 from wsaios.scheduler.service.storage.read_retry import read_with_retry
-from wsaios.transport.connect import server_for
+from wsaios.transport.listen import server_for
 
 
 class OwnerHost(Host):

@@ -117,7 +117,7 @@ def next_times(
     as_json: JsonOption = False,
 ) -> None:
     """Show the next firing times of a trigger or a cron expression."""
-    from wsaios.bootstrap.wiring import TRIGGER_PARSERS
+    from wsaios.bootstrap.trigger_parsers import TRIGGER_PARSERS
     from wsaios.cli.trigger.views import time_lines
     from wsaios.definitions.triggers.cron import zone_of
     from wsaios.kernel.errors import InvalidInput

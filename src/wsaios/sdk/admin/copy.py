@@ -1,11 +1,10 @@
 """Copy one ledger to another, on SQLite or PostgreSQL."""
 
-from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.copying import WHO, Copied, CopyListener
 from wsaios.ledger.copying import copy as copied
-from wsaios.ledger.location import files_of, locate
+from wsaios.ledger.location import files_of, ledger_url, locate
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.sqlite.copy import SqliteCopyEndpoint
 from wsaios.ledger.transfer import CopyEndpoint

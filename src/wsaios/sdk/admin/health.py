@@ -13,7 +13,7 @@ from typing import Any, Final, cast
 import apsw
 import msgspec
 
-from wsaios.bootstrap.ledgers import ledger_of, ledger_url, remote_holder
+from wsaios.bootstrap.ledgers import ledger_of, remote_holder
 from wsaios.bootstrap.settings import Settings
 from wsaios.inference.models import downloaded
 from wsaios.inference.verify import verify
@@ -30,7 +30,7 @@ from wsaios.kernel.ports.ledger import FactsOf
 from wsaios.kernel.trigger import TRIGGER_STATES, TriggerState
 from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount
-from wsaios.ledger.location import locate
+from wsaios.ledger.location import ledger_url, locate
 from wsaios.ledger.ownership import Holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.scheduler.runtime.clock_check import check_clock

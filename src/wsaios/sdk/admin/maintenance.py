@@ -8,14 +8,14 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.bootstrap.clock import SystemClock
-from wsaios.bootstrap.ledgers import ledger_of, ledger_url
+from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.definitions.calls import seconds
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NotPossible
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.ledger import Reads
 from wsaios.kernel.views import amount
-from wsaios.ledger.location import Location, is_service, locate
+from wsaios.ledger.location import Location, is_service, ledger_url, locate
 from wsaios.ledger.postgres.driver.address import dump_command, restore_command
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.backup import backup as copy_of_file

@@ -5,12 +5,11 @@ from pathlib import Path
 
 import msgspec
 
-from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.local.process.function_ref import loading
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.ledger.location import locate
+from wsaios.ledger.location import ledger_url, locate
 from wsaios.sdk.embedded.app_import import import_scheduler
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.embedded.view import SchedulerView

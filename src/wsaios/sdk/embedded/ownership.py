@@ -12,7 +12,7 @@ from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.scheduler.service.admin.interrupted_work import log_interrupted_work
 from wsaios.sdk.embedded.run_handlers import HandlerResolver, restore_trigger_handlers
 from wsaios.sdk.triggers import Declarations
-from wsaios.transport.connect import server_for
+from wsaios.transport.listen import server_for
 
 _WARN_AFTER_POLLS: Final = 3
 

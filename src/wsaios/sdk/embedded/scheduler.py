@@ -11,7 +11,6 @@ import msgspec
 
 from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
 from wsaios.bootstrap.lanes import lanes_of
-from wsaios.bootstrap.ledgers import ledger_url
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import GRACE_S, Settings
 from wsaios.bootstrap.wiring import Wiring
@@ -30,7 +29,7 @@ from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.states import State
 from wsaios.kernel.task import API_HANDLER, COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, LaneSpec
-from wsaios.ledger.location import locate
+from wsaios.ledger.location import ledger_url, locate
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.monitoring.traces.setup import trace_exporter, trace_loop
 from wsaios.registry.builtin_handlers import BuiltinHandlers

@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overl
 import msgspec
 
 from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
-from wsaios.bootstrap.ledgers import ledger_url, live_owner
 from wsaios.definitions.calls import TaskBuilder, check_name
 from wsaios.engines.invoke.sent_rows import with_warnings, with_warnings_on_loop
 from wsaios.engines.invoke.unawaited import watched
@@ -34,7 +33,7 @@ from wsaios.kernel.errors import InvalidInput, LockLost, NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.component_calls import StateAccess
 from wsaios.kernel.views import Why
-from wsaios.ledger.location import is_service
+from wsaios.ledger.location import is_service, ledger_url
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
@@ -58,6 +57,7 @@ from wsaios.sdk.remote.handler_waits import outside_quota
 from wsaios.sdk.remote.redirection import ledger_in_use
 from wsaios.sdk.triggers import Triggers
 from wsaios.sdk.workflow_loader import Definition, name_in, plan_from
+from wsaios.system import processes
 from wsaios.transport.connect import OpenUpload, Transport, open_upload, transport_for
 from wsaios.transport.encoding import chunked, chunked_async, plain, with_json_schema
 from wsaios.transport.retry import RETRY_S
@@ -270,7 +270,8 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
             BatchStopped, InvalidInput: see `wsaios.map`.
             UnknownHandler, NoOwner: the scheduler does not offer the handler or model, or none is running.
         """
-        from wsaios.sdk.hosts.client import ClientHost  # noqa: PLC0415  # most programs never need it
+        with processes.fork_lock():
+            from wsaios.sdk.hosts.client import ClientHost  # noqa: PLC0415  # most programs never need it
 
         return await ClientHost(self, self._upload_batch).map(data, {**options, "dry_run": dry_run})
 
@@ -361,7 +362,12 @@ class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
     def _with_silent_owner(self, why: Why) -> Why:
         """Correct an explanation that says there is no owner, if there is one that did not answer."""
         url = ledger_in_use(self.url)
-        holder = live_owner(url) if why.cause == "no_scheduler" and not is_service(url) else None
+        if why.cause != "no_scheduler" or is_service(url):
+            return why
+        with processes.fork_lock():
+            from wsaios.bootstrap.ledgers import live_owner  # noqa: PLC0415  # slow to import
+
+        holder = live_owner(url)
         if holder is None:
             return why
         owned = f"{holder.described()} owns this ledger but is not responding"

@@ -4,8 +4,10 @@ import os
 import resource
 import signal
 import sys
+import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -70,6 +72,17 @@ def user_id() -> str:
 def after_fork(hook: Callable[[], None]) -> None:
     """Call `hook` in every child that this process forks from now on."""
     os.register_at_fork(after_in_child=hook)
+
+
+@cache
+def fork_lock() -> AbstractContextManager[object]:
+    """Return a lock that a fork in any other thread waits for.
+
+    Hold it around a late import: a child that is forked during an import would wait for that import forever.
+    """
+    lock = threading.RLock()
+    os.register_at_fork(before=lock.acquire, after_in_parent=lock.release, after_in_child=lock.release)
+    return lock
 
 
 def detached(*sockets: int) -> dict[str, Any]:

@@ -6,7 +6,7 @@ import faulthandler
 import os
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from ctypes.wintypes import DWORD, HANDLE, LPVOID, LPWSTR
 from functools import cache
 from pathlib import Path
@@ -78,6 +78,11 @@ def user_id() -> str:
 
 def after_fork(_hook: Callable[[], None]) -> None:
     """Do nothing: Windows does not fork."""
+
+
+def fork_lock() -> AbstractContextManager[object]:
+    """Return a context that does nothing: Windows does not fork."""
+    return nullcontext()
 
 
 def detached(*sockets: int) -> dict[str, Any]:

@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from secrets import token_hex
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from wsaios.kernel.errors import (
     InvalidInput,
@@ -20,11 +20,13 @@ from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION
 from wsaios.scheduler.api.messages import PROTOCOL, Hello
 from wsaios.scheduler.api.requests import A, Flush, Ranges, Request
 from wsaios.scheduler.service.waiting.id_set import IdSet
-from wsaios.system import files, sockets
+from wsaios.system import files, processes, sockets
 from wsaios.transport.completion_pages import completion_pages
-from wsaios.transport.offline import OfflineAccess
 from wsaios.transport.retry import RETRY_S, ConnectionLost, RetryState, already_applied
 from wsaios.transport.unix.connection import Connection, not_responding
+
+if TYPE_CHECKING:
+    from wsaios.transport.offline import OfflineAccess
 
 _TAKEOVER_S: Final = 2.0
 _POLL_S: Final = 0.02
@@ -50,15 +52,27 @@ class SocketClient:
         self.name = location.name
         self.retry_s = retry_s
         self.session = token_hex(8)
-        self.offline = OfflineAccess(url, location.name, lambda: files.file_id(path))
         self.expects_owner = False
         self._missing_since_s: float | None = None
+        self._url = url
         self._path = path
+        self._offline: OfflineAccess | None = None
+        self._fork_lock = processes.fork_lock()
         self._connection: Connection | None = None
         self._owner_seen_s = -math.inf
         self._connecting = asyncio.Lock()
         self._handshake_timeouts = 0
         self._closed = False
+
+    @property
+    def offline(self) -> "OfflineAccess":
+        """The access to the ledger while no scheduler runs. Its first use imports the whole scheduler."""
+        if self._offline is None:
+            with self._fork_lock:
+                from wsaios.transport.offline import OfflineAccess  # noqa: PLC0415  # slow to import
+
+            self._offline = OfflineAccess(self._url, self.name, lambda: files.file_id(self._path))
+        return self._offline
 
     @property
     def _last_owner_s(self) -> float:
@@ -174,7 +188,8 @@ class SocketClient:
         if connection is not None:
             connection.close()
             await connection.closed()
-        await self.offline.close()
+        if self._offline is not None:
+            await self._offline.close()
 
     def _check_open(self) -> None:
         if self._closed:

@@ -1,20 +1,18 @@
 """Named locks with a lease and a fencing token, stored as records."""
 
 import asyncio
-from typing import Final, Literal
+from typing import Final
 from weakref import WeakValueDictionary
 
 import msgspec
 
 from wsaios.definitions.calls import check_name, seconds
 from wsaios.kernel.clock import Clock
+from wsaios.kernel.lock import MAX_LEASE_S, MIN_LEASE_S, LockVerb
 from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.storage.records import RecordService
 
-LockVerb = Literal["acquire", "renew", "release"]
-MIN_LEASE_S: Final = 1.0
-MAX_LEASE_S: Final = 86_400.0
 _LOCKS: Final = "locks"
 _KEPT_US: Final = 7 * 86_400 * 1_000_000
 """How long the record of an unused lock is kept.

@@ -1,0 +1,9 @@
+"""The parsers of time zones and conditions with which schedulers and clients check triggers."""
+
+from typing import Final
+from zoneinfo import ZoneInfo
+
+from wsaios.kernel.trigger import TriggerParsers
+from wsaios.scheduler.expressions import Cel
+
+TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())
