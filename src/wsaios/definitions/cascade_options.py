@@ -9,7 +9,8 @@ from wsaios.definitions.labels import find_label, spelling_of
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
+from wsaios.kernel.task import MODEL, HandlerSpec, kind_of
 
 WHOLE_REQUEST: Final = "does not apply to whole requests, whose responses name their model and never compare equal"
 
@@ -70,7 +71,8 @@ def cascade_fields(
     if reason := why_no_cascade(MODEL + options["cheap_model"], handlers, specs, options.get("params", {})):
         raise InvalidInput(option("cheap_model"), reason, code="no_effect")
     cheap = specs(MODEL + options["cheap_model"])
-    if cheap is not None and embeds(cheap) and (reason := why_no_classifier(cheap, has_labels="labels" in options)):
+    learns = kind_of(cheap) is EMBEDDING_MODEL
+    if cheap is not None and learns and (reason := why_no_classifier(cheap, has_labels="labels" in options)):
         raise InvalidInput(option("cheap_model"), reason, code="no_effect")
     recall = _recall_of_labels(options["recall"], list(options.get("labels", ()))) if "recall" in options else None
     return {"expensive_handler": handlers[0], "recall": recall}
@@ -91,17 +93,24 @@ def _recall_of_labels(shares: Mapping[str, float], labels: Sequence[str]) -> dic
     return by_label
 
 
-def embeds(spec: HandlerSpec | None) -> bool:
-    """Return whether a handler is known to be an embedding model."""
-    return spec is not None and spec.model is not None and spec.model.embeds
-
-
 def why_no_classifier(cheap: HandlerSpec, *, has_labels: bool) -> str:
     """Return why no classifier can be learned from the vectors of an embedding model; empty if one can."""
     name = cheap.name.removeprefix(MODEL)
     if not has_labels:
         return f"{name} is an embedding model, from which only labels can be learned; give " + option("labels")
     return "" if cheap.fingerprints else f"the scheduler does not know the settings of {name}; declare the model there"
+
+
+def _why_not_cheap(spec: HandlerSpec | None) -> str:
+    """Return why a handler cannot be a cheap model; empty if no reason is known."""
+    if spec is None or (model := spec.model) is None:
+        return ""
+    name = spec.name.removeprefix(MODEL)
+    if "labels" in model.kind.refused_options:
+        return f"must write texts or learn labels, and {name} is {model.kind.noun}"
+    if model.kind.writes_text and "logprobs" in model.unsupported:
+        return f"needs logprobs to judge its answers, and the API of {name} has none"
+    return ""
 
 
 def why_no_cascade(
@@ -112,11 +121,10 @@ def why_no_cascade(
         return f"applies only to a model, and {handlers[0]} is not one"
     if cheap in handlers:
         return f"must differ from the batch's other models, and {cheap.removeprefix(MODEL)} is one of them"
-    if embeds(specs(handlers[0])):
-        return f"compares the texts of two models, and {handlers[0].removeprefix(MODEL)} is an embedding model"
-    model = None if (spec := specs(cheap)) is None else spec.model
-    if model is not None and not model.embeds and "logprobs" in model.unsupported:
-        return f"needs logprobs to judge its answers, and the API of {cheap.removeprefix(MODEL)} has none"
+    if (kind := kind_of(specs(handlers[0]))) is not None and not kind.writes_text:
+        return f"compares the texts of two models, and {handlers[0].removeprefix(MODEL)} is {kind.noun}"
+    if reason := _why_not_cheap(specs(cheap)):
+        return reason
     if used := [name for name in ("logprobs", "top_logprobs", "tools") if params.get(name) not in (None, False)]:
         return f"compares only the texts of answers, so it cannot be combined with the parameter {used[0]}"
     return ""

@@ -12,6 +12,7 @@ from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS
 from wsaios.definitions.rendering import RESULT
 from wsaios.definitions.template import path_from, template_of
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.task import HandlerSpec
 
 _TYPES: Final[dict[type, str]] = {str: "string", dict: "object", list: "array"}
@@ -85,8 +86,8 @@ def _answers(spec: HandlerSpec | None, arguments: Mapping[str, Any]) -> _Answers
     schema = arguments.get("schema", spec.model.schema)
     if arguments.keys() == {"url", "body"}:
         return _RESPONSE
-    if spec.model.embeds and labels_in(schema) is None:
-        return _VECTOR
+    if not spec.model.kind.writes_text and labels_in(schema) is None:
+        return _VECTOR if spec.model.kind is EMBEDDING_MODEL else ("", ())
     if not isinstance(schema, dict):
         return _TEXT
     forms = _forms(schema, schema, _MAX_DEPTH)
@@ -140,8 +141,8 @@ def _takes(handler: HandlerSpec, answer: _Answer) -> bool:
         return answer.kind == "string"
     if answer.fields == {"url", "body"}:
         return True
-    if handler.model.embeds:
-        return "text" in answer.fields
+    if not handler.model.kind.writes_text:
+        return handler.model.kind.input_name in answer.fields
     return not answer.fields.isdisjoint({"prompt", "messages"}) and answer.required.issubset(GENERATION_ARGUMENTS)
 
 
@@ -149,5 +150,6 @@ def _wanted(handler: HandlerSpec) -> str:
     if handler.model is None:
         names = ", ".join(sorted(handler.accepts or handler.required))
         return f"the arguments {names}" if names else "no single argument"
-    fields = "`text`" if handler.model.embeds else "`prompt` or `messages` and no fields of its own"
+    kind = handler.model.kind
+    fields = "`prompt` or `messages` and no fields of its own" if kind.writes_text else f"`{kind.input_name}`"
     return f"text, or an object with {fields}"

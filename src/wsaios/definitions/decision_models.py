@@ -7,6 +7,7 @@ from wsaios.definitions.labels import is_multi_label, labels_in
 from wsaios.definitions.model_inputs import model_input
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.kernel.model_kinds import LANGUAGE_MODEL
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.task import MODEL, HandlerSpec
 
@@ -60,7 +61,7 @@ def check_decision_params(field: str, model: str, params: Mapping[str, Any], hin
 def check_decision_row(arguments: Mapping[str, Any], max_labels: Mapping[str, int]) -> None:
     """Raise `InvalidInput` unless a row's arguments suit each decision model in `max_labels`, which is by name."""
     for model, most in max_labels.items():
-        check_decision_input(model, model_input(arguments, embeds=False, system=None, params={}), most)
+        check_decision_input(model, model_input(arguments, LANGUAGE_MODEL, system=None, params={}), most)
 
 
 def check_decision_input(model: str, given: ModelInput, max_labels: int) -> None:

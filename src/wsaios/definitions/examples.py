@@ -78,7 +78,7 @@ def labels_for_examples(options: Mapping[str, Any]) -> dict[str, str]:
 
 def check_examples_for(model: ModelSpec, examples: Sequence[Example], labels: Mapping[str, str]) -> None:
     """Raise `InvalidInput` unless this kind of model can use the examples."""
-    if not model.embeds:
+    if model.kind.writes_text:
         _check_size(examples, _MAX_BYTES_IN_PROMPT, "a language model reads them before every row, so its limit is")
     elif lacking := sorted(labels.keys() - _used_labels(examples)):
         reason = f"there is no example of {listed(lacking)}, and an embedding model would rarely choose such a label"

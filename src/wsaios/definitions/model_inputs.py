@@ -9,6 +9,7 @@ from wsaios.definitions.labels import is_multi_label, labels_in
 from wsaios.kernel.batch_definition import EXAMPLES
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.model_kinds import ModelKind
 from wsaios.kernel.ports.model import ModelInput
 
 TOKEN_LIMITS: Final = ("max_tokens", "max_completion_tokens")
@@ -25,7 +26,7 @@ _TOKENS_PER_MESSAGE: Final = 4
 
 
 def model_input(
-    row: object, *, embeds: bool, system: str | None, params: Mapping[str, Any], schema: object = None
+    row: object, kind: ModelKind, *, system: str | None, params: Mapping[str, Any], schema: object = None
 ) -> ModelInput:
     """Build an input from a task's arguments, or from a string that the previous handler returned.
 
@@ -36,18 +37,15 @@ def model_input(
         InvalidInput: an argument is missing, is unknown or has the wrong type.
         MissingExtra: there is a schema, and jsonschema-rs is not installed.
     """
-    main = "text" if embeds else "prompt"
+    main = kind.input_name
     if isinstance(row, str):
         row = {main: row}
     if not isinstance(row, dict):
         raise InvalidInput("arguments", f"must be a string or an object with `{main}`, not {json_type_name(row)}")
     own_params = check_params("params", row["params"]) if "params" in row else {}
     merged = merge_params(params, own_params)
-    if embeds and "schema" in row and labels_in(row["schema"]) is not None:
-        message = {"role": "user", "content": text_to_label(row)}
-        return ModelInput([message], merged, schema=row["schema"], examples=examples_in(row))
-    if embeds:
-        return ModelInput([{"role": "user", "content": check_text("text", row.get("text"))}], merged)
+    if not kind.writes_text:
+        return _text_input(row, kind, merged)
     if unknown := row.keys() - GENERATION_ARGUMENTS - {EXAMPLES}:
         raise InvalidInput(min(unknown), f"no such argument; a model takes {', '.join(GENERATION_ARGUMENTS)}")
     if ("prompt" in row) == ("messages" in row):
@@ -64,6 +62,18 @@ def model_input(
         return ModelInput(messages, merged)
     checked = check_schema("schema", schema)
     return ModelInput(with_instruction(messages, checked), merged, schema=checked)
+
+
+def _text_input(row: Mapping[str, Any], kind: ModelKind, params: dict[str, Any]) -> ModelInput:
+    """Build the input of a model that takes one text, and no conversation."""
+    schema = row.get("schema")
+    if schema is not None and "labels" in kind.refused_options:
+        raise InvalidInput("schema", f"{kind.noun} takes neither a schema nor labels")
+    if labels_in(schema) is not None:
+        message = {"role": "user", "content": text_to_label(row)}
+        return ModelInput([message], params, schema=schema, examples=examples_in(row))
+    text = check_text(kind.input_name, row.get(kind.input_name))
+    return ModelInput([{"role": "user", "content": text}], params)
 
 
 def examples_in(row: Mapping[str, Any]) -> str:

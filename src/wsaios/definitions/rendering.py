@@ -10,12 +10,13 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.definitions.cascade_options import WHOLE_REQUEST, embeds
+from wsaios.definitions.cascade_options import WHOLE_REQUEST
 from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS, check_params, model_input
 from wsaios.definitions.template import path_from, template_of, value_of
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL, LANGUAGE_MODEL, ModelKind, stored_kind
+from wsaios.kernel.task import MODEL, HandlerSpec, kind_of
 from wsaios.kernel.views import PARTIAL_TEXT
 
 RESULT: Final = "result"
@@ -26,7 +27,7 @@ PARTIAL: Final = "$partial"
 """The reserved column that marks a row whose text lacks a part of its document."""
 UNREADABLE: Final = "unreadable_row"
 """The code of the error with which an `unreadable_row` fails."""
-_MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "text", "url", "body"})
+_MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "url", "body"})
 _decode_row: Final = msgspec.json.Decoder(dict[str, Any]).decode
 
 
@@ -54,7 +55,7 @@ def render_row(
     if (reason := why_unreadable(row)) is not None:
         raise InvalidInput("row", reason, code=UNREADABLE)
     if definition.prompt is not None and ARGUMENTS not in row:
-        name = "text" if _embeds(definition, spec) else "prompt"
+        name = _kind(definition, spec).input_name
         return {name: template_of(definition.prompt).render(row), **definition.shared}
     own = _own_arguments(definition, row, handler, spec)
     shared = definition.shared
@@ -114,7 +115,7 @@ def render_payload(
         if template is None:
             return b"[%b]" % result
         return msgspec.json.encode([render_stage(template, decode_row(row), msgspec.json.decode(result))])
-    if handler == definition.cheap_handler and embeds(spec):
+    if handler == definition.cheap_handler and kind_of(spec) is EMBEDDING_MODEL:
         return msgspec.json.encode({"text": _own_text(definition, decode_row(row), expensive)})
     arguments = render_row(definition, decode_row(row), handler, spec)
     if handler == definition.cheap_handler:
@@ -181,8 +182,8 @@ def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in row.items() if name not in {ARGUMENTS, PARTIAL}}
 
 
-def _embeds(definition: BatchDefinition, spec: HandlerSpec | None) -> bool:
-    return definition.embeds if spec is None or spec.model is None else spec.model.embeds
+def _kind(definition: BatchDefinition, spec: HandlerSpec | None) -> ModelKind:
+    return kind_of(spec) or stored_kind(embeds=definition.embeds)
 
 
 def _for_cheap_model(arguments: dict[str, Any], expensive: HandlerSpec | None) -> dict[str, Any]:
@@ -204,7 +205,7 @@ def _own_text(definition: BatchDefinition, row: Mapping[str, Any], expensive: Ha
             if value is not None
         )
     arguments = render_row(definition, row, definition.expensive_handler, expensive)
-    return model_input(arguments, embeds=False, system=None, params={}).text
+    return model_input(arguments, LANGUAGE_MODEL, system=None, params={}).text
 
 
 def _is_same(first: object, second: object) -> bool:
@@ -223,7 +224,7 @@ def _own_arguments(
             raise InvalidInput(ARGUMENTS, "this name is reserved; rename the column") from None
     unused = {column for text in definition.then_prompts.values() for column in template_of(text).wanted}
     if handler.startswith(MODEL):
-        taken = _MODEL_ARGUMENTS if _embeds(definition, spec) else _MODEL_ARGUMENTS - {"text"}
+        taken = _MODEL_ARGUMENTS | {_kind(definition, spec).input_name}
         if "prompt" in row or "messages" in row or "text" in row:
             taken -= {"url", "body"}
     elif spec is None or spec.accepts is None:

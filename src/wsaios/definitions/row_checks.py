@@ -62,7 +62,7 @@ class RowCheck:
             check_names(arguments, spec)
             if spec.model is not None and not templated and arguments.keys() != {"url", "body"}:
                 complete = with_examples(arguments, self._definition.examples)
-                model_input(complete, embeds=spec.model.embeds, system=None, params={})
+                model_input(complete, spec.model.kind, system=None, params={})
         if not templated:
             check_decision_row(arguments, self._max_labels)
         return arguments

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from wsaios.config.models import Api, EndpointConfig
+from wsaios.kernel.model_kinds import KIND_OF_API, ModelKind
 from wsaios.kernel.ports.model import Model, ModelInput, ModelOutput
 
 BATCH_SIZE: Final = 32
@@ -86,6 +87,11 @@ class Backend(ABC):
     @abstractmethod
     def api(self) -> Api:
         """The API through which the model is asked."""
+
+    @property
+    def kind(self) -> ModelKind:
+        """The model's kind, which follows from `api`."""
+        return KIND_OF_API[self.api]
 
     @abstractmethod
     async def create(self, index: int) -> Instance:

@@ -11,6 +11,7 @@ from wsaios.inference.backend import Instance
 from wsaios.inference.endpoints.failover import Warn
 from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.kernel.errors import ModelUnavailable
+from wsaios.kernel.model_kinds import LANGUAGE_MODEL, ModelKind
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 Create = Callable[[int], Awaitable[Instance]]
@@ -51,12 +52,15 @@ class Pool:
         """Unload every instance, or abandon loading it. A failure is logged."""
         await asyncio.gather(*(instance.unload() for instance in self._instances))
 
-    async def answer(self, inputs: Sequence[ModelInput], *, embeds: bool = False) -> Sequence[ModelOutput | Exception]:
-        """Generate a text for each input or, with `embeds`, compute a vector."""
+    async def answer(
+        self, inputs: Sequence[ModelInput], kind: ModelKind = LANGUAGE_MODEL
+    ) -> Sequence[ModelOutput | Exception]:
+        """Return the output that this kind of model computes for each input."""
         model = None
         try:
             async with self.use() as model:
-                return await (model.embed if embeds else model.generate)(inputs)
+                outputs: Sequence[ModelOutput | Exception] = await getattr(model, kind.method)(inputs)
+                return outputs
         except Exception as error:
             if model is not None:
                 raise

@@ -18,6 +18,7 @@ from wsaios.inference.models import built_in_handler
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, serving_revisions
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler, WsaiosError
+from wsaios.kernel.model_kinds import LANGUAGE_MODEL
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.reuse import split_serving
 from wsaios.kernel.task import MODEL, Batch, ModelSpec
@@ -43,14 +44,14 @@ def describe(registry: Registry, name: str, offer: "Offer | None" = None) -> Han
         if handler is not None:
             return _described(info, handler)
         return replace(info, known=False) if offer is None else described_by(offer)
-    info = replace(info, price=spec.price, spec=_without_system_text(spec.model or ModelSpec(embeds=False)))
+    info = replace(info, price=spec.price, spec=_without_system_text(spec.model or ModelSpec.of(LANGUAGE_MODEL)))
     short = name.removeprefix(MODEL)
     served = registry.models.served.get(short)
     config = served.config if served is not None else registry.models.config.models.get(short, ModelConfig())
-    api = config.api
+    api: str | None = config.api
     schema = config.schema
     if spec.model is not None:
-        api = "embeddings" if spec.model.embeds else "chat"
+        api = spec.model.kind.apis[0]
         schema = spec.model.schema
     # The system text and the parameters are the operator's, so only what planning needs is told.
     settings: dict[str, Any] = {

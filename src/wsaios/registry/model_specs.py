@@ -11,8 +11,9 @@ from wsaios.inference.serving.online_share import online_calls
 from wsaios.inference.serving.pricing import own_price, provider_price
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.limit import TASKS
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.prices import PriceList
-from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.task import MODEL, HandlerSpec, kind_of
 
 
 class ModelSpecs:
@@ -44,8 +45,8 @@ class ModelSpecs:
             spec = replace(spec, reserved_share=_share(offer, config) if self.serves_online else 0.0)
         else:
             return spec
-        embeds = spec.model is not None and spec.model.embeds
-        spec = replace(spec, limits_requests=embeds and config.backend in ON_SERVER and config.running is not None)
+        is_batched = kind_of(spec) is EMBEDDING_MODEL
+        spec = replace(spec, limits_requests=is_batched and config.backend in ON_SERVER and config.running is not None)
         return replace(
             spec, price=price, unpriced=price is None and (offer is None or offer.unpriced or bool(offer.price))
         )

@@ -35,6 +35,7 @@ from wsaios.inference.weights import BUILT_IN
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import CallerError, InvalidInput, UnknownHandler
 from wsaios.kernel.message import option
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import MAX_BATCH_SIZE, MAX_PAYLOAD_BYTES, MODEL, HandlerSpec, LaneSpec, ModelSpec
 from wsaios.registry.imported_files import ImportedFiles
@@ -338,16 +339,19 @@ def _model_spec(handler: Handler, *, on_workers: bool) -> ModelSpec | None:
         if not model.backend.is_looked_up:
             # Looking the model up may wait for the network, or fail. That must not happen as a scheduler starts.
             return None
-        schema = model.config.schema if isinstance(model.config.schema, dict) else None
-        unsupported = model.backend.unsupported_params()
-        batch_api = model.backend.batch_api and not on_workers
         limits = {name: limit for name in ANSWER_LIMITS if (limit := model.config.params.get(name))}
-        limited = model.backend.limits_answers or bool(limits) or model.embeds
-        system = model.config.system
-        chat_model = model.backend.chat_model
-        max_labels = model.backend.max_labels
-        return ModelSpec(model.embeds, schema, unsupported, batch_api, limited, system, limits, chat_model, max_labels)
-    return ModelSpec(embeds=True) if is_built_in(handler.name) else None
+        return replace(
+            ModelSpec.of(model.kind),
+            schema=model.config.schema if isinstance(model.config.schema, dict) else None,
+            unsupported=model.backend.unsupported_params(),
+            batch_api=model.backend.batch_api and not on_workers,
+            limits_answers=model.backend.limits_answers or bool(limits) or not model.kind.writes_text,
+            system=model.config.system,
+            token_limits=limits,
+            chat_model=model.backend.chat_model,
+            max_labels=model.backend.max_labels,
+        )
+    return ModelSpec.of(EMBEDDING_MODEL) if is_built_in(handler.name) else None
 
 
 def is_built_in(handler: str) -> bool:

@@ -6,7 +6,8 @@ from wsaios.inference.minilm_model import MiniLmModel
 from wsaios.inference.models import downloaded
 from wsaios.inference.serving.registry import Models, declaration
 from wsaios.inference.weights import BUILT_IN
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.model_kinds import KIND_OF_API, LANGUAGE_MODEL
+from wsaios.kernel.task import MODEL, kind_of
 from wsaios.registry.registry import Registry
 
 
@@ -27,16 +28,16 @@ def prepare_models(registry: Registry) -> None:
 def model_api(registry: Registry, name: str) -> str:
     """Return which of OpenAI's APIs a model has."""
     model = registry.models.served.get(name)
-    spec = registry.specs.get(MODEL + name)
     if model is not None:
         return model.backend.api
-    return "embeddings" if spec is not None and spec.model is not None and spec.model.embeds else "chat"
+    kind = kind_of(registry.specs.get(MODEL + name)) or LANGUAGE_MODEL
+    return kind.apis[0]
 
 
 def has_chat_model(registry: Registry) -> bool:
     """Return whether any model answers prompts."""
     names = (handler.removeprefix(MODEL) for handler in registry.specs if handler.startswith(MODEL))
-    return any(name not in BUILT_IN and model_api(registry, name) != "embeddings" for name in names)
+    return any(name not in BUILT_IN and KIND_OF_API[model_api(registry, name)].writes_text for name in names)
 
 
 def online_wait_s(models: Models, handler: str) -> float:

@@ -22,6 +22,7 @@ from wsaios.kernel.batch_definition import METHOD
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option, spell
+from wsaios.kernel.model_kinds import LANGUAGE_MODEL
 from wsaios.kernel.task import MODEL
 from wsaios.registry.handler_info import function_stand_in, model_stand_in
 from wsaios.registry.registry import Registry
@@ -118,7 +119,7 @@ def preview_file(form: UploadForm) -> FilePreview:
     """Return the start of the table that a run would read for the columns that the form names so far. Blocks."""
     template = form.options.get("prompt")
     id_column = form.options.get("id_column")
-    prompts = template and Prompts(embeds=False, template=Template.parse(template, "prompt", allow_constant=True))
+    prompts = template and Prompts(LANGUAGE_MODEL, template=Template.parse(template, "prompt", allow_constant=True))
     wanted = (*wanted_columns(form.mapping, id_column, frozenset(), None, prompts), *form.attach)
     table = _file(form).table(form.reading, wanted, text_column(wanted, id_column))
     return _preview(table, _SEARCHED_ROWS)

@@ -26,6 +26,7 @@ from wsaios.inference.serving.structured import Structured
 from wsaios.inference.worker import model as worker
 from wsaios.kernel.batch_definition import label_schema
 from wsaios.kernel.errors import ModelUnavailable, TaskFailed
+from wsaios.kernel.model_kinds import LANGUAGE_MODEL
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 on_shared_loop = pytest.mark.asyncio(loop_scope="module")
@@ -107,7 +108,7 @@ async def test_each_row_of_a_batch_has_its_own_parameters_and_errors(smol):
 
 
 def with_schema(schema, **params):
-    return model_input(FRANCE, embeds=False, system=None, params={"max_tokens": 16, **params}, schema=schema)
+    return model_input(FRANCE, LANGUAGE_MODEL, system=None, params={"max_tokens": 16, **params}, schema=schema)
 
 
 @on_shared_loop

@@ -14,6 +14,7 @@ from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.huggingface.params import GenerationParams, parse
 from wsaios.inference.huggingface.prompts import render_chat, text_messages
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
+from wsaios.kernel.model_kinds import LANGUAGE_MODEL
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 
 
@@ -115,6 +116,6 @@ def test_the_completions_api_gets_logprobs_in_its_own_shape():
 
 
 def test_attachments_are_refused_before_a_batch_starts(tmp_path):
-    model = SimpleNamespace(backend=backend_of(tmp_path, "Qwen2ForCausalLM"), embeds=False)
+    model = SimpleNamespace(backend=backend_of(tmp_path, "Qwen2ForCausalLM"), kind=LANGUAGE_MODEL)
     with pytest.raises(InvalidInput, match="attach: a local Hugging Face model reads only text"):
         prompts_of(BatchOptions(prompt="Describe it"), model, attaches="attach")

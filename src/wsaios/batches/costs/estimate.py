@@ -23,6 +23,7 @@ from wsaios.inference.serving.sent_requests import SentRequests
 from wsaios.inference.system_one.protocol import shown_request
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.prices import PriceList, format_price
 from wsaios.kernel.task import MODEL, ModelSpec
@@ -37,7 +38,7 @@ class DescribedModel(NamedTuple):
 
     name: str
     price: PriceList | None = None
-    spec: ModelSpec = ModelSpec(embeds=True)
+    spec: ModelSpec = ModelSpec.of(EMBEDDING_MODEL)
 
     @classmethod
     def of(cls, handler: str, info: HandlerInfo) -> "DescribedModel":
@@ -52,7 +53,7 @@ class DescribedModel(NamedTuple):
         system = None if shown else self.spec.system
         if is_request(row):
             return request_input(row, system=system, params=spec.token_limits)
-        return model_input(row, embeds=spec.embeds, system=system, params=spec.token_limits, schema=spec.schema)
+        return model_input(row, spec.kind, system=system, params=spec.token_limits, schema=spec.schema)
 
 
 Model = ServedModel | DescribedModel

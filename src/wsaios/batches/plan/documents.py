@@ -23,7 +23,7 @@ def document_use(request: BatchRequest, prompts: Prompts | None, request_bytes: 
         parses_mail=request.callee.startswith(MODEL),
         # With fewer files the batch would be another one, and its function would run for every row again.
         skips_page_files=all(stage.startswith(MODEL) for stage in request.stages),
-        can_attach=prompts is not None and not prompts.embeds and not prompts.max_labels,
+        can_attach=prompts is not None and "attach" not in prompts.kind.refused_options and not prompts.max_labels,
         attaches=attaches,
         request_bytes=request_bytes,
     )

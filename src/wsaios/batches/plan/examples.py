@@ -16,6 +16,7 @@ from wsaios.definitions.template import Template, template_of
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import Message, option
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.views import BLANK_PROMPT, amount
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.mapping import missing_column
@@ -72,7 +73,7 @@ class ExampleTable:
             InvalidInput, InputError: a row gives no prompt, has an unknown label, or contradicts another row.
         """
         template = self._template()
-        selection = RowSelection(self._name, self._table.kind, prompts=Prompts(embeds=True, template=template))
+        selection = RowSelection(self._name, self._table.kind, prompts=Prompts(EMBEDDING_MODEL, template=template))
         labels = tuple(self._options.labels or self._own_labels())
         grader = Grader(self._column, labels, self._table.decimal_comma, several=bool(self._options.multi_label))
         examples: list[Example] = []

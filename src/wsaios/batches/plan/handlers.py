@@ -180,7 +180,7 @@ def add_callee(
         if whole_requests and served.backend.remote:
             size = size or 1  # each line is a request of its own, even for embeddings
         handler = registry.install_model(served, options, lane=lane, batch_size=size)
-        return handler, frozenset(), Prompts(served.embeds).accepted
+        return handler, frozenset(), Prompts(served.kind).accepted
     model = resolve(request.model)
     handler = registry.add_handler(
         request.callee, model.handler, options, lane=lane or model.lane, batch_size=size or model.batch_size

@@ -66,6 +66,7 @@ from wsaios.kernel.batch_definition import METHOD, PROMPT_START, PROMPT_START_LE
 from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.message import option
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.registry.handler_info import DESCRIBED
 from wsaios.registry.registry import Registry
@@ -180,7 +181,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
     @property
     def gives_margins(self) -> bool:
         """Whether an embedding model learns from examples, so that each row gets a margin."""
-        return self.request.examples is not None and self.intake.prompts is not None and self.intake.prompts.embeds
+        prompts = self.intake.prompts
+        return self.request.examples is not None and prompts is not None and prompts.kind is EMBEDDING_MODEL
 
     @property
     def openai_format(self) -> bool:

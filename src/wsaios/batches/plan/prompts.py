@@ -13,6 +13,7 @@ from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.batch_definition import EXAMPLES, examples_digest, label_schema
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL, ModelKind
 
 
 def prompts_of(
@@ -47,22 +48,14 @@ def prompts_of(
     examples = None if options.examples is None else examples_digest(encode_examples(options.examples))
     given = (("system", options.system), ("params", options.params or None), ("schema", schema), (EXAMPLES, examples))
     shared: dict[str, Any] = {name: value for name, value in given if value is not None}
-    embeds = model is None or model.embeds
-    for name, what in (
-        ("system", "system text"),
-        ("fields", "fields"),
-        ("schema", "schema"),
-    ):
-        if embeds and getattr(options, name) is not None:
-            raise no_effect(name, f"an embedding model takes no {what}")
-    if embeds and attaches:
-        raise no_effect(attaches, "an embedding model takes no attachments")
+    kind = EMBEDDING_MODEL if model is None else model.kind
+    _check_inputs(options, attaches, kind)
     if model is None:
         if lines is not None:
             raise InvalidInput(option("model"), "the built-in model cannot answer a file in the OpenAI Batch format")
         if options.params:
             raise no_effect("params", "the built-in model takes no parameters")
-        return None if template is None and labels is None else Prompts(embeds=True, template=template, shared=shared)
+        return None if template is None and labels is None else Prompts(kind, template=template, shared=shared)
     if attaches and model.backend.text_only:
         raise no_effect(attaches, "a local Hugging Face model reads only text; use a model on a server")
     max_labels = {
@@ -73,4 +66,13 @@ def prompts_of(
     model.backend.check_params(option("params"), shared.get("params", {}))
     # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
     limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
-    return Prompts(embeds, template, shared, lines, limit, max_labels=max_labels)
+    return Prompts(kind, template, shared, lines, limit, max_labels=max_labels)
+
+
+def _check_inputs(options: BatchOptions, attaches: str, kind: ModelKind) -> None:
+    """Refuse what the rows would send beside their text, unless this kind of model takes it."""
+    for name, what in (("system", "system text"), ("fields", "fields"), ("schema", "schema")):
+        if name in kind.refused_options and getattr(options, name) is not None:
+            raise no_effect(name, f"{kind.noun} takes no {what}")
+    if attaches and "attach" in kind.refused_options:
+        raise no_effect(attaches, f"{kind.noun} takes no attachments")

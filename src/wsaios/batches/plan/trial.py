@@ -169,7 +169,7 @@ def _prompt_lengths(
     shared = estimate_text_tokens(
         prompts.shared.get("system", "") + ("" if schema is None else instruction_for(schema))
     )
-    if request.examples is not None and not prompts.embeds:
+    if request.examples is not None and prompts.kind.writes_text:
         shared += estimate_text_tokens(examples_instruction(encode_examples(request.examples)))
     for row in islice(table.reported_rows(progress), intake.limit):
         try:

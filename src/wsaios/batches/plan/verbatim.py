@@ -15,6 +15,7 @@ from wsaios.batches.rows.reader import RowSelection, entries
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.rendering import stage_columns
 from wsaios.definitions.template import is_blank, value_of
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.tables.files.documents import DocumentTable
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.rows import Row
@@ -30,8 +31,9 @@ def plan_verbatim(request: BatchRequest, intake: RowSelection, schema: object) -
     if not request.verbatim:
         return ()
     prompts = intake.prompts
-    if request.model is not None and not request.then and (prompts is None or prompts.embeds):
-        raise no_effect("verbatim", "an embedding model gives no answers to check")
+    kind = EMBEDDING_MODEL if prompts is None else prompts.kind  # a built-in model may have no `prompts`
+    if request.model is not None and not request.then and not kind.writes_text:
+        raise no_effect("verbatim", f"{kind.noun} gives no answers to check")
     has_template = prompts is not None and prompts.template is not None
     if request.attach and not request.attach_scans and has_template and not _placeholders(request, intake):
         reason = "the source is only an attachment, so there is no text to look in"

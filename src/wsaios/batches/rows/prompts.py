@@ -21,6 +21,7 @@ from wsaios.inference.formats.batch_lines import parse_line
 from wsaios.inference.formats.requests import CHAT, is_request
 from wsaios.kernel.errors import InputError, InvalidInput, MissingColumn
 from wsaios.kernel.message import option
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL, ModelKind
 from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.numbers import plain_number
@@ -58,7 +59,7 @@ class Prompts(msgspec.Struct, frozen=True):
     """Specifies how rows become prompts.
 
     Attributes:
-        embeds: whether the model takes `text`, rather than `prompt` or `messages`.
+        kind: the kind of the model.
         template: the template, or None to use the columns that are named like the arguments.
         shared: `system`, `params` and `schema`, if given.
         lines: set if each row is a whole request. The `params` in `shared` then override those of its body.
@@ -67,7 +68,7 @@ class Prompts(msgspec.Struct, frozen=True):
         max_labels: the most labels of each decision model that gets the rows, by name.
     """
 
-    embeds: bool
+    kind: ModelKind
     template: Template | None = None
     shared: dict[str, Any] = {}
     lines: RequestLines | None = None
@@ -78,7 +79,7 @@ class Prompts(msgspec.Struct, frozen=True):
     @property
     def accepted(self) -> frozenset[str]:
         """The names to which a column can be mapped."""
-        names = {"text"} if self.embeds else {"prompt", "messages", *_SENT}
+        names = {"prompt", "messages", *_SENT} if self.kind.writes_text else {self.kind.input_name}
         return frozenset(names | {"params", "schema", "url", "body"} if self.task_rows else names)
 
     @property
@@ -89,7 +90,7 @@ class Prompts(msgspec.Struct, frozen=True):
     @property
     def gives_vectors(self) -> bool:
         """Whether the results are vectors. With labels, an embedding model answers with the nearest one."""
-        return self.embeds and self.labels is None
+        return self.kind is EMBEDDING_MODEL and self.labels is None
 
     @property
     def fixed(self) -> set[str]:
@@ -109,7 +110,7 @@ class Prompts(msgspec.Struct, frozen=True):
         """
         if self.template is not None:
             try:
-                return {"text" if self.embeds else "prompt": self.template.render(row.values), **self.shared}
+                return {self.kind.input_name: self.template.render(row.values), **self.shared}
             except InvalidInput as error:
                 raise template_error(error, row, source) from None
 
@@ -129,8 +130,8 @@ class Prompts(msgspec.Struct, frozen=True):
         except InvalidInput as error:
             raise _in_row(error, row, source) from None
         if self.task_rows:
-            arguments |= _task_arguments(row.values, embeds=self.embeds)
-        if not self.embeds:
+            arguments |= _task_arguments(row.values, self.kind)
+        if self.kind.writes_text:
             _note_last_turn(arguments.get("messages"), row, note)
             self._add_columns(arguments, row, note, decimal_comma=decimal_comma)
             self._check_decision(arguments, row, source)
@@ -138,7 +139,7 @@ class Prompts(msgspec.Struct, frozen=True):
 
     def note_unmapped(self, row: Row, mapped: Row, used: set[str], findings: Findings) -> None:
         """Note the columns that would be sent or noted without a mapping, which uses only the columns `used`."""
-        if not self.embeds:
+        if self.kind.writes_text:
             for name, column in _request_columns(tuple(row.values)):
                 if column not in used and name not in mapped.values and not _is_empty(row.values[column]):
                     reason = _NOT_SENT.get(name) or "only mapped columns are; to send it, add " + _mapping(name, column)
@@ -152,17 +153,17 @@ class Prompts(msgspec.Struct, frozen=True):
 
     def _input(self, row: Row, source: str) -> dict[str, Any]:
         values = row.values
-        main = "text" if self.embeds else "prompt"
+        main = self.kind.input_name
         text = values.get(main)
         column = "messages"
-        if not self.embeds and not text and not values.get(column):
+        if self.kind.writes_text and not text and not values.get(column):
             spellings = {name: column for column, name in wanted_names(values, _CONVERSATIONS).items()}
             names = (spellings.get(name, name) for name in _CONVERSATIONS)
             column = next((name for name in names if values.get(name)), column)
             # Beside a prompt, another column of such a name may hold anything.
             if main in values and not isinstance(decoded(values.get(column)), list):
                 column = "messages"
-        messages = None if self.embeds else values.get(column)
+        messages = values.get(column) if self.kind.writes_text else None
         if messages is None and main not in values:
             hint = (
                 "; give a template with " + option("prompt") + ", or choose a column with " + _mapping(main, "COLUMN")
@@ -245,10 +246,12 @@ def _request_columns(columns: tuple[str, ...]) -> tuple[tuple[str, str], ...]:
     return tuple((spelled.get(column, column), column) for column in columns if spelled.get(column, column) in fields)
 
 
-def _task_arguments(values: dict[str, Any], *, embeds: bool) -> dict[str, Any]:
+def _task_arguments(values: dict[str, Any], kind: ModelKind) -> dict[str, Any]:
     """Return the values that can be a task's arguments as they are. An empty one turns off the model's default."""
-    kinds: dict[str, Any] = {"params": dict} | ({} if embeds else {"schema": dict | None, "system": str | None})
-    return {name: values[name] for name, kind in kinds.items() if name in values and isinstance(values[name], kind)}
+    types: dict[str, Any] = {"params": dict}
+    if kind.writes_text:
+        types |= {"schema": dict | None, "system": str | None}
+    return {name: values[name] for name in types if name in values and isinstance(values[name], types[name])}
 
 
 def _count(value: object, *, decimal_comma: bool) -> int | None:

@@ -116,7 +116,7 @@ def wanted_columns(
     elif prompts.template is not None:
         names = list(prompts.template.wanted)
     else:
-        names = ["text" if prompts.embeds else "prompt"]
+        names = [prompts.kind.input_name]
     later = (name for text in then_prompts for name in template_of(text).wanted)
     names += (name for name in later if path_from(RESULT, name) is None)
     return tuple(dict.fromkeys(names if id_column is None else [*names, id_column]))
@@ -232,7 +232,7 @@ def _note_warning(row: Row, arguments: dict[str, Any], selection: RowSelection, 
 
 def _note_blank(row: Row, arguments: dict[str, Any], prompts: Prompts | None, findings: Findings) -> None:
     """Note a row whose prompt is blank or incomplete. One with a conversation or an attachment is neither."""
-    if prompts is None or (text := arguments.get("text" if prompts.embeds else "prompt")) is None:
+    if prompts is None or (text := arguments.get(prompts.kind.input_name)) is None:
         return
     if prompts.template is None:
         warning = BLANK_PROMPT if is_blank(text) else ""

@@ -8,8 +8,9 @@ import msgspec
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.messages import Registration
 from wsaios.kernel.batch_definition import EXAMPLES, LABELS
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.engine import Attempt, Work
-from wsaios.kernel.task import MODEL, Codec
+from wsaios.kernel.task import MODEL, Codec, kind_of
 
 _RESPONSES: Final = b'"/v1/responses"'
 _LABELS: Final = f'"{LABELS}"'.encode()
@@ -77,8 +78,8 @@ def _missing_feature(handler: str, needs: Needs, registration: Registration) -> 
         return "can run the clean-up of a cancelled function; upgrade the workers of release 0.3.0"
     if needs.has_examples and not registration.takes_examples:
         return "can learn from examples; upgrade the workers of release 0.7.0"
-    model = registration.handlers[handler].spec.model
-    if needs.has_labels and model is not None and model.embeds and not registration.embeds_labels:
+    kind = kind_of(registration.handlers[handler].spec)
+    if needs.has_labels and kind is EMBEDDING_MODEL and not registration.embeds_labels:
         return "can choose labels with an embedding model; upgrade the workers of release 0.6.0"
     return ""
 

@@ -13,6 +13,7 @@ from wsaios.inference.formats.responses_api.requests import chat_defaults, check
 from wsaios.inference.formats.responses_api.to_chat import chat_body
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.model_kinds import ModelKind
 from wsaios.kernel.ports.model import ApiRequest, ModelInput
 
 CHAT: Final = "/v1/chat/completions"
@@ -120,7 +121,13 @@ def as_chat(
     return ApiRequest(CHAT, body if for_claude else body | {"messages": plain_messages(body["messages"])})
 
 
-def parts_of(given: ModelInput, *, embeds: bool) -> list[ModelInput]:
+def check_answers(kind: ModelKind, url: str) -> None:
+    """Raise `InvalidInput` unless this kind of model answers whole requests for this URL."""
+    if url not in kind.urls:
+        raise InvalidInput("url", f"this model computes {kind.output}, so it cannot answer {url}")
+
+
+def parts_of(given: ModelInput, kind: ModelKind) -> list[ModelInput]:
     """Split a whole request into one plain input per choice or vector, for a model that is not an OpenAI server.
 
     Raises:
@@ -130,8 +137,7 @@ def parts_of(given: ModelInput, *, embeds: bool) -> list[ModelInput]:
     if request is None:
         return [given]
     url = request.url
-    if embeds != (url == EMBEDDINGS):
-        raise InvalidInput("url", f"this model computes {'vectors' if embeds else 'text'}, so it cannot answer {url}")
+    check_answers(kind, url)
     conversations = [given.messages] if url == CHAT else [[message] for message in given.messages]
     if url != CHAT and not all(isinstance(message["content"], str) for message in given.messages):
         raise InvalidInput(f"body.{INPUT_FIELDS[url]}", "this model takes text, not token ids")

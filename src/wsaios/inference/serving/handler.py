@@ -15,7 +15,7 @@ from wsaios.engines.invoke.arguments import Unfit
 from wsaios.engines.invoke.context import Context
 from wsaios.inference.backend import Backend
 from wsaios.inference.errors import InvalidField
-from wsaios.inference.formats.requests import is_request, is_responses, request_input
+from wsaios.inference.formats.requests import check_answers, is_request, is_responses, request_input
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.calls import Answer, Call
@@ -30,6 +30,7 @@ from wsaios.inference.serving.results import UnknownReasons, checked_answer, res
 from wsaios.inference.serving.spans import ModelSpans
 from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.kernel.errors import InvalidInput, MissingExtra, OperatorError
+from wsaios.kernel.model_kinds import ModelKind
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.ports.span import Emit
 from wsaios.kernel.prices import PriceList
@@ -95,9 +96,9 @@ class ServedModel:
         self._spans = ModelSpans(emit, operation, model, self.config.backend)
 
     @property
-    def embeds(self) -> bool:
-        """Whether the model computes vectors rather than texts."""
-        return self.backend.api == "embeddings"
+    def kind(self) -> ModelKind:
+        """The model's kind. A local model may have to be looked up for it."""
+        return self.backend.kind
 
     def online_share(self) -> float:
         """Return the share of its calls that a service keeps free for online calls.
@@ -121,8 +122,10 @@ class ServedModel:
         params = self.config.params
         if is_request(row):
             given = request_input(row, system=config.system, params=params)
+            if self.backend.remote and not self.kind.forwards_any_url:
+                check_answers(self.kind, row["url"])
         else:
-            given = model_input(row, embeds=self.embeds, system=config.system, params=params, schema=config.schema)
+            given = model_input(row, self.kind, system=config.system, params=params, schema=config.schema)
         if self.backend.max_labels:
             check_decision_input(self.name, given, self.backend.max_labels)
         self.warn_of_misplaced(given.params)
@@ -185,8 +188,8 @@ class ServedModel:
     async def _send(self, call: HandlerCall, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
         """Send inputs to the model, and count what its answers used."""
         send: Call = self.pool.answer
-        if self.embeds:
-            send = partial(self.pool.answer, embeds=True)
+        if not (kind := self.kind).writes_text:
+            send = partial(self.pool.answer, kind=kind)
         elif call.online:
             send = partial(call.online.generate, self.pool, call.meter)
         if self._spans is not None:

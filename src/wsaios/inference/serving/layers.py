@@ -18,6 +18,7 @@ from wsaios.inference.serving.results import with_float32_vector
 from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.serving.structured import ResponseFormats, Structured
 from wsaios.inference.serving.whole_requests import answer_requests
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import ModelInput
 
@@ -59,7 +60,7 @@ def layers_of(
     if cache is not None:
         layers.append(partial(_use_cache, cache))
     # A local backend may learn only later that it computes vectors.
-    if not backend.remote or backend.api == "embeddings":
+    if not backend.remote or backend.kind is EMBEDDING_MODEL:
         layers.append(partial(_read_vectors, backend, EmbeddedLabels()))
     if backend.remote:
         layers.append(partial(_confine_to_tenant, stored, backend))
@@ -87,7 +88,7 @@ def _use_cache(cache: AnswerCache, below: Step, call: HandlerCall, inputs: Input
 
 
 def _read_vectors(backend: Backend, labels: EmbeddedLabels, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
-    if backend.api != "embeddings":
+    if backend.kind is not EMBEDDING_MODEL:
         return below(call, inputs)
 
     async def rounded(texts: Inputs) -> Sequence[Answer]:
@@ -127,7 +128,7 @@ def _follow_schemas(
 
 def _split_requests(name: str, backend: Backend, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
     # A local backend may learn which API it has only when its files are found, so that is read for each call.
-    return answer_requests(inputs, call=partial(below, call), model=name, embeds=backend.api == "embeddings")
+    return answer_requests(inputs, call=partial(below, call), model=name, kind=backend.kind)
 
 
 def _has_schemas(inputs: Inputs) -> bool:

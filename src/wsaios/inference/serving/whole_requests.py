@@ -15,14 +15,15 @@ from wsaios.inference.formats.responses import response_of
 from wsaios.inference.formats.responses_api.from_chat import translated
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.model_kinds import ModelKind
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
 
 
-async def answer_requests(inputs: Sequence[ModelInput], *, call: Call, model: str, embeds: bool) -> Sequence[Answer]:
+async def answer_requests(inputs: Sequence[ModelInput], *, call: Call, model: str, kind: ModelKind) -> Sequence[Answer]:
     """Pass the parts of all whole requests to `call` together with the other inputs, and build the responses."""
     if all(given.request is None for given in inputs):
         return await call(inputs)
-    split = [_split(given, embeds=embeds) for given in inputs]
+    split = [_split(given, kind) for given in inputs]
     parts = [part for row_parts in split if isinstance(row_parts, list) for part in row_parts]
     outputs = iter(await call(parts) if parts else ())
     return [
@@ -31,8 +32,8 @@ async def answer_requests(inputs: Sequence[ModelInput], *, call: Call, model: st
     ]
 
 
-def _split(given: ModelInput, *, embeds: bool) -> list[ModelInput] | Exception:
-    if given.request is not None and given.request.url == RESPONSES and not embeds:
+def _split(given: ModelInput, kind: ModelKind) -> list[ModelInput] | Exception:
+    if given.request is not None and given.request.url == RESPONSES and kind.writes_text:
         try:
             chat = as_chat(given.request, given.params, may_store=current_caller.get().memory is not None)
         except InvalidInput as error:
@@ -40,7 +41,7 @@ def _split(given: ModelInput, *, embeds: bool) -> list[ModelInput] | Exception:
         params = dict(chat.body)
         given = replace(given, messages=params.pop("messages"), params=params, request=chat)
     try:
-        return parts_of(given, embeds=embeds)
+        return parts_of(given, kind)
     except InvalidInput as error:
         return Unfit(str(error))
 

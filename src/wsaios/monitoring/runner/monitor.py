@@ -249,8 +249,9 @@ class Monitor:
         for name, other in fallbacks.items():
             if name not in served or other not in served:
                 self._warn(f"the model {name!r} cannot fall back", f"it and {other!r} must be models of this scheduler")
-            elif served[name].embeds or served[other].embeds:
-                self._warn(f"the model {name!r} cannot fall back", "vectors of different models are not comparable")
+            elif unfit := [model.kind for model in (served[name], served[other]) if not model.kind.writes_text]:
+                reason = f"{unfit[0].output} of different models are not comparable"
+                self._warn(f"the model {name!r} cannot fall back", reason)
             elif now:
                 usable[name] = served[other]
         for name, model in served.items():

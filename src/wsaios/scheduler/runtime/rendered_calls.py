@@ -5,13 +5,13 @@ from typing import Final
 
 import msgspec
 
-from wsaios.definitions.cascade_options import embeds
 from wsaios.definitions.examples import with_examples
 from wsaios.definitions.rendering import UNREADABLE, render_payload
 from wsaios.kernel.batch_definition import EXAMPLES, RESULT_SEPARATOR, BatchDefinition, examples_digest
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Report, Verdict, Work
-from wsaios.kernel.task import Codec, Failure, HandlerSpec
+from wsaios.kernel.task import Codec, Failure, HandlerSpec, kind_of
 
 _JSON: Final = int(Codec.JSON)
 
@@ -49,7 +49,7 @@ def _add_examples(work: Work, attempt: Attempt, examples: str, spec: HandlerSpec
     arguments = msgspec.json.decode(attempt.payload)
     if not isinstance(arguments, dict) or EXAMPLES not in arguments:  # a later stage, or a cheap model's vector
         return
-    if embeds(spec):
+    if kind_of(spec) is EMBEDDING_MODEL:
         work.examples = (work.examples or {}) | {examples_digest(examples): examples}
     else:
         attempt.payload = msgspec.json.encode(with_examples(arguments, examples))

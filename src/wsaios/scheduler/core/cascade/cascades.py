@@ -6,14 +6,14 @@ from typing import Final
 
 import msgspec
 
-from wsaios.definitions.cascade_options import embeds
 from wsaios.kernel.batch_definition import DEFINITION, Stop
 from wsaios.kernel.cascade import CASCADE, Cascade, CascadeRow, cascade_of
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.reuse import FoundRow
-from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task
+from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task, kind_of
 from wsaios.scheduler.core.cascade.answers import label_in
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
 from wsaios.scheduler.core.cascade.rows import CascadeRows
@@ -93,7 +93,7 @@ class Cascades:
         answered = looked_up.source is not None
         role = looked_up.role if answered else ""
         cheap = self._table.executor.handlers.get(MODEL + batch.meta[DEFINITION]["cheap_model"])
-        if role and not embeds(cheap):
+        if role and kind_of(cheap) is not EMBEDDING_MODEL:
             return False
         self.rows.hold(task, CascadeRow(training=role, key=looked_up.cascade_key, answered=answered))
         return True

@@ -8,13 +8,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.definitions.cascade_options import embeds, why_no_classifier
+from wsaios.definitions.cascade_options import why_no_classifier
 from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.cascade import WAITS, Cascade, CascadeRow, Place, cascade_of
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.model import UnusableAnswer
 from wsaios.kernel.prompt_counts import was_cut
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, Failure, Flag, NewTask, Shard, Task
+from wsaios.kernel.task import MODEL, Batch, Failure, Flag, NewTask, Shard, Task, kind_of
 from wsaios.kernel.usage import NOTHING
 from wsaios.scheduler.core.cascade.answers import (
     Scored,
@@ -171,7 +172,7 @@ class CascadeRows:
         """Return the answer in the cheap model's result. A vector has none, and stays in the index of answers."""
         batch, cascade = self._cascade(task)
         spec = self._table.executor.handlers.get(self._table.shards[task.shard].handler)
-        if spec is None or not embeds(spec):
+        if spec is None or kind_of(spec) is not EMBEDDING_MODEL:
             return read_answer(result)
         reason = why_no_classifier(spec, has_labels=definition_of(batch.meta).labels is not None)
         cascade.learns = not reason

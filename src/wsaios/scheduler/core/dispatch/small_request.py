@@ -5,6 +5,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.batch_definition import OPENAI_JOB
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.task import Batch, ModelSpec
 
 _CHAT: Final = "/v1/chat/completions"
@@ -27,5 +28,5 @@ def small_request(job: Batch, model: ModelSpec | None, serial: int) -> bytes:
     url = str(job.meta[OPENAI_JOB])
     if url not in bodies:
         # Release 0.7.0 did not record a job's endpoint.
-        url = _EMBEDDINGS if model is not None and model.embeds else _CHAT
+        url = _EMBEDDINGS if model is not None and model.kind is EMBEDDING_MODEL else _CHAT
     return msgspec.json.encode({"url": url, "body": bodies[url]})

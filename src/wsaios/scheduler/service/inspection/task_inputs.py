@@ -8,8 +8,9 @@ import msgspec
 from wsaios.definitions.rendering import columns_of, decode_row, render_row, render_stage, split_stored
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.model_kinds import LANGUAGE_MODEL
 from wsaios.kernel.ports.ledger import Payload
-from wsaios.kernel.task import Codec, HandlerSpec
+from wsaios.kernel.task import Codec, HandlerSpec, kind_of
 
 NOT_KEPT: Final = b"null"
 
@@ -33,7 +34,7 @@ def rendered_json(definition: BatchDefinition, stored: bytes, handler: str, spec
         if result is None:
             return msgspec.json.encode(render_row(definition, decode_row(row), handler, spec))
         if (template := definition.then_prompts.get(handler)) is not None:
-            name = "text" if spec is not None and spec.model is not None and spec.model.embeds else "prompt"
+            name = (kind_of(spec) or LANGUAGE_MODEL).input_name
             return msgspec.json.encode({name: render_stage(template, decode_row(row), msgspec.json.decode(result))})
     return NOT_KEPT if result is None else b'{"previous_result":%b}' % result
 

@@ -10,12 +10,12 @@ from typing import Final
 
 import msgspec
 
-from wsaios.definitions.cascade_options import embeds
 from wsaios.kernel.classifier import Fit, Prediction
 from wsaios.kernel.errors import LedgerUnavailable, MissingExtra, WsaiosError
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import EntriesOfRows, Reads
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.task import HandlerSpec, kind_of
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
@@ -27,7 +27,7 @@ _decode_vector: Final = msgspec.json.Decoder(list[float]).decode
 
 def require_classifier(model: HandlerSpec | None) -> None:
     """Raise `MissingExtra` if this model needs a classifier to learn labels, and its library is not installed."""
-    if embeds(model) and find_spec("sklearn") is None:
+    if kind_of(model) is EMBEDDING_MODEL and find_spec("sklearn") is None:
         raise MissingExtra("scikit-learn, which learns the labels from an embedding model,", "classifier")
 
 

@@ -8,7 +8,6 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.definitions.cascade_options import embeds
 from wsaios.definitions.rendering import render_payload
 from wsaios.kernel import blobs
 from wsaios.kernel.accounts import lineage_in
@@ -16,6 +15,7 @@ from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.cascade import cascade_of
 from wsaios.kernel.chunks import chunk_keys, tenant_key
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.ledger import (
     BatchById,
     ById,
@@ -30,7 +30,7 @@ from wsaios.kernel.prompt_counts import was_cut
 from wsaios.kernel.reuse import FoundRow, LookUp, Sources
 from wsaios.kernel.stage import Meta
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Codec
+from wsaios.kernel.task import Codec, kind_of
 from wsaios.kernel.usage import PromptCount
 from wsaios.scheduler.service.reuse.digests import ModelScope, Request, is_valid_under, request_of
 from wsaios.scheduler.service.reuse.origins import Origins
@@ -69,7 +69,7 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
         for row, entry in rows:
             row.cascade_key = _cascade_key(scope.completed(requests[row.task]), entry.occurrence)
     if look_up.definition.reuse or look_up.jobs:
-        is_cheap = shard.handler == look_up.definition.cheap_handler and not embeds(spec)
+        is_cheap = shard.handler == look_up.definition.cheap_handler and kind_of(spec) is not EMBEDDING_MODEL
         offers = offers_for(reads, [entry for _, entry in rows], origins, is_cheap=is_cheap)
         if look_up.sources is not None:
             offers = _from_sources(reads, offers, look_up.sources)

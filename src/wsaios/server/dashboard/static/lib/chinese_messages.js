@@ -191,7 +191,7 @@ export const CHINESE_MESSAGES = {
   "applies only with {0}": "须与{0}一起使用",
   "an embedding model chooses exactly one label": "嵌入模型只能选择一个标签",
   "an embedding model chooses labels only in direct calls": "嵌入模型只能在直接调用中选择标签",
-  "does not apply to {0}, which is an embedding model": "不适用于嵌入模型 {0}",
+  "does not apply to {0}, which is |an embedding model": "不适用于嵌入模型 {0}",
   "{0} has no price": "{0} 未设价格",
   "give it one, or use {0}": "请为它设置价格，或改用 {0}",
   "must be a label and a share, such as fraud=0.9, not {0}": "应为“标签=比例”，例如 fraud=0.9，而不是 {0}",
