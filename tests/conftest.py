@@ -6,6 +6,7 @@ import socket
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import cache
 from typing import Final
 
 import hypothesis
@@ -74,6 +75,8 @@ def pytest_addoption(parser):
     parser.addoption(
         "--suite", choices=["basic", "integration"], help="run the tests of `make test`, or those that it leaves out"
     )
+    parser.addoption("--front-ends", type=int, default=0, help="give each `wsaios serve` this many front ends")
+    parser.addoption("--serve-on-postgres", action="store_true", help="make PostgreSQL its default ledger")
 
 
 def pytest_ignore_collect(collection_path, config):
@@ -150,6 +153,20 @@ def _until_the_end(session: pytest.Session, *, durable: bool) -> PostgresServer:
 def postgres(request: pytest.FixtureRequest) -> PostgresServer:
     """A PostgreSQL server that does not wait for its disk, one for all tests of this process."""
     return _until_the_end(request.session, durable=False)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _serve_options(request):
+    front_ends = request.config.getoption("front_ends")
+    on_postgres = request.config.getoption("serve_on_postgres")
+    if front_ends or on_postgres:
+        from tests.servers.wsaios_serve import Served  # noqa: PLC0415  # `make test` does not install httpx
+
+        Served.front_ends = front_ends
+        if on_postgres:
+            server = request.getfixturevalue("postgres")
+            # As on SQLite, servers in the same folder share a ledger.
+            Served.ledger_of_folder = cache(lambda _folder: server.fresh())
 
 
 @pytest.fixture(scope="session")

@@ -16,10 +16,21 @@ _START_S = 90
 
 
 class Served:
-    """A server in `folder`, started by ``with``. `http` is a client for /api/v1 with the admin key."""
+    """A server in `folder`, started by ``with``. `http` is a client for /api/v1 with the admin key.
+
+    pytest's options ``--front-ends`` and ``--serve-on-postgres`` set the two attributes of the class. They apply to
+    every server whose test does not choose for itself.
+    """
+
+    front_ends = 0
+    ledger_of_folder = None
 
     def __init__(self, folder, *arguments, key=ADMIN_KEY, env=None):
         self.folder = Path(folder)
+        if self.front_ends:
+            arguments = ("--front-ends", self.front_ends, *arguments)
+        if Served.ledger_of_folder is not None:
+            env = {"WSAIOS_LEDGER": Served.ledger_of_folder(self.folder)} | (env or {})
         self._command = [sys.executable, "-m", "wsaios", "serve", "--port", "0", *map(str, arguments)]
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("WSAIOS_")}
         self._env = inherited | {"PYTHONPATH": str(ROOT)} | ({"WSAIOS_API_KEY": key} if key else {}) | (env or {})

@@ -81,6 +81,10 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
         str | None,
         typer.Option("--advertise", metavar="URL", help="The URL for standbys and etcd. If omitted: the one served."),
     ] = None,
+    front_ends: Annotated[
+        int,
+        typer.Option("--front-ends", metavar="N", min=0, max=64, help="Take HTTP connections in N more processes."),
+    ] = 0,
     drain: Annotated[
         int,
         typer.Option(
@@ -115,6 +119,7 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
         from wsaios.server.http import HttpListener, Tls
         from wsaios.server.models import has_chat_model
         from wsaios.server.root_path import serve_under
+        from wsaios.system import features
 
         if grpc_port is not None:
             # grpcio's fork handlers abort the child of a task that forks. It reads this when it is imported.
@@ -124,6 +129,8 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
             raise InputError(watch, "", "there is no such folder")
         if app is not None and (config is not None or standby):
             raise InvalidInput("--app", "its Scheduler has its own settings; pass config= or standby= to that instead")
+        if front_ends:
+            features.require(features.FRONT_END, "--front-ends")
         if copy and app is None:
             raise InvalidInput("--copy", "needs --app, the application that the copies run")
         if tls_cert is None and (tls_key or tls_client_ca):
@@ -146,8 +153,11 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
             server = Server(scheduler)
             serve_under(server.app, root_path)
             await scheduler.watch_config()
+            leader = server.gateway.leader
             listeners: list[run.Listener] = [
-                HttpListener(server, host, port, tls, drain, leader=server.gateway.leader, advertised=advertised)
+                HttpListener(
+                    server, host, port, tls, drain, leader=leader, advertised=advertised, front_ends=front_ends
+                )
             ]
             if grpc_port is not None:
                 from wsaios.server.grpc import GrpcListener

@@ -7,6 +7,8 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 HEADERS_S: Final = 30.0
 MAX_HEADER_BYTES: Final = 1 << 20
+HAS_ARRIVED: Final = "wsaios.has_arrived"
+"""The key that a request's scope gets when the whole body has arrived."""
 _TIMED_OUT: Final = b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
 _TOO_LARGE: Final = b"HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
 
@@ -58,6 +60,7 @@ class TimedProtocol(HttpToolsProtocol):
     def on_message_complete(self) -> None:
         """Note that the whole request has arrived."""
         self._arriving = False
+        self.scope[HAS_ARRIVED] = True  # type: ignore[literal-required]  # ASGI lets a server add keys
         self._stop_timer()
         super().on_message_complete()
 

@@ -16,8 +16,9 @@ class Feature(NamedTuple):
 PROCESS_LANE: Final = Feature("the process lane", "use the thread lane, or run WSAIOS under WSL")
 REMOTE_WORKER: Final = Feature("a worker of a remote lane", "run it on Linux or under WSL")
 RELOAD_SIGNAL: Final = Feature("reloading at SIGHUP", "save the configuration file, which is read twice a second")
+FRONT_END: Final = Feature("a front-end process", "leave the option out, or run WSAIOS under WSL")
 UNAVAILABLE: Final[tuple[Feature, ...]] = (
-    (PROCESS_LANE, REMOTE_WORKER, RELOAD_SIGNAL) if sys.platform == "win32" else ()
+    (PROCESS_LANE, REMOTE_WORKER, RELOAD_SIGNAL, FRONT_END) if sys.platform == "win32" else ()
 )
 
 
