@@ -160,7 +160,7 @@ def _serve_options(request):
     front_ends = request.config.getoption("front_ends")
     on_postgres = request.config.getoption("serve_on_postgres")
     if front_ends or on_postgres:
-        from tests.servers.wsaios_serve import Served  # noqa: PLC0415  # `make test` does not install httpx
+        from tests.servers.wsaios_serve import Served  # noqa: PLC0415  # httpx is slow to import
 
         Served.front_ends = front_ends
         if on_postgres:

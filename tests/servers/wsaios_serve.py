@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import httpx
@@ -66,6 +67,17 @@ class Served:
 
     def new_key(self, tenant, role):
         return self.http.post("/keys", json={"tenant": tenant, "role": role}).raise_for_status().json()["key"]
+
+    def front_end_processes(self):
+        """Return the front ends that are running, as `psutil.Process`."""
+        import psutil  # noqa: PLC0415  # `make test` does not install it
+
+        running = []
+        for child in psutil.Process(self.process.pid).children():
+            with suppress(psutil.NoSuchProcess):
+                if "wsaios.server.front_ends" in child.cmdline():
+                    running.append(child)
+        return running
 
     def stop(self):
         """Send SIGTERM, and return the exit status."""

@@ -60,7 +60,7 @@ class TimedProtocol(HttpToolsProtocol):
     def on_message_complete(self) -> None:
         """Note that the whole request has arrived."""
         self._arriving = False
-        self.scope[HAS_ARRIVED] = True  # type: ignore[literal-required]  # ASGI lets a server add keys
+        self.scope[HAS_ARRIVED] = True  # type: ignore[typeddict-unknown-key]  # ASGI lets a server add keys
         self._stop_timer()
         super().on_message_complete()
 

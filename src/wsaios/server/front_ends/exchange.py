@@ -73,9 +73,7 @@ class Exchange:
         data = event.get("body", b"")
         more = event.get("more_body", False)
         for start in range(0, len(data) or 1, WINDOW_BYTES):
-            while self._unconfirmed_bytes >= WINDOW_BYTES and not self._is_over:
-                await self._next_change()
-            if self._is_over:
+            if not await self._wait_for_room():
                 return
             end = start + WINDOW_BYTES
             part = data[start:end]
@@ -104,6 +102,12 @@ class Exchange:
         """Report a disconnection from now on, and send nothing more."""
         self._is_over = True
         self._wake()
+
+    async def _wait_for_room(self) -> bool:
+        """Wait until more may be sent. Return False if the caller has left."""
+        while self._unconfirmed_bytes >= WINDOW_BYTES and not self._is_over:
+            await self._next_change()
+        return not self._is_over
 
     def _next_change(self) -> asyncio.Future[None]:
         waiter = asyncio.get_running_loop().create_future()

@@ -1,0 +1,208 @@
+"""`wsaios serve --front-ends 2`: its limits, its processes and its shutdown."""
+
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+
+import httpx
+import psutil
+import pytest
+from typer.testing import CliRunner
+
+from tests.integration.service.helpers import APP, finished, ok, problem, submit, unique
+from tests.polling import until
+from tests.servers.output import has_crash
+from tests.servers.wsaios_serve import ADMIN_KEY, Served
+from wsaios.cli.application import build_app
+from wsaios.system import features
+
+FRONT_ENDS = ("--front-ends", 2)
+CONFIG = """
+[access.quotas.limited]
+request_limit = "6/h"
+
+[access.quotas.bounded]
+waiting = 5
+"""
+FORKING = """
+import os, time
+
+async def fork():
+    pid = os.fork()
+    if not pid:
+        time.sleep(100)
+        os._exit(0)
+    return pid
+"""
+TASK = {"handler": "echo", "delay_s": 3600}
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("front-ends")
+    (folder / "wsaios.toml").write_text(CONFIG)
+    with Served(folder, *APP, *FRONT_ENDS) as served:
+        yield served
+    assert not has_crash(served.output), served.output
+
+
+@contextmanager
+def only(server, front_end):
+    """Let one front end take all new connections during the block."""
+    with ExitStack() as stack:
+        for other in server.front_end_processes():
+            if other != front_end:
+                other.suspend()
+                stack.callback(other.resume)
+                until(other.status, lambda status: status == psutil.STATUS_STOPPED)
+        yield
+
+
+def one_client_for_each(server, key):
+    """Return a client for each front end, whose connection that front end has taken."""
+    clients = []
+    for front_end in server.front_end_processes():
+        clients.append(server.client(key, limits=httpx.Limits(keepalive_expiry=60)))
+        with only(server, front_end):
+            ok(clients[-1].get(f"{server.url}/healthz"))
+    assert len(clients) == 2
+    return clients
+
+
+def connect(server):
+    return socket.create_connection((server.http.base_url.host, server.http.base_url.port), timeout=60)
+
+
+def head(method, path, *headers, key=ADMIN_KEY):
+    lines = [f"{method} /api/v1{path} HTTP/1.1", "Host: x", f"Authorization: Bearer {key}", *headers, "", ""]
+    return "\r\n".join(lines).encode()
+
+
+def refuses_connections(server):
+    try:
+        connect(server).close()
+    except ConnectionError:
+        return True
+    return False
+
+
+def has_ended(process):
+    try:
+        return process.status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return True
+
+
+@pytest.mark.parametrize("order", [[0, 1] * 3, [0] * 6], ids=["spread", "one connection"])
+def test_a_request_limit_holds_for_all_front_ends_together(server, order):
+    clients = one_client_for_each(server, server.new_key("limited", "submitter"))
+    for number in order[:-2]:
+        ok(clients[number].post("/tasks", json=TASK), 201)
+    problem(clients[order[-2]].post("/tasks", json={"handler": 1}), 422)
+    ok(clients[order[-1]].get("/tasks"))
+    for client in clients:
+        assert problem(client.post("/tasks", json=TASK), 429)["type"].endswith("RateLimited")
+
+
+def test_a_quota_holds_for_all_front_ends_together(server):
+    clients = one_client_for_each(server, server.new_key("bounded", "submitter"))
+    with ThreadPoolExecutor(2) as pool:
+        answers = pool.map(lambda client: [client.post("/tasks", json=TASK).status_code for _ in range(6)], clients)
+    assert sorted(status for statuses in answers for status in statuses) == [201] * 5 + [429] * 7
+
+
+def test_a_revoked_key_is_refused_by_every_front_end(server):
+    made = ok(server.http.post("/keys", json={"tenant": unique(), "role": "submitter"}), 201)
+    clients = one_client_for_each(server, made["key"])
+    for client in clients:
+        ok(client.post("/tasks", json=TASK), 201)
+    ok(server.http.delete(f"/keys/{made['id']}"))
+    for client in clients:
+        problem(client.post("/tasks", json=TASK), 401)
+
+
+def test_the_metrics_of_each_front_end_count_the_work_of_all(server):
+    clients = one_client_for_each(server, ADMIN_KEY)
+    for client in clients:
+        finished(client, f"/tasks/{submit(client, 'coded', {'code': 'A'})}")
+    for client in clients:
+        metrics = client.get(f"{server.url}/metrics").text
+        assert 'wsaios_tasks_finished_total{handler="coded",state="succeeded"} 2.0' in metrics
+
+
+def test_a_caller_without_a_key_is_refused_before_it_sends_its_body(server):
+    with connect(server) as connection:
+        connection.sendall(head("POST", "/tasks", "Content-Length: 20", "Expect: 100-continue", key="wrong"))
+        assert connection.recv(12) == b"HTTP/1.1 401"
+
+
+def test_large_bodies_arrive_whole_in_both_directions(server):
+    text = "".join(f"{number:08}" for number in range(100_000))
+    assert finished(server.http, f"/tasks/{submit(server.http, 'echo', {'text': text})}")["result"] == {"text": text}
+
+
+@pytest.mark.slow
+def test_a_front_end_that_dies_is_replaced(tmp_path):
+    with Served(tmp_path, *APP, *FRONT_ENDS) as server:
+        killed = server.front_end_processes()
+        for front_end in killed:
+            front_end.kill()
+        until(lambda: all(map(has_ended, killed)))
+        assert finished(server.http, f"/tasks/{submit(server.http, 'add', {'a': 1})}")["result"] == 2
+        until(server.front_end_processes, lambda running: len(running) == 2)
+        assert server.output.count("a front end has ended, and is replaced") == 2
+        assert ok(server.http.get(f"{server.url}/readyz")) == {"role": "owner"}
+
+
+@pytest.mark.slow
+def test_front_ends_end_with_a_killed_leader_whose_fork_keeps_their_links_open(tmp_path):
+    (tmp_path / "work.py").write_text(FORKING)
+    with Served(tmp_path, "--handler", "work:fork", *FRONT_ENDS) as server:
+        front_ends = server.front_end_processes()
+        forked = psutil.Process(finished(server.http, f"/tasks/{submit(server.http, 'work:fork')}")["result"])
+        try:
+            server.kill()
+            until(lambda: all(map(has_ended, front_ends)), timeout_s=60)
+        finally:
+            forked.kill()
+        until(lambda: refuses_connections(server))
+
+
+@pytest.mark.slow
+def test_sigterm_lets_a_request_finish_and_then_ends_all_processes(tmp_path):
+    body = b'{"handler": "echo"}'
+    with Served(tmp_path, *APP, *FRONT_ENDS) as server, connect(server) as connection:
+        front_ends = server.front_end_processes()
+        connection.sendall(head("POST", "/tasks", f"Content-Length: {len(body)}", "Expect: 100-continue"))
+        assert connection.recv(4096).startswith(b"HTTP/1.1 100")
+        server.process.terminate()
+        until(lambda: refuses_connections(server))
+        connection.sendall(body)
+        assert connection.recv(12) == b"HTTP/1.1 201"
+        assert server.process.wait(60) == 0
+    assert all(map(has_ended, front_ends))
+    assert len(server.output.splitlines()) == 1, server.output
+
+
+@pytest.mark.slow
+def test_a_request_that_outlasts_the_drain_gets_an_error_and_a_hung_front_end_is_killed(tmp_path):
+    with Served(tmp_path, *APP, *FRONT_ENDS, "--drain", 1) as server, ExitStack() as stack:
+        working, hung = server.front_end_processes()
+        hung.suspend()
+        until(hung.status, lambda status: status == psutil.STATUS_STOPPED)
+        connection = stack.enter_context(connect(server))
+        connection.sendall(head("POST", "/tasks", "Content-Length: 20", "Expect: 100-continue"))
+        assert connection.recv(4096).startswith(b"HTTP/1.1 100")
+        assert server.stop() == 0
+        assert connection.recv(12) == b"HTTP/1.1 503"
+    assert has_ended(working)
+    assert has_ended(hung)
+
+
+def test_front_ends_are_refused_where_they_cannot_work(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(features, "UNAVAILABLE", (features.FRONT_END,))
+    result = CliRunner().invoke(build_app(["serve"]), ["serve", "--front-ends", "1"])
+    assert result.exit_code == 2
+    assert "--front-ends: a front-end process is not available on Windows" in result.output
+    assert list(tmp_path.iterdir()) == []
