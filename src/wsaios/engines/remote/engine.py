@@ -314,7 +314,9 @@ class RemoteEngine:
 
     def _record_failure(self, member: Member, work: Work, report: Ended) -> None:
         kind = "Unknown" if report.failure is None else report.failure.kind
-        self._failing.failed(member.id, work, report.task, kind, refused=report.cause == Cause.ACCOUNT)
+        refused = report.cause == Cause.ACCOUNT
+        gave_up = report.verdict == Verdict.GIVEN_UP and report.cause == Cause.NONE
+        self._failing.failed(member.id, work, report.task, kind, refused=refused, gave_up=gave_up)
         if not self.shares_log or (len(self._active) > 1 and not report.logged):
             self._failing.log_last_failure(member.id)
         report.worker = member.id

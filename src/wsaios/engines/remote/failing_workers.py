@@ -24,9 +24,17 @@ _REMEMBERED_TASKS: Final = 100_000
 
 
 class _Series(msgspec.Struct):
-    """The tasks that have failed since the last success. `refused` says that a provider rejected the worker's key."""
+    """A worker's failures since its last success.
+
+    Attributes:
+        tasks: The tasks that have failed.
+        unexplained: Those of them that did not give up by themselves, and so may have failed because of the worker.
+        refused: Whether a provider has rejected the worker's key.
+        began_s: When the first unexplained task failed.
+    """
 
     tasks: set[int] = set()
+    unexplained: set[int] = set()
     refused: bool = False
     began_s: float = -math.inf
     failed_s: float = -math.inf
@@ -49,6 +57,10 @@ class _Outcomes:
 
     def is_failing(self, handler: str) -> bool:
         return self.by_handler[handler].refused or self.failed_tasks(handler) >= FAILING_TASKS
+
+    def is_avoided(self, handler: str) -> bool:
+        series = self.by_handler[handler]
+        return series.refused or max(len(self.overall.unexplained), len(series.unexplained)) >= FAILING_TASKS
 
 
 class FailingWorkers:
@@ -73,6 +85,7 @@ class FailingWorkers:
         now_s = self._now_s()
         for series in (outcomes.overall, outcomes.by_handler[handler]):
             series.tasks.clear()
+            series.unexplained.clear()
             series.refused = False
             series.succeeded_s = now_s
         self._failed_tasks.pop(task, None)
@@ -83,18 +96,25 @@ class FailingWorkers:
             for other in list(self._unreported[handler]):
                 self._report(other, handler, succeeded_task=task)
 
-    def failed(self, worker: str, work: Work, task: int, kind: str, *, refused: bool = False) -> None:
-        """Record a failed attempt. The rows of a micro-batch count as one task, since one of them can fail all."""
+    def failed(
+        self, worker: str, work: Work, task: int, kind: str, *, refused: bool = False, gave_up: bool = False
+    ) -> None:
+        """Record a failed attempt. The rows of a micro-batch count as one task, since one of them can fail all.
+
+        A task that `gave_up` is counted and reported, but makes no retry avoid the worker.
+        """
         outcomes = self._workers[worker]
         outcomes.recent_failures.append(True)
         outcomes.last_failure = f"{kind} ({encode(task)})"
         outcomes.by_handler[work.handler].refused |= refused
         for series in (outcomes.overall, outcomes.by_handler[work.handler]):
             series.failed_s = self._now_s()
-            if not series.tasks:
-                series.began_s = series.failed_s
             if len(series.tasks) < _CONCLUSIVE_TASKS:
                 series.tasks.add(work.attempts[0].task)
+            if not gave_up and len(series.unexplained) < FAILING_TASKS:
+                if not series.unexplained:
+                    series.began_s = series.failed_s
+                series.unexplained.add(work.attempts[0].task)
         self._failed_tasks[task] = None
         if len(self._failed_tasks) > _REMEMBERED_TASKS:
             self._failed_tasks.popitem(last=False)
@@ -122,7 +142,7 @@ class FailingWorkers:
     def for_retry(self, work: Work, suitable: Sequence[Capacity]) -> Sequence[Capacity]:
         """Return those of the suitable workers that a retry may go to now, whether they have room or not."""
         handler = work.handler
-        failing = [worker for worker in suitable if self._workers[worker.worker].is_failing(handler)]
+        failing = [worker for worker in suitable if self._workers[worker.worker].is_avoided(handler)]
         if not failing:
             return suitable
         others = [worker for worker in suitable if worker not in failing]

@@ -16,9 +16,9 @@ class Lane:
         self.workers[1].busy = 1
         self.failing = FailingWorkers("lane", lambda _, **it: self.reported.append(it["worker"]), lambda: self.now_s)
 
-    def fail(self, worker, *tasks, refused=False):
+    def fail(self, worker, *tasks, refused=False, gave_up=False):
         for task, work in zip(tasks, works(*tasks), strict=True):
-            self.failing.failed(worker, work, task, "RuntimeError", refused=refused)
+            self.failing.failed(worker, work, task, "RuntimeError", refused=refused, gave_up=gave_up)
 
     def succeed(self, worker, task=99, handler="h"):
         self.failing.succeeded(worker, handler, task)
@@ -36,6 +36,17 @@ def test_three_different_tasks_must_fail_in_a_row():
     assert (lane.for_retry(), lane.reported) == ("b", ["a"])
     lane.succeed("a")
     assert lane.for_retry() == "ab"
+
+
+def test_tasks_that_give_up_are_reported_but_make_no_retry_avoid_their_worker():
+    lane = Lane()
+    lane.succeed("b")
+    lane.fail("a", 1, 2, 3, gave_up=True)
+    lane.fail("a", 4, 5)
+    assert (lane.for_retry(), lane.reported) == ("ab", ["a"])
+    lane.fail("a", 6, gave_up=True)
+    lane.fail("a", 7)
+    assert lane.for_retry() == "b"
 
 
 def test_a_retry_waits_only_for_a_worker_that_has_succeeded_within_a_minute():
