@@ -51,7 +51,7 @@ class Server:
         self.scheduler = scheduler
         self._view = view = view_of(scheduler)
         registry = view.registry
-        prepare_models(registry)
+        models_listed_last = prepare_models(registry)
         view.enable_alerts()
         view.share_fairly()
         self._views: dict[str, tuple[HandlerSpec, HandlerView]] = {}
@@ -79,6 +79,7 @@ class Server:
             endpoint_health=registry.models.endpoint_health,
             price_of=lambda name: registry.specs[name].price if name in registry.specs else None,
             model_api=partial(model_api, registry),
+            models_listed_last=models_listed_last,
             online=OnlineCalls(view.chunk_queues, responder),
             leader=LeaderLink(responder, view.role, access.authentication, view.log),
             model_loads=view.metrics().model_loads,

@@ -5,24 +5,29 @@ from wsaios.inference.backend import BATCH_SIZE
 from wsaios.inference.minilm_model import MiniLmModel
 from wsaios.inference.models import downloaded
 from wsaios.inference.serving.registry import Models, declaration
-from wsaios.inference.weights import BUILT_IN
+from wsaios.inference.weights import BUILT_IN, MINILM
 from wsaios.kernel.model_kinds import KIND_OF_API, LANGUAGE_MODEL
 from wsaios.kernel.task import MODEL, kind_of
 from wsaios.registry.registry import Registry
 
 
-def prepare_models(registry: Registry) -> None:
+def prepare_models(registry: Registry) -> frozenset[str]:
     """Declare the built-in models that are downloaded, and reserve a part of each model's calls.
+
+    Returns:
+        The names of the models that ``/v1/models`` lists last. Some clients send their chats to the first model, so
+        a further built-in model must not take that place. The original one stays in alphabetical order.
 
     Raises:
         InvalidInput: a model reserves all its calls.
     """
-    for name in downloaded():
-        if MODEL + name not in registry.specs:
-            # It costs nothing unless [prices] says otherwise. Without a price, a cost cap would refuse it.
-            price = None if name in registry.models.config.prices else {"input": 0}
-            registry.add_model(name, *declaration(name, MiniLmModel, {"batch_size": BATCH_SIZE, "price": price}))
+    undeclared = [name for name in downloaded() if MODEL + name not in registry.specs]
+    for name in undeclared:
+        # It costs nothing unless [prices] says otherwise. Without a price, a cost cap would refuse it.
+        price = None if name in registry.models.config.prices else {"input": 0}
+        registry.add_model(name, *declaration(name, MiniLmModel, {"batch_size": BATCH_SIZE, "price": price}))
     registry.reserve_for_online_calls()
+    return frozenset(undeclared) - {MINILM}
 
 
 def model_api(registry: Registry, name: str) -> str:

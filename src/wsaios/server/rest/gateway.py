@@ -109,6 +109,7 @@ class Gateway:
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
         price_of: Returns the price of a model's handler, if it has one.
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
+        models_listed_last: The names of the models that ``/v1/models`` lists after all others.
         body_bytes: The size of the JSON bodies that are in memory, by tenant.
         model_bytes: The limit on a request to a model.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
@@ -135,6 +136,7 @@ class Gateway:
     price_of: Callable[[str], PriceList | None]
     input_ids: InputIds
     model_api: Callable[[str], str]
+    models_listed_last: frozenset[str]
     model_bytes: int = MODEL_BYTES
     body_bytes: Counter[str] = field(default_factory=Counter)
     waits: Waits = field(default_factory=Waits)

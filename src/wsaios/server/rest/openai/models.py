@@ -39,8 +39,10 @@ def handler_of(call: Call, model: str) -> str:
 @routes.add("GET", "/models", Role.VIEWER)
 async def openai_list_models(call: Call) -> ModelList:
     """List the declared models."""
-    names = sorted(name for name in call.guard.specs if name.startswith(MODEL) and call.guard.offers(name))
-    return ModelList([ModelObject(name.removeprefix(MODEL)) for name in names])
+    handlers = (name for name in call.guard.specs if name.startswith(MODEL) and call.guard.offers(name))
+    names = [handler.removeprefix(MODEL) for handler in handlers]
+    names.sort(key=lambda name: (name in call.gateway.models_listed_last, name))
+    return ModelList([ModelObject(name) for name in names])
 
 
 @routes.add("GET", "/models/{model:path}", Role.VIEWER)
