@@ -39,6 +39,7 @@ from wsaios.sdk.embedded.scheduler import view_of
 @pytest.fixture
 async def scheduler(monkeypatch):
     monkeypatch.setattr(sent_arguments, "_warned", set())
+    sent_arguments._checked_traits.cache_clear()  # noqa: SLF001
     async with refunds.scheduler_on("sqlite:///:memory:") as running:
         yield running
 
@@ -164,6 +165,33 @@ async def test_a_field_that_changes_is_logged_once_without_its_value(scheduler, 
         await (await scheduler.enqueue(take, value)).result(TIMEOUT_S)
     assert [record.args[1] for record in caplog.records] == fields
     assert "private" not in caplog.text
+
+
+async def test_validators_run_again_only_for_a_value_unlike_those_that_were_checked(scheduler, caplog):
+    validated = []
+
+    class Address(BaseModel):
+        street: Annotated[str, AfterValidator(lambda street: validated.append(street) or street)]
+        mode: str = Field("live", serialization_alias="runMode")
+        notes: dict[str, Any] = {}
+
+    async def ship(to: list[Address]) -> None:
+        pass
+
+    async def validations_of(*addresses):
+        validated.clear()
+        await scheduler.enqueue(ship, list(addresses))
+        return len(validated)
+
+    scheduler.add_handler("ship", ship)
+    await scheduler.pause("all")
+    assert await validations_of(Address(street="Elm", notes={"floor": 1})) > 0
+    assert await validations_of(*(Address(street=f"Oak {n}", notes={"flat": n}) for n in range(20))) == 0
+    assert "will not get" not in caplog.text
+    assert await validations_of(Address(street="Elm", notes={"floors": (1, 2)})) > 0
+    assert "to[...].notes" in caplog.text
+    assert await validations_of(Address(street="Elm", mode="trial")) > 0
+    assert "to[...].mode" in caplog.text
 
 
 async def test_a_parameter_without_an_annotation_gets_json_without_a_warning(scheduler, caplog):

@@ -1,7 +1,8 @@
 """Warn the sender of a task about arguments that its function would not get as they are."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
+from functools import lru_cache
 from typing import Any, Final
 
 import msgspec
@@ -9,9 +10,10 @@ import msgspec
 from wsaios.engines.invoke.annotations import Conversion
 from wsaios.engines.invoke.registered import Registered
 from wsaios.kernel.codec.changes import Change, changes_in
-from wsaios.kernel.codec.hints import encode_hints
+from wsaios.kernel.codec.hints import encode_hints, is_built_in
 from wsaios.kernel.codec.library_values import from_builtin, is_pydantic_model, is_secret, to_builtin
 from wsaios.kernel.codec.records import field_names
+from wsaios.kernel.codec.traits import traits_of
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _CHECKED_WITHOUT_HINTS: Final = (bytes, set, frozenset)
@@ -28,6 +30,7 @@ def may_change(arguments: Mapping[str, object]) -> bool:
 def warn_of_changes(handler: Registered, arguments: Mapping[str, object] | None) -> None:
     """Log each field that would arrive changed, once in this process and without its value. This never raises.
 
+    The check runs a model's validators, so it is repeated only for a value with a trait that none has had before.
     Call it only after the arguments have been encoded. It encodes them again, which uses up an iterator or a file.
     """
     if handler.batched or arguments is None:
@@ -36,12 +39,25 @@ def warn_of_changes(handler: Registered, arguments: Mapping[str, object] | None)
         if type(value) in _SCALARS:
             continue
         try:
+            if is_built_in(value) and not isinstance(value, _CHECKED_WITHOUT_HINTS):
+                continue
+            traits = traits_of(value)
+            checked = _checked_traits(handler.name, name, handler.convert)
+            if traits <= checked:
+                continue
+            checked.update(traits)
             hints = encode_hints({name: value})
             if hints or isinstance(value, _CHECKED_WITHOUT_HINTS):
                 for change in _changes(name, value, handler.convert, hints):
                     _warn(handler.name, name, change)
         except (Exception, SystemExit):  # noqa: BLE001, S112  # the user's code; the submission reports what is invalid
             continue
+
+
+@lru_cache(maxsize=1024)
+def _checked_traits(_handler: str, _parameter: str, _convert: Conversion | None) -> set[Hashable]:
+    """Return the set in which the traits of a parameter's checked values are collected."""
+    return set()
 
 
 def _changes(name: str, value: object, convert: Conversion | None, hints: bytes) -> list[Change]:

@@ -51,7 +51,7 @@ _decode_table: Final = msgspec.msgpack.Decoder(list[_Entry]).decode
 
 def encode_hints(arguments: Mapping[str, object] | None) -> bytes:
     """Return the hints for arguments that can be written as JSON. They are empty if no argument holds a record."""
-    if not arguments or _is_built_in(arguments):
+    if not arguments or is_built_in(arguments):
         return b""
     table: dict[_Entry, int] = {}
     try:
@@ -74,7 +74,8 @@ def decode_hints(data: bytes) -> Hint:
     return hints[-1]
 
 
-def _is_built_in(value: Any) -> bool:
+def is_built_in(value: Any) -> bool:
+    """Return whether a value consists only of built-in types."""
     # Every submission passes here. `marshal` refuses instances of classes, and is much faster than a search in Python.
     try:
         marshal.dumps(value)
@@ -93,7 +94,7 @@ def _add(value: Any, table: dict[_Entry, int]) -> int:
     if kind in _SCALARS:
         return 0
     if isinstance(value, dict | list | tuple):
-        if _is_built_in(value):
+        if is_built_in(value):
             return 0
         items = tuple(_add(item, table) for item in (value.values() if isinstance(value, dict) else value))
         return table.setdefault(_Entry(items=items), len(table) + 1) if any(items) else 0
