@@ -120,6 +120,7 @@ FILES = {
     "prompts.jsonl": lines([{"prompt": "same"}, {"prompt": "same"}, {"prompt": "x", "system": "y", "max_tokens": 3}]),
     "messages.jsonl": lines([{"messages": BODY["messages"]}]),
     "right.csv": b"id,vendor\na,Acme\nb,Bolt\n",
+    "examples.csv": "text,topic\nHallo,Grüße\na b,two words\nc,-1\n".encode(),
     "note.md": "# Grüße\n".encode(),
     "note.html": b"<h1>Order</h1><p>Two lamps</p>",
     "openai.jsonl": lines([{"custom_id": "a", "method": "POST", "url": "/v1/chat/completions", "body": BODY}]),
@@ -130,6 +131,7 @@ HANDLER = "--handler pinned_job:measure"
 PARAMS = "--param temperature=0 --param top_p=1.0 --param 'stop=[\"é\"]' --param user=ann --param seed=null"
 FIELDS = ["vendor: who sells", "total number", "due date"]
 EXTRACT = " ".join(f"--field '{field}'" for field in FIELDS)
+EXAMPLES = "--examples examples.csv --examples-column topic"
 COMMANDS = {
     "handler": f"rows.jsonl {HANDLER}",
     "handler, map": f"rows.jsonl {HANDLER} --map text=id --map id=text",
@@ -190,6 +192,8 @@ COMMANDS = {
     "documents, scans": f"note.md dot.png {ASK} --attach-scans",
     "fields": f"rows.jsonl {ASK} {EXTRACT}",
     "fields, checked": f"rows.jsonl {ASK} {EXTRACT} --verbatim vendor --id id --expect-file right.csv",
+    "examples": f"rows.jsonl {ASK} {EXAMPLES}",
+    "examples, embeddings": f"rows.jsonl --model vectors --prompt '{{text}}' {EXAMPLES}",
 }
 """The arguments of ``wsaios batch run``."""
 
@@ -199,7 +203,7 @@ REQUESTS = {
         *("prompt", "system", "params", "schema", "attach", "then prompt", "cheap model", "prompt column"),
         *("messages column", "declared model", "embeddings", "own model", "openai file"),
         *("labels", "labels, file", "labels, system", "sample", "sample, expect"),
-        *("several labels", "documents", "documents, scans", "fields"),
+        *("several labels", "documents", "documents, scans", "fields", "examples"),
     )
 }
 """The commands whose requests are recorded too."""
@@ -235,6 +239,7 @@ CALLS = {
     "several labels": (ROWS, SAY | {"labels": LABELS, "multi_label": True}),
     "fields": (ROWS, SAY | {"fields": FIELDS}),
     "nearest labels": (ROWS, SAY | {"model": "vectors", "labels": LABELS}),
+    "examples": (ROWS, SAY | {"examples": "examples.csv", "examples_column": "topic"}),
 }
 """The data and options of `wsaios.map`. `batch_keys.py` replaces the words for a frame, class or function."""
 

@@ -97,8 +97,8 @@ async def test_a_released_client_runs_a_task_through_the_service(scheduler, monk
         kind, _, task = await ask(SUBMIT)
         assert kind == DONE
         assert await ask(["result", task]) == [DONE, 0, b"42"]
-        refusal = str(await ask(SUBMIT, "4 0.1.0+0.9.0"))
-        assert f"the scheduler runs wsaios {__version__}, this client is wsaios 0.9.0;" in refusal
+        refusal = str(await ask(SUBMIT, "4 0.1.0+99.0.0"))
+        assert f"the scheduler runs wsaios {__version__}, this client is wsaios 99.0.0;" in refusal
 
 
 async def test_a_request_that_a_released_scheduler_lacks_is_a_clear_error(ledger):
