@@ -43,11 +43,15 @@ class HandlerResolver:
 
     A version that failed is retried when another run of it starts, at most once per `RETRY_INTERVAL_S`, because many
     runs may start and every attempt is logged.
+
+    Attributes:
+        postpone: Returns those of the given versions that stay unresolved until they are asked for again.
     """
 
     def __init__(self, restore: Callable[[set[str]], Awaitable[set[str]]]) -> None:
         """Use `restore` to register the handlers of a set of versions; it returns the versions that failed."""
         self._restore = restore
+        self.postpone: Callable[[set[str]], Awaitable[set[str]]] | None = None
         self._known: set[str] = set()
         self._failed: dict[str, bool] = {}
         self._tasks: set[asyncio.Future[None]] = set()
@@ -55,7 +59,10 @@ class HandlerResolver:
 
     async def resolve(self, versions: Iterable[str]) -> None:
         """Register the handlers of those versions that are not resolved yet."""
-        failed = fresh = set(versions) - self._known
+        fresh = set(versions) - self._known
+        if self.postpone is not None:
+            fresh -= await self.postpone(fresh)
+        failed = fresh
         self._known |= fresh
         try:
             failed = await self._restore(fresh)

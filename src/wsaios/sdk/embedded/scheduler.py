@@ -152,7 +152,7 @@ class Scheduler(
             registry.handlers,
             registry.specs,
             registry.remote,
-            Importers(self._prepare_workflow, lambda name: registry.require((name,))),
+            Importers(self._prepare_workflow, self._import_handler),
             check_params=registry.check_params,
             describe=lambda name: describe_for_batch(registry, name, self._wiring.offer_of(name)),
             take_offer=registry.take_offer,
@@ -420,6 +420,9 @@ class Scheduler(
 
     def _register_plan(self, plan: WorkflowPlan) -> None:
         register_plan_handlers(self._registry, self._wiring.step_handlers.by_name(), plan)
+
+    def _import_handler(self, name: str) -> None:
+        self._registry.require((name,))
 
     async def _wait_stopped(self) -> BaseException:
         return await (self._ownership if self.standby is None else self.standby).wait_stopped()

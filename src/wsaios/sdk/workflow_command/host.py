@@ -309,8 +309,7 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
         from wsaios.batches.sharing.joined import JoinedHost  # noqa: PLC0415  # most runs are alone
 
         command = self._command
-        plans = await asyncio.to_thread(command.plans)
-        plans = [*plans, *await asyncio.to_thread(plans_of_children, self._address(), plans)]
+        plans = await self._plans_with_children()
         if locate(self._address()).remote:
             # PostgreSQL would store a request that compares the variables.
             if functions_of(plans) or any(step.command for plan in plans for step in plan.steps):
@@ -326,11 +325,16 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
             if reason:
                 self._note(f"warning: Python steps run in the outer command, and {reason}; {_VARIABLES_ADVICE}")
 
+    async def _plans_with_children(self) -> list[WorkflowPlan]:
+        plans = await asyncio.to_thread(self._command.plans)
+        return [*plans, *await asyncio.to_thread(plans_of_children, self._address(), plans)]
+
     def _variables_for(self, host: Reached) -> dict[bytes, bytes] | None:
         """Return this process's variables if another command starts the run's programs, and is reached by a socket."""
         if host is self._scheduler or self._only_watches or not _is_of_command(host) or locate(self._address()).remote:
             return None
-        return {os.fsencode(name): os.fsencode(value) for name, value in os.environ.items()}
+        kept = None if self._scheduler is None else self._scheduler.variables.kept
+        return {os.fsencode(name): os.fsencode(value) for name, value in (kept or os.environ).items()}
 
     async def _cannot_join(self, holder: Holder, owned: LedgerOwned, reason: str) -> None:
         has_callback_left = False
@@ -434,7 +438,12 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
             return _Client(self._address(), of_parent=is_parent(holder))
         if self._scheduler is None:
             self._scheduler = CommandScheduler(
-                self._address(), command.origin, command.config, command.given_variables, self._give_up
+                self._address(),
+                command.origin,
+                command.config,
+                command.given_variables,
+                self._give_up,
+                own_functions=frozenset(functions_of(await self._plans_with_children())),
             )
         await self._scheduler.own()
         return self._scheduler

@@ -1,7 +1,7 @@
 """What a workflow needs from the command that owns its ledger, and how ``workflow run`` provides for others."""
 
 import os
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 from secrets import token_hex
 
@@ -27,8 +27,14 @@ from wsaios.inference.serving.identity import source_revision
 from wsaios.kernel.task import MODEL
 from wsaios.registry.registry import Registry
 from wsaios.sdk.plugin_handlers import plugin_handlers
+from wsaios.sdk.workflow_command.run_imports import ImportedVariables
 from wsaios.sdk.workflow_command.step_sources import StepSources, functions_of
-from wsaios.sdk.workflow_command.variables import added_variables, conflicting_variables, variable_digests
+from wsaios.sdk.workflow_command.variables import (
+    added_variables,
+    conflicting_variables,
+    named_variables,
+    variable_digests,
+)
 
 
 def workflow_needs(
@@ -89,12 +95,22 @@ def calls_model(plans: Iterable[WorkflowPlan]) -> bool:
 class WorkflowHandlers:
     """Offers other commands the handlers that a workflow's scheduler has, or would add for its own steps.
 
-    It takes no settings from them, because queued work might then go to their servers.
+    It takes no settings from them, because queued work might then go to their servers. `only_waits` returns whether
+    the scheduler would give up the ledger to a command that cannot join.
     """
 
-    def __init__(self, registry: Registry, config: Config, origin: Path, given_variables: frozenset[str]) -> None:
+    def __init__(
+        self,
+        registry: Registry,
+        origin: Path,
+        given_variables: frozenset[str],
+        imported: ImportedVariables,
+        only_waits: Callable[[], bool],
+    ) -> None:
         self._registry = registry
-        self._config = config
+        self._config = registry.models.config
+        self._imported = imported
+        self._only_waits = only_waits
         self._origin = origin
         self._given_variables = given_variables
         self._revisions: dict[str, str | None] = {}
@@ -113,16 +129,31 @@ class WorkflowHandlers:
         differing = [aspect for aspect, digest in needs.setup.items() if own.get(aspect) != digest]
         if differing:
             return f"it differs in its {' and '.join(differing)}"
-        added = added_variables(self._given_variables)
-        names = [] if needs.variables is None else conflicting_variables(needs.variables, needs.salt, added)
+        names = [] if needs.variables is None else self._conflicts(needs.variables, needs.salt)
         return f"its environment differs in {', '.join(names)}" if names else ""
+
+    def _conflicts(self, need: VariableNeed, salt: str) -> list[str]:
+        """Return the variables that keep the two commands apart.
+
+        One that an import adds makes no command wait. It counts for a warning, and if the ledger can be given up.
+        """
+        added = added_variables(self._given_variables)
+        added_by_steps = [name for name in added if name not in self._imported.added]
+        if need.is_strict:
+            return conflicting_variables(need, salt, added_by_steps)
+        if not self._only_waits():
+            return conflicting_variables(need, salt, added)
+        own_files = StepSources(self._origin).files(self._imported.own_functions)
+        added_there = set(need.added or ()).difference(os.environ)
+        return sorted({*conflicting_variables(need, salt, added_by_steps), *named_variables(added_there, own_files)})
 
     async def provide(self, need: HandlerNeed, salt: str, in_use: Collection[str]) -> str:  # noqa: ARG002  # it replaces none
         """Get a handler ready. Return why that is not possible, or else an empty text."""
         registry = self._registry
         if not registry.runs_locally(need.name):
             return f"it runs {need.name} on workers"
-        registry.require([need.name])
+        with self._imported.importing([need.name]):
+            registry.require([need.name])
         reason = await take_on(registry, need, self._revision(need.name), salt)
         TUNING.expect_requests(registry.models.concurrent_requests)
         return reason

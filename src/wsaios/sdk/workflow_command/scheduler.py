@@ -11,6 +11,7 @@ from wsaios.batches.hosts.driver import TICK_S
 from wsaios.batches.sharing.joined_runs import JoinedRuns, RunDispatcher
 from wsaios.batches.sharing.ledger_sharing import WORKFLOW_RUN
 from wsaios.bootstrap.settings import Settings
+from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.cli_work import work_command
 from wsaios.kernel.errors import LedgerOwned
 from wsaios.kernel.ports.events import Scope
@@ -22,6 +23,8 @@ from wsaios.scheduler.service.storage.read_retry import read_with_retry
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.workflow_command.idle import has_ready_task, is_busy
 from wsaios.sdk.workflow_command.needs import WorkflowHandlers
+from wsaios.sdk.workflow_command.run_imports import ImportedVariables, PostponedImports
+from wsaios.sdk.workflow_command.step_sources import functions_of
 
 _DRAIN_NOTICE_S: Final = 1.0
 
@@ -43,21 +46,35 @@ class CommandScheduler(Scheduler):
     """A scheduler that other commands can join, and that starts no work which a command has left behind.
 
     It calls `give_up` when it has promised the ledger to another command. It must then be stopped, and can start again.
+    `own_functions` are those that the command's run and its child workflows may call.
+
+    Attributes:
+        variables: What imports have done to the environment variables of this process.
     """
 
     is_joined = False
 
     def __init__(
-        self, url: str, origin: Path, config: Path | None, given_variables: frozenset[str], give_up: Callable[[], None]
+        self,
+        url: str,
+        origin: Path,
+        config: Path | None,
+        given_variables: frozenset[str],
+        give_up: Callable[[], None],
+        *,
+        own_functions: frozenset[str],
     ) -> None:
         super().__init__(url, config=config, settings=Settings(lanes_from(origin), who=WORKFLOW_RUN))
         self._give_up = give_up
         self._own_run = 0
-        self._offered = WorkflowHandlers(self._registry, self._registry.models.config, origin, given_variables)
+        self.variables = ImportedVariables(self._wiring, own_functions, given_variables)
+        self._postponed = PostponedImports(self._wiring, self._registry, own_functions)
+        self._resolver.postpone = self._postponed.choose
+        self._offered = WorkflowHandlers(self._registry, origin, given_variables, self.variables, self._only_waits)
         self._commands = JoinedRuns(self._wiring, url, self._offered, queued=True)
         self._ownership.prerequisites.append(_Restriction(self._commands))
         self._ownership.answer_with(self._dispatcher_for_client)
-        self._dispatcher.route(FollowRun, partial(self._commands.follow_run, self._commands))
+        self._dispatcher.route(FollowRun, partial(self._follow, self._commands))
         self._dispatcher.route(IsRunFollowed, self._commands.is_followed)
 
     async def own(self) -> None:
@@ -73,6 +90,8 @@ class CommandScheduler(Scheduler):
         if isinstance(request, InterruptWork) and await self._commands.is_followed(IsRunFollowed(request.scope.number)):
             for scope in self._commands.work_of_steps():
                 await self._send(InterruptWork(scope))
+        if isinstance(request, FollowRun):
+            self.variables.note_own_run(request.run)
         answer = await self._send(request)
         if isinstance(request, RunStart):
             self._offered.note_imported()
@@ -116,27 +135,46 @@ class CommandScheduler(Scheduler):
     def _dispatcher_for_client(self, service: Service, **options: int) -> RunDispatcher:
         dispatcher = RunDispatcher(self._commands, None, service, **options)
         dispatcher.route(AskForLedger, self._hand_over)
+        dispatcher.route(FollowRun, partial(self._follow, dispatcher))
         return dispatcher
+
+    async def _follow(self, command: object, request: FollowRun) -> list[str]:
+        """Import the functions of a command's run and of the runs below it, and then let their steps start."""
+        self._postponed.followed.add(request.run)
+        if self._postponed.versions:
+            await self._resolver.resolve(self._postponed.versions)
+            self._offered.note_imported()
+        return await self._commands.follow_run(command, request)
+
+    def _register_plan(self, plan: WorkflowPlan) -> None:
+        with self.variables.importing(functions_of([plan])):
+            super()._register_plan(plan)
+
+    def _import_handler(self, name: str) -> None:
+        with self.variables.importing([name]):
+            super()._import_handler(name)
 
     async def _hand_over(self, request: AskForLedger) -> bool:
         """Give up the ledger if the asking command has something to run, and this scheduler has not."""
         core = self._wiring.loop.core
-        if core is None or not self._only_waits(core):
+        if core is None or not self._only_waits():
             return False
         runs = [scope.number for scope in self._commands.followed()]
         if request.run in runs or (request.returns and not await has_ready_task(self._wiring, core, [request.run])):
             return False
         # Let the steps start that are only waiting for the results of earlier ones to be read.
         await self._wiring.service.control.flush()
-        if await has_ready_task(self._wiring, core, runs) or not self._only_waits(core):
+        if await has_ready_task(self._wiring, core, runs) or not self._only_waits():
             return False
         self._own_run = 0
         self._wiring.lifecycle.hold()
         self._give_up()
         return True
 
-    def _only_waits(self, core: Core) -> bool:
+    def _only_waits(self) -> bool:
         """Return whether the command's run is unfinished, no task is running, and no batch has joined."""
+        if (core := self._wiring.loop.core) is None:
+            return False
         has_batch = any(scope.kind == "batch" for scope in self._commands.followed())
         return core.runs.can_continue(self._own_run) and not has_batch and not is_busy(core)
 

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -52,7 +52,12 @@ def conflicting_variables(need: VariableNeed, salt: str, added_here: Sequence[st
     return sorted(conflicting | of_session.intersection(_QUOTED_WORD.findall(source)))
 
 
-def _source_of(files: Sequence[bytes]) -> str:
+def named_variables(names: Collection[str], files: Sequence[str]) -> set[str]:
+    """Return those of the names that stand in one of these source files."""
+    return set(names).intersection(_WORD.findall(_source_of(files))) if names else set()
+
+
+def _source_of(files: Sequence[str | bytes]) -> str:
     texts = []
     for file in files:
         with suppress(OSError):

@@ -137,6 +137,10 @@ class Runs:
         """Return the unfinished runs that have been loaded."""
         return [live_run.run for live_run in self._live_runs.values()]
 
+    def all_unfinished(self) -> list[Run]:
+        """Return the unfinished runs, including those that have yet to be loaded."""
+        return [*self.unfinished(), *(run for run in self._recovered.values() if run.id not in self._live_runs)]
+
     def is_unfinished(self, run_id: int) -> bool:
         """Return whether a run is unfinished."""
         return run_id in self._live_runs or run_id in self._recovered
