@@ -11,6 +11,7 @@ from tests.doubles.ledger_store import Tables, clone, counted
 from wsaios.kernel.chunks import tenant_key
 from wsaios.kernel.durable import SIGNALS, STEPS
 from wsaios.kernel.errors import NotRunning
+from wsaios.kernel.order_keys import QUEUES, queue_in
 from wsaios.kernel.ports.filters import ALL_BATCHES, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import (
     BatchById,
@@ -27,6 +28,7 @@ from wsaios.kernel.ports.ledger import (
     FactLog,
     FactOf,
     FactsOf,
+    FirstInQueues,
     IdempotencyOf,
     LastOccurrences,
     LiveAfter,
@@ -100,6 +102,14 @@ def _dependents(tables: Tables, query: DependentsOf) -> QueryResult:
 def _dependents_of_many(tables: Tables, query: DependentsOfMany) -> QueryResult:
     links = nsmallest(query.limit, (link for link in tables.links if link[0] in query.parents))
     return QueryResult(links=links, tasks=_among(tables.live, sorted({child for _, child in links})))
+
+
+def _first_in_queues(tables: Tables, query: FirstInQueues) -> QueryResult:
+    first: dict[str, int] = {}
+    for collection, key in sorted(tables.records):
+        if collection == QUEUES and queue_in(key) in query.queues:
+            first.setdefault(queue_in(key), int(tables.records[collection, key].value))
+    return QueryResult(tasks=_among(tables.live, sorted(first.values())))
 
 
 def _keys(tables: Tables, query: IdempotencyOf) -> QueryResult:
@@ -197,6 +207,7 @@ def _last_occurrences(tables: Tables, query: LastOccurrences) -> QueryResult:
 _QUERY_HANDLERS: Final[dict[type, Callable[[Tables, Any], QueryResult]]] = {
     ReadyAfter: _ready,
     DueAfter: _due,
+    FirstInQueues: _first_in_queues,
     ExpiringAfter: _expiring,
     LiveAfter: _live,
     ById: _by_id,

@@ -43,6 +43,11 @@ def intake_from_task(new: NewTask) -> IntakeTask:
     return IntakeTask(new, tuple(option for option in _TRACKED_OPTIONS if option != "delay_s"))
 
 
+def names_order_key(record: IntakeTask) -> bool:
+    """Return whether the call has an order key, or its handler has one by default, as far as the client knows."""
+    return bool(record.task.order_key) or "order_key" in (record.defaults or ())
+
+
 def intake_template(calls: TaskBuilder, handler: str, options: Mapping[str, Any]) -> IntakeTask:
     """Build the template that all rows of a batch share. It has no arguments.
 

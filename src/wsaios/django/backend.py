@@ -19,6 +19,7 @@ from wsaios.bootstrap.handlers import check_keep_slot
 from wsaios.definitions.calls import ATTEMPT_OPTIONS, retries
 from wsaios.django.ledgers import ProjectLedger, ledger_of, transactions_at
 from wsaios.django.results import ASYNC_HANDLER, HANDLER, Call, argument_mismatch, set_fields, stored_result, task_at
+from wsaios.django.task import Task
 from wsaios.django.tasks_api import BaseTaskBackend, exceptions, normalize_json, signals
 from wsaios.engines.invoke.blocking import is_on_event_loop
 from wsaios.engines.local.slot_release import CALL
@@ -41,6 +42,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]  # the base class is chose
     has one attempt unless `max_attempts` says otherwise. `keep_slot` is that of `Scheduler.handler`.
     """
 
+    task_class = Task
     supports_defer = True
     supports_async_task = True
     supports_get_result = True
@@ -81,6 +83,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]  # the base class is chose
             enqueued_at=datetime.now(UTC),
             run_after=None if run_after is None else run_after.astimezone(UTC),
             fitted=not argument_mismatch(task, positional, named),
+            order_key=getattr(task, "order_key", None) or msgspec.UNSET,
         )
         result = call.result(self._submit(ASYNC_HANDLER if iscoroutinefunction(task.func) else HANDLER, call))
         signals.task_enqueued.send(type(self), task_result=result)
@@ -120,6 +123,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]  # the base class is chose
         """Store a call, and return the id of its result."""
         arguments = msgspec.to_builtins(call)
         options = {**self._task_options, "priority": call.priority, "run_at": call.run_after}
+        if call.order_key:
+            options["order_key"] = call.order_key
         database = self.ledger.database
         if database is None:
             for alias in transactions_at(self.ledger.url):

@@ -12,6 +12,7 @@ import msgspec
 from django.conf import settings
 from django.utils import timezone
 
+from wsaios.django.task import Task
 from wsaios.django.tasks_api import InvalidTask, base
 from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.task import Failure
@@ -33,6 +34,7 @@ class Call(msgspec.Struct, frozen=True):
     Attributes:
         task: The task's ``module_path``.
         fitted: Whether the arguments fitted the function in the code that enqueued it.
+        order_key: Not stored if there is none.
     """
 
     task: str
@@ -44,6 +46,7 @@ class Call(msgspec.Struct, frozen=True):
     enqueued_at: datetime
     run_after: datetime | None = None
     fitted: bool = False
+    order_key: str | msgspec.UnsetType = msgspec.UNSET
 
     def result(self, result_id: str, status: str = "READY", starts: Sequence[datetime] = ()) -> Any:
         """Return the call's ``TaskResult``, without an outcome. `starts` are the times at which its attempts began."""
@@ -53,6 +56,8 @@ class Call(msgspec.Struct, frozen=True):
             run_after=for_django(self.run_after),
             backend=self.backend,
         )
+        if self.order_key and isinstance(task, Task):
+            task = task.using(order_key=self.order_key)
         return base.TaskResult(
             task=task,
             id=result_id,

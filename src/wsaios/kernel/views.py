@@ -79,13 +79,16 @@ class Why(msgspec.Struct, frozen=True):
             has not come), ``queue`` (the queue of its next stage is full), ``seal`` (its batch is still being
             uploaded), ``intake`` (the scheduler has not admitted it yet), ``alone`` (a task that may have caused a
             crash is to run by itself) or ``nothing``.
-        ahead: Tasks and suspended calls ahead of it in its lane, counted up to 10,000; None if it is not queued.
+        ahead: Tasks and suspended calls ahead of it in its lane, or under its order key, counted up to 10,000; None if
+            it is not queued.
         starts_in_s: Estimated seconds until it starts; None if unknown.
         in_time: Whether it finishes by `deadline`. This is an estimate until the task has finished. None if it is
             unknown, or if the task has no deadline.
         cause: Narrows `waits_for` down, or is empty. It is ``no_scheduler`` (none has answered), ``no_worker`` (none
-            suits the task), ``cap`` (a cap or a quota on tokens or cost), ``limit`` or ``concurrency_key``.
-        limit: The name of that limit or concurrency key.
+            suits the task), ``cap`` (a cap or a quota on tokens or cost), ``limit``, ``concurrency_key`` or
+            ``order_key``.
+        limit: The name of that limit or key.
+        task_ahead: The id of the task that has the turn under its order key, if it waits for that.
     """
 
     id: str
@@ -99,6 +102,7 @@ class Why(msgspec.Struct, frozen=True):
     in_time: bool | None = None
     cause: str = ""
     limit: str = ""
+    task_ahead: str | None = None
 
     def __str__(self) -> str:
         """Return the explanation as one line."""

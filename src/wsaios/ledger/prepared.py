@@ -64,6 +64,11 @@ CHECKS: Final = {
     "check_batches": "batches have a wrong count of finished rows",
 }
 """Maps each statement that counts inconsistencies to the message that follows its count."""
+ORDER_CHECKS: Final = {
+    "check_order_entries": "tasks are missing from the queue of their order key, or are wrongly in it",
+    "check_order_turns": "tasks have the turn under their order key too early, or will never get it",
+}
+"""More `CHECKS`, for a ledger whose schema can have order keys."""
 
 
 class Write(NamedTuple):

@@ -50,6 +50,8 @@ class AdmitTasks(msgspec.Struct):
         called_off: The (scope, reason) of each cancellation since the row was enqueued. Tasks in those scopes are
             cancelled.
         keys: Idempotency keys to store with the tasks. PostgreSQL's intake stores its own.
+        epoch: If given, a core of another epoch refuses the event. A commit has failed since it was posted, so the
+            tasks could pass those of an earlier row, which have the same order key or are their dependencies.
     """
 
     token: Token
@@ -60,6 +62,7 @@ class AdmitTasks(msgspec.Struct):
     refused: dict[int, str] = {}
     called_off: Sequence[Sequence[str]] = ()
     keys: Sequence[IdempotencyRow] = ()
+    epoch: int | None = None
 
 
 class AdmitBatch(msgspec.Struct):

@@ -12,7 +12,8 @@ from wsaios.ledger.postgres.commit import check_epoch, rollback
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.partitions import Partitions
 from wsaios.ledger.postgres.rows import growth
-from wsaios.ledger.prepared import ANY_AGE_US, CHECKS, OF_ENDED_TASKS
+from wsaios.ledger.prepared import ANY_AGE_US, CHECKS, OF_ENDED_TASKS, ORDER_CHECKS
+from wsaios.ledger.statements import POSTGRES_WITH_ORDER_KEYS
 
 
 class Pruner:
@@ -142,7 +143,8 @@ async def find_inconsistencies(session: Session) -> list[str]:
     """Check one snapshot of the ledger and return a message, with a count, for each kind of inconsistency."""
     await session.change("reads_begin", {})
     problems = []
-    for name, words in CHECKS.items():
+    has_order_keys = await session.value("schema_version") >= POSTGRES_WITH_ORDER_KEYS
+    for name, words in (CHECKS | ORDER_CHECKS if has_order_keys else CHECKS).items():
         count = await session.value(name)
         if count:
             problems.append(f"{count} {words}")

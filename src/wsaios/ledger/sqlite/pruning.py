@@ -9,8 +9,9 @@ import apsw
 import msgspec
 
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
-from wsaios.ledger.prepared import ANY_AGE_US, CHECKS, OF_ENDED_TASKS, as_json
+from wsaios.ledger.prepared import ANY_AGE_US, CHECKS, OF_ENDED_TASKS, ORDER_CHECKS, as_json
 from wsaios.ledger.sqlite.commit import check_epoch
+from wsaios.ledger.statements import SQLITE_WITH_ORDER_KEYS
 
 _CHOSEN: Final = msgspec.json.Decoder(list[tuple[int, int, int]])
 _CHECKS: Final = {**CHECKS, "check_json": "tasks have a record that cannot be read"}
@@ -123,7 +124,8 @@ def find_inconsistencies(connection: apsw.Connection, sql: Mapping[str, str]) ->
     with connection:
         lines = [str(line) for (line,) in connection.execute(sql["check_pages"])]
         problems = [] if lines == ["ok"] else [f"the file is damaged: {line}" for line in lines]
-        for name, words in _CHECKS.items():
+        has_order_keys = int(connection.pragma("user_version")) >= SQLITE_WITH_ORDER_KEYS
+        for name, words in (_CHECKS | ORDER_CHECKS if has_order_keys else _CHECKS).items():
             count = connection.execute(sql[name]).get
             if count:
                 problems.append(f"{count} {words}")

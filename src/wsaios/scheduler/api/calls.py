@@ -110,7 +110,10 @@ class CallDispatcher:
         """Make the call the parent of the work that a request submits or takes over."""
         if not isinstance(request, SubmitOne | BatchOpen | BatchResume | RunStart) or request.options is None:
             return request
-        options = {**request.options, LINEAGE: CallOf(tuple(attempt.task for attempt in caller.attempts))}
+        call = CallOf(tuple(attempt.task for attempt in caller.attempts))
+        if isinstance(request, SubmitOne):
+            await self._service.submissions.refuse_own_order_key(request.handler, request.options, call)
+        options = {**request.options, LINEAGE: call}
         return replace(request, options=dict(await self._service.inspector.accounts.resolved(options)))
 
     async def _keep_subtask(self, key: Key, request: Request[Any], answer: Any) -> None:

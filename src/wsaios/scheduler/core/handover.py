@@ -89,7 +89,13 @@ class Handover:
         adopted = self.adopted
         self.adopted = []
         for lane, refs in adopted:
-            first = table.tasks[refs[0][0]]
+            for ref in refs:
+                if (task := table.tasks.get(ref[0])) is None or task.fence != ref[1]:
+                    table.order_queues.adopt_call(ref)
+                    effects.cancels.append(AttemptRef(*ref))
+            first = next((table.tasks[task_id] for task_id, _ in refs if task_id in table.tasks), None)
+            if first is None:
+                continue
             shard = table.shards[first.shard]
             spec = executor.handlers.get(shard.handler)
             options = executor.options(first, shard.handler)

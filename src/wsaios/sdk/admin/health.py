@@ -6,6 +6,7 @@ import tempfile
 import time
 from contextlib import suppress
 from importlib.metadata import PackageNotFoundError, version
+from itertools import pairwise
 from pathlib import Path
 from statistics import median
 from typing import Any, Final, cast
@@ -25,6 +26,7 @@ from wsaios.kernel.errors import (
     ModelUnavailable,
     WsaiosError,
 )
+from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.ledger import FactsOf
 from wsaios.kernel.trigger import TRIGGER_STATES, TriggerState
@@ -35,6 +37,7 @@ from wsaios.ledger.ownership import Holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.scheduler.runtime.clock_check import check_clock
 from wsaios.sdk.admin.maintenance import reading_of
+from wsaios.sdk.admin.order_cycles import order_cycles
 from wsaios.sdk.remote.client import Client
 from wsaios.system import features, files
 
@@ -109,6 +112,7 @@ def examine(ledger: str | None) -> Health:
     _check_machine(place.path.parent, wrong)
     if overview is not None:
         _check_work(overview, holder, wrong)
+    cycles = _check_order_keys(url, overview, wrong)
     return Health(
         versions=_versions(),
         ledger=str(place.path) if place.path.exists() else f"{place.path} (not there yet)",
@@ -119,7 +123,7 @@ def examine(ledger: str | None) -> Health:
         fdatasync_ms=sync_ms,
         models=_try_models(wrong),
         wrong=wrong,
-        hints=_hints(url, overview),
+        hints=[*cycles, *_hints(url, overview)],
     )
 
 
@@ -131,6 +135,7 @@ def _examine_remote(url: str, name: str) -> Health:
     if overview is not None:
         holder = remote_holder(url)
         _check_work(overview, holder, wrong)
+    cycles = _check_order_keys(url, overview, wrong)
     return Health(
         versions=_versions(),
         ledger=name if overview is not None or wrong else f"{name} (not there yet)",
@@ -141,7 +146,7 @@ def _examine_remote(url: str, name: str) -> Health:
         fdatasync_ms=None,
         models=_try_models(wrong),
         wrong=wrong,
-        hints=_hints(url, overview),
+        hints=[*cycles, *_hints(url, overview)],
     )
 
 
@@ -211,6 +216,27 @@ def _check_work(overview: Overview, holder: Holder | None, wrong: list[Problem])
         wrong.append(
             Problem(what, f"it will run in isolation first; see `wsaios task history {suspect.id}`, or cancel it")
         )
+
+
+def _check_order_keys(url: str, overview: Overview | None, wrong: list[Problem]) -> list[Problem]:
+    """Report the order keys that wait for each other. Return a hint for those that may do so."""
+    if overview is None or not overview.live.get("pending"):
+        return []
+    with reading_of(url) as reads:
+        cycles = order_cycles(reads)
+    hints = []
+    for cycle in cycles:
+        links = ", and ".join(
+            f"{encode(wait.holder)} holds {before.key!r} and has started {encode(wait.waiting)}, "
+            f"which waits for {wait.key!r}"
+            for before, wait in pairwise([cycle[-1], *cycle])
+        )
+        remedy = f"run `wsaios task cancel {encode(cycle[0].waiting)}`, and do not await such tasks"
+        if all(wait.is_awaited for wait in cycle):
+            wrong.append(Problem(f"order keys wait for each other: {links}", remedy))
+        else:
+            hints.append(Problem(f"order keys may wait for each other: {links}", f"if none of them ends, {remedy}"))
+    return hints
 
 
 def _hints(url: str, overview: Overview | None) -> list[Problem]:

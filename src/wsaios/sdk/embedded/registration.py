@@ -45,7 +45,7 @@ class Registration:
             **options: any of the following.
 
         - Defaults for its tasks, as in `submit`: `max_attempts`, `timeout_s`, `backoff_initial_s`, `backoff_factor`,
-          `backoff_max_s`, `delivery`, `priority`, `delay_s`, `concurrency_key`, `concurrency_limit`.
+          `backoff_max_s`, `delivery`, `priority`, `delay_s`, `concurrency_key`, `concurrency_limit`, `order_key`.
         - `resources`: the amounts that a call holds while it runs, by unit.
         - `costs`: the amounts that a task consumes from rate limits, by unit.
         - `running`: the maximum number of its tasks that run at a time.

@@ -505,6 +505,8 @@ class Scheduler(
         - `idempotency_key`: submitting again with the same key returns the same task.
         - `depends_on`: tasks that must succeed first.
         - `concurrency_key`, `concurrency_limit`: at most that many tasks with the same key run at a time.
+        - `order_key`: the tenant's tasks with the same key run one at a time, in the order of their acceptance. Each
+          starts only when the one before has ended for good.
         - `traceparent`: the W3C trace context to continue. Defaults to the current OpenTelemetry span.
         - `then`: further handlers to call in order, each with the result of the previous one.
         - `callback`: a URL that is notified when the task finishes.

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol, overload
 import msgspec
 
 from wsaios.definitions.calls import TaskBuilder, check_name
-from wsaios.definitions.intake import intake_task
+from wsaios.definitions.intake import intake_task, names_order_key
 from wsaios.engines.invoke.registered import resolve_handler
 from wsaios.engines.invoke.sent_arguments import warn_of_changes
 from wsaios.kernel.codec.hints import encode_hints
@@ -17,7 +17,7 @@ from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew
 from wsaios.kernel.ids import encode
 from wsaios.kernel.task import NewTask
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
-from wsaios.ledger.statements import migrations, oldest_usable
+from wsaios.ledger.statements import POSTGRES_WITH_ORDER_KEYS, migrations, oldest_usable
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.remote.commit_hook import on_commit
 from wsaios.sdk.remote.orm_connections import driver_connection, is_async_wrapper
@@ -151,12 +151,14 @@ async def _submit(
         task_id, store = reserve(left)
         await on_commit(driver, store)
         return encode(task_id)
-    return await _write_to_intake(driver, schema, task, given)
+    oldest = POSTGRES_WITH_ORDER_KEYS if names_order_key(left) else oldest_usable("postgres", _version())
+    return await _write_to_intake(driver, schema, oldest, task, given)
 
 
-async def _write_to_intake(connection: Any, schema: str, task: NewTask, given: Sequence[object]) -> str:
+async def _write_to_intake(connection: Any, schema: str, oldest: int, task: NewTask, given: Sequence[object]) -> str:
+    """Submit a task, unless the ledger's schema is older than the version `oldest`."""
     try:
-        version, task_id, known, missing = await _one_row(connection, schema, given)
+        version, task_id, known, missing = await _one_row(connection, schema, oldest, given)
     except Exception as error:
         state = getattr(error, "sqlstate", None)
         if state == _UNFINISHED_COPY:
@@ -168,7 +170,7 @@ async def _write_to_intake(connection: Any, schema: str, task: NewTask, given: S
         raise
     if version > _version():
         raise LedgerTooNew(_LEDGER, version, _version())
-    if version < oldest_usable("postgres", _version()):
+    if version < oldest:
         raise LedgerUnavailable.older(_LEDGER, version, _version())
     if task_id is None and missing is None:
         raise LedgerUnavailable.renamed(_LEDGER, schema)
@@ -211,17 +213,17 @@ def _check_transaction(connection: Any) -> None:
         raise InvalidInput("connection", _NO_TRANSACTION)
 
 
-async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any:
+async def _one_row(connection: Any, schema: str, oldest: int, given: Sequence[object]) -> Any:
     """Run the submit query and return its row, ignoring the connection's own row and cursor factories.
 
     If the query did not attempt the submission, only the version column is set.
     """
     asyncpg = sys.modules.get("asyncpg")
     if asyncpg is not None and isinstance(connection, asyncpg.Connection):
-        query = _query(schema, [f"${index}::{kind}" for index, kind in enumerate(_TYPES, 1)])
+        query = _query(schema, oldest, [f"${index}::{kind}" for index, kind in enumerate(_TYPES, 1)])
         return await connection.fetchrow(query, *given, record_class=asyncpg.Record)
     psycopg = sys.modules["psycopg"]
-    query = _query(schema, [f"%s::{kind}" for kind in _TYPES])
+    query = _query(schema, oldest, [f"%s::{kind}" for kind in _TYPES])
     if isinstance(connection, psycopg.AsyncConnection):
         async with psycopg.AsyncCursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
             await cursor.execute(query, given)
@@ -230,7 +232,7 @@ async def _one_row(connection: Any, schema: str, given: Sequence[object]) -> Any
         return cursor.execute(query, given).fetchone()
 
 
-def _query(schema: str, values: list[str]) -> str:
+def _query(schema: str, oldest: int, values: list[str]) -> str:
     channel, *arguments = values
     return (
         "SELECT found.version, tried.* "  # noqa: S608  # the schema name is validated
@@ -241,7 +243,7 @@ def _query(schema: str, values: list[str]) -> str:
         f"FROM (SELECT set_config('wsaios.bell_{schema}', {channel}, true) AS bell FROM pg_catalog.pg_proc "
         # Without a row here nothing is submitted. That guards against another schema version, and against a renamed
         # schema whose function still points to the old name.
-        f"WHERE found.version BETWEEN {oldest_usable('postgres', _version())} AND {_version()} "
+        f"WHERE found.version BETWEEN {oldest} AND {_version()} "
         f"""AND oid = '"{schema}".intake_leave'::regproc """
         f"AND proconfig @> ARRAY['search_path=' || quote_ident('{schema}') || ', pg_temp']) AS here, "
         f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(arguments)}) AS told) AS tried ON true'

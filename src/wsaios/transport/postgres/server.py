@@ -61,6 +61,7 @@ class IntakeServer:
         self._write_link = SharedConnection(url)
         self._writer = IntakeWriter(self._write_link, RETRY_S, self._wakeup.wake)
         wiring.service.submissions.keyed = self._submit_keyed
+        wiring.service.submissions.admit_earlier = self._admit_earlier if admits else None
         wiring.service.control.act_on_intake = self._apply_to_intake
         self._lifecycle = wiring.lifecycle
         self._lifecycle.waits = True
@@ -128,6 +129,11 @@ class IntakeServer:
         self._wakeup.wake()
         await admitted
         return [task_id]
+
+    def _admit_earlier(self) -> "asyncio.Future[None]":
+        admitted = self._reader.earlier_admitted()
+        self._wakeup.wake()
+        return admitted
 
     def _ended(self, closed: list[Closed]) -> None:
         if closed:

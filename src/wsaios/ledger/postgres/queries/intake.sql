@@ -81,6 +81,22 @@ SELECT place, kind, first, length, batch, at_us, body, called_off FROM (
     ) AS oldest
 ) AS counted WHERE before < :most::bigint AND bytes_before < :bytes::bigint OR before = 0 ORDER BY place;
 
+-- name: intake_last_place
+-- Select the position of the newest ready row, or 0.
+SELECT coalesce(max(place), 0) FROM intake WHERE ready;
+
+-- name: intake_tasks_upto
+-- Select the first id of each of the oldest rows of single tasks, up to `rows` rows, `most` tasks or `bytes` bytes.
+-- Parameters: upto (the last position), rows, most, bytes, unread
+SELECT first FROM (
+    SELECT place, first, sum(length) OVER (ORDER BY place) - length AS before,
+        sum(size) OVER (ORDER BY place) - size AS bytes_before
+    FROM (
+        SELECT place, first, length, octet_length(body) AS size FROM intake
+        WHERE ready AND kind = 1 AND place <= :upto::bigint AND place <> ALL (:unread::bigint[]) ORDER BY place LIMIT :rows::bigint
+    ) AS oldest
+) AS counted WHERE before < :most::bigint AND bytes_before < :bytes::bigint ORDER BY place;
+
 -- name: intake_turn
 -- Select the first rows of the batches whose id is above `after`.
 -- Returns: (batch, first)

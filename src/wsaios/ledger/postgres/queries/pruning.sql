@@ -274,6 +274,37 @@ SELECT count(*) FROM (
     UNION ALL SELECT max(id) FROM run
 ) AS highest WHERE id > (SELECT id_high FROM owner);
 
+-- name: check_order_entries
+-- Count live tasks with an order key that have no entry at their position, and entries that belong to no such task.
+-- Element 30 of a body is its `Turn`. A negative id is that of a finished task which keeps the turn.
+-- The server's JSON operators refuse an escaped NUL anywhere in a body.
+WITH entry AS (
+    SELECT encode(value, 'escape')::bigint AS id, split_part(encode(key, 'escape'), '/', 2) AS place
+    FROM record WHERE collection = 'order.queues'::bytea
+), ordered AS (
+    SELECT id, replace(body::text, 'u0000', 'u0001')::json -> 30 ->> 1 AS place FROM live
+)
+SELECT (SELECT count(*) FROM (SELECT * FROM ordered WHERE place IS NOT NULL EXCEPT SELECT * FROM entry) AS missing)
+    + (SELECT count(*) FROM (SELECT * FROM entry WHERE id > 0 EXCEPT SELECT * FROM ordered) AS surplus);
+
+-- name: check_order_turns
+-- Count tasks that no longer wait although they are not first in their queue, and first tasks that wait although no owner
+-- will look at their queue again. Of a finished task that keeps the turn, the owner needs a fact.
+WITH entry AS (
+    SELECT encode(value, 'escape')::bigint AS id, split_part(encode(key, 'escape'), '/', 1) AS queue,
+        row_number() OVER (PARTITION BY split_part(encode(key, 'escape'), '/', 1) ORDER BY key) = 1 AS is_first
+    FROM record WHERE collection = 'order.queues'::bytea
+), changed AS (
+    SELECT json_array_elements_text(value) AS queue FROM fact WHERE component = 'order'::bytea AND key = 'changed'::bytea
+)
+SELECT count(*) FROM entry LEFT JOIN live USING (id) WHERE CASE
+    WHEN entry.id < 0 THEN NOT EXISTS (SELECT 1 FROM fact WHERE component = 'order.kept'::bytea AND fact.key = (-entry.id)::text::bytea)
+    WHEN body IS NULL THEN false
+    WHEN replace(body::text, 'u0000', 'u0001')::json -> 30 ->> 2 = 'true'
+        THEN state NOT IN (1, 5) OR (is_first AND queue NOT IN (SELECT queue FROM changed))
+    ELSE NOT is_first
+END;
+
 -- name: check_batches
 -- Count batches whose counts of finished rows are wrong. Skips finished batches that are not kept: their rows may be
 -- pruned.

@@ -230,6 +230,35 @@ SELECT count(*) FROM judged WHERE EXISTS (
     SELECT state, rows FROM said WHERE said.batch = judged.id EXCEPT SELECT state, rows FROM counted WHERE counted.batch = judged.id
 );
 
+-- name: check_order_entries
+-- Count live tasks with an order key that have no entry at their position, and entries that belong to no such task.
+-- Element 30 of a body is its `Turn`. A negative id is that of a finished task which keeps the turn.
+WITH entry AS (
+    SELECT CAST(CAST(value AS TEXT) AS INTEGER) AS id, substr(key, instr(key, '/') + 1) AS position
+    FROM record WHERE collection = 'order.queues'
+), ordered AS (
+    SELECT id, CASE WHEN json_valid(body, 8) THEN body ->> '$[30][1]' END AS position FROM live
+)
+SELECT (SELECT count(*) FROM (SELECT * FROM ordered WHERE position IS NOT NULL EXCEPT SELECT * FROM entry))
+    + (SELECT count(*) FROM (SELECT * FROM entry WHERE id > 0 EXCEPT SELECT * FROM ordered WHERE position IS NOT NULL));
+
+-- name: check_order_turns
+-- Count tasks that no longer wait although they are not first in their queue, and first tasks that wait although no owner
+-- will look at their queue again. Of a finished task that keeps the turn, the owner needs a fact.
+WITH entry AS (
+    SELECT CAST(CAST(value AS TEXT) AS INTEGER) AS id, substr(key, 1, instr(key, '/') - 1) AS queue,
+        row_number() OVER (PARTITION BY substr(key, 1, instr(key, '/')) ORDER BY key) = 1 AS is_first
+    FROM record WHERE collection = 'order.queues'
+), changed AS (
+    SELECT queue.value AS queue FROM fact, json_each(fact.value) AS queue WHERE component = 'order' AND fact.key = 'changed'
+)
+SELECT count(*) FROM entry LEFT JOIN live USING (id) WHERE CASE
+    WHEN entry.id < 0 THEN NOT EXISTS (SELECT 1 FROM fact WHERE component = 'order.kept' AND fact.key = CAST(-entry.id AS TEXT))
+    WHEN body IS NULL OR NOT json_valid(body, 8) THEN false
+    WHEN body ->> '$[30][2]' THEN state NOT IN (1, 5) OR (is_first AND queue NOT IN (SELECT queue FROM changed))
+    ELSE NOT is_first
+END;
+
 -- name: check_json
 -- Count tasks whose stored JSON is invalid.
 SELECT (SELECT count(*) FROM live WHERE NOT json_valid(body, 8))

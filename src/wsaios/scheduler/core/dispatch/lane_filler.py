@@ -8,6 +8,7 @@ from wsaios.kernel.task import Flag, Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.overtaking import WaitingCall, next_in_turn, overtaken_calls
 from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
+from wsaios.scheduler.core.dispatch.default_order_keys import apply_default_order_key
 from wsaios.scheduler.core.dispatch.filters import FilterResult
 from wsaios.scheduler.core.dispatch.parking import Parking
 from wsaios.scheduler.core.dispatch.pauses import Pauses
@@ -67,6 +68,10 @@ class LaneFiller:
             return False
         shard = window.shard
         spec = executor.handlers[shard.handler]
+        has_default_order_key = "order_key" in spec.calls
+        if has_default_order_key and apply_default_order_key(self._table, window, spec):
+            executor.touch(window)
+            return True
         extra_calls = executor.prefetch.rows(lane, shard.handler) // spec.batch_size
         queue_slots = executor.queue_slots.get(lane, 0)
         overtaken = overtaken_calls(executor, window, head) if executor.online_windows else None
@@ -82,7 +87,7 @@ class LaneFiller:
         if overtaken:
             self._take_turns(window, head, verdict, overtaken)
             return True
-        starts_singly = spec.batch_size == 1 and not shard.concurrency_key
+        starts_singly = spec.batch_size == 1 and not (shard.concurrency_key or has_default_order_key)
         if not (starts_singly and self._start_several(window, lane, verdict, room, prefetch=prefetch)):
             self._start_call(window, head, lane, verdict, prefetch=prefetch)
         return True

@@ -10,7 +10,6 @@ from wsaios.kernel.batch_definition import definition_of
 from wsaios.kernel.durable import CleanUp
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.durable_events import ReadSteps, Suspend, WriteStep
-from wsaios.kernel.ports.events import Submit
 from wsaios.kernel.ports.ledger import QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, NewTask, Outcome, Task
@@ -35,14 +34,14 @@ class CleanUps:
         new = NewTask(shard.handler, b'{"cleans_up":"%s"}' % encode(outcome.id).encode(), lane=shard.lane)
         new.tenant = shard.tenant
         new.concurrency_key = shard.concurrency_key
+        new.order_key = "" if body.turn is None else body.turn.key
         new.priority = body.priority
         new.options = body.options
         new.hints = body.hints
         new.traceparent = body.traceparent
         lineage = lineage_of(body, shard.batch, batch.batches[0].meta if batch.batches else {})
         new.lineage = lineage.marked("") if lineage.above else None
-        self._admission.submit(Submit(None, [new]))
-        if (task := self._table.tasks.get(new.id)) is not None:
+        if (task := self._admission.accept_clean_up(new, outcome.id)) is not None:
             meta = next((stored.meta for stored in batch.batches if definition_of(stored.meta).renders), None)
             self._store.enrol(task).cleans = CleanUp(outcome.id, len(body.then), shard.batch, meta)
 

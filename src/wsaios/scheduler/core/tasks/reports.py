@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from wsaios.kernel.accounts import NO_LINEAGE
 from wsaios.kernel.batch_definition import stops_at_spent_budget
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.codec.text import storable
@@ -202,6 +203,8 @@ class Reports:
             options = replace(effective(None, None), concurrency_limit=MANY, resources=work.resources)
             slots.take(work.lane, shard, refs, options, now_us)
         slots.set_overdue(refs[0])
+        for ref in refs:
+            self._table.lineages.outliving.setdefault(ref, NO_LINEAGE)
         slots.set_released(refs[0], released=thread.replaced, now_us=now_us, why=HUNG)
 
     def _start_report(self, report: Report) -> None:

@@ -348,6 +348,7 @@ export const CHINESE = {
   "System text, schema and parameters": "系统提示词、回答结构与参数",
   "Target": "目标值",
   "Task": "任务",
+  "Task ahead": "前方任务",
   "Tasks": "任务",
   "Tasks run on the server itself. “wsaios worker start” adds a worker to a remote lane.": "任务在服务本机上运行。可用“wsaios worker start”为远程通道添加工作节点。",
   "Tasks wait for: {0}": "任务正在等待：{0}",

@@ -73,6 +73,7 @@ const whyCard = (why) =>
     facts(
       [t("Since"), moment(why.since)],
       [t("Ahead of it"), why.ahead],
+      [t("Task ahead"), link("tasks", why.task_ahead)],
       [t("Starts in about"), why.starts_in_s !== null && duration(why.starts_in_s)],
     ),
   );

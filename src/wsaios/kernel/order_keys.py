@@ -1,0 +1,46 @@
+"""Order keys: the unfinished tasks of one tenant and key form a queue, and only the first of them may run."""
+
+from hashlib import blake2b
+from typing import Final
+
+import msgspec
+
+QUEUES: Final = "order.queues"
+"""The record collection with an entry for each task in a queue, under `Turn.entry_key`. `FirstInQueues` reads it.
+
+An entry's value is the task's id as text. The id is negated if the task has finished but still keeps the turn.
+"""
+WAITING_FOR_TURN: Final = "waiting for its turn under its order key"
+
+
+class Turn(msgspec.Struct, array_like=True, gc=False):
+    """A task's position in the queue of its order key.
+
+    Attributes:
+        position: Sorts as text, and grows with each acceptance and replay. The task's id would not do, because clients
+            lease ids in advance.
+        waits: Its turn has not come. That counts as one of its `Body.dependencies_left`.
+    """
+
+    key: str
+    position: str = ""
+    waits: bool = False
+
+    def entry_key(self, queue: str) -> str:
+        """Return the key of the task's entry, given the name of its queue."""
+        return f"{queue}/{self.position}"
+
+
+def queue_name(tenant: str, key: str) -> str:
+    """Return the name under which the queue of a tenant's order key is stored."""
+    return blake2b(f"{tenant}\0{key}".encode(), digest_size=16).hexdigest()
+
+
+def queue_in(entry_key: str) -> str:
+    """Return the name of an entry's queue."""
+    return entry_key.partition("/")[0]
+
+
+def task_in(entry_value: bytes) -> int:
+    """Return the id of an entry's task."""
+    return abs(int(entry_value))

@@ -1,0 +1,171 @@
+"""The queues of order keys. They are in the ledger, so a task that waits for its turn takes no memory.
+
+Each commit that changes a queue also asks for its first task, which then gets the turn; see docs/adr/0072.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.accounts import Lineage
+from wsaios.kernel.ids import encode
+from wsaios.kernel.order_keys import QUEUES, queue_in, queue_name
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Body, Task
+from wsaios.scheduler.components.executor.values import Ref
+from wsaios.scheduler.core.state.lineages import Lineages
+from wsaios.scheduler.core.state.working_set import WorkingSet
+
+_CHANGED: Final = ("order", "changed")
+"""The key of the fact with the queues that the last commit changed. A new owner asks for their first tasks again."""
+_KEPT: Final = "order.kept"
+"""The fact component with each `KeptTurn`, by the id of its task."""
+
+
+class KeptTurn(msgspec.Struct):
+    """The turn of a task that has finished, although some of its code may still run.
+
+    Attributes:
+        succeeded: The task succeeded, so the work that it started was not cancelled, and does not keep the turn.
+        has_open_steps: Its children have yet to be cancelled, and its clean-up has yet to be submitted.
+        calls: The attempts that kept the turn when it was stored. A new owner adopts those that workers still run.
+    """
+
+    entry_key: str
+    succeeded: bool
+    has_open_steps: bool
+    calls: list[Ref] = []
+
+
+def calls_that_keep_turns(facts: Iterable[tuple[str, str, Any]]) -> set[Ref]:
+    """Return the attempts of finished tasks that kept a turn under the previous owner."""
+    turns = (msgspec.convert(value, KeptTurn) for component, _, value in facts if component == _KEPT)
+    return {ref for kept in turns for ref in kept.calls}
+
+
+class OrderQueues:
+    """Adds tasks to their queues and removes them, in the commits that accept and finish those tasks.
+
+    Attributes:
+        active: Whether `settle` has anything to do.
+    """
+
+    def __init__(self, table: WorkingSet, lineages: Lineages, facts: Iterable[tuple[str, str, Any]]) -> None:
+        self._table = table
+        self._lineages = lineages
+        self._changed: set[str] = set()
+        self._kept: dict[int, KeptTurn] = {}
+        for component, key, value in facts:
+            if (component, key) == _CHANGED:
+                self._changed.update(value)
+            elif component == _KEPT:
+                self._kept[int(key)] = msgspec.convert(value, KeptTurn)
+        # The tasks whose kept turns have a fact, and those whose facts the commit under construction must write.
+        self._stored = set(self._kept)
+        self._unstored: set[int] = set()
+        self._has_changed_fact = bool(self._changed)
+        self.active = bool(self._changed or self._kept)
+
+    def join(self, task_id: int, body: Body, tenant: str, cleans_up: int = 0) -> None:
+        """Put a task at the end of its queue. The caller makes it pending.
+
+        A task that `cleans_up` after a cancelled one goes directly behind it, if that one still keeps the turn.
+        """
+        table = self._table
+        turn = body.turn
+        assert turn is not None
+        if (kept := self._kept.get(cleans_up)) is not None:
+            turn.position = kept.entry_key.partition("/")[2] + "+"
+        else:
+            number = table.ids.one(table.now_us)
+            table.id_high = max(table.id_high, number)
+            turn.position = f"{number:019d}"
+        turn.waits = True
+        body.dependencies_left += 1
+        self._write(turn.entry_key(queue_name(tenant, turn.key)), task_id)
+
+    def leave(self, task: Task) -> None:
+        """Remove a task that has just finished from its queue, unless it has to keep the turn for now."""
+        body = task.body
+        turn = body.turn
+        assert turn is not None
+        entry_key = turn.entry_key(queue_name(self._table.shards[task.shard].tenant, turn.key))
+        if turn.waits:
+            # Otherwise it would seem to have an unmet dependency, and could not be replayed.
+            turn.waits = False
+            body.dependencies_left -= 1
+            self._write(entry_key, None)
+            return
+        succeeded = task.state == State.SUCCEEDED
+        has_open_steps = not succeeded and body.durable is not None and body.durable.has_waited
+        # `settle` releases the turn in this same commit if no call is left, so the fact is rarely stored.
+        if has_open_steps or self._lineages.outliving:
+            self._kept[task.id] = KeptTurn(entry_key, succeeded, has_open_steps)
+            self._unstored.add(task.id)
+            self.active = True
+        else:
+            self._write(entry_key, None)
+
+    def steps_closed(self, task_id: int) -> None:
+        """Note that a finished function's children have been cancelled, and that its clean-up has been submitted."""
+        if (kept := self._kept.get(task_id)) is not None:
+            kept.has_open_steps = False
+            self._unstored.add(task_id)
+
+    def adopt_call(self, ref: Ref) -> None:
+        """Note that a worker still runs one of `calls_that_keep_turns`."""
+        keepers = tuple(encode(task_id) for task_id, kept in self._kept.items() if ref in kept.calls)
+        self._lineages.outliving.setdefault(ref, Lineage(keepers))
+
+    def settle(self, *, knows_calls: bool) -> tuple[str, ...]:
+        """Complete the commit, and return the queues whose first tasks it must ask for.
+
+        Without `knows_calls`, this owner cannot tell whether a call has stopped, so it releases no kept turn.
+        """
+        commit = self._table.commit
+        if self._kept:
+            calls = self._running_calls()
+            for task_id, kept in list(self._kept.items()):
+                if knows_calls and not kept.has_open_steps and task_id not in calls:
+                    self._release(task_id)
+            self._store_kept_turns(calls)
+        changed = sorted(self._changed)
+        self._changed.clear()
+        # Clearing the fact is not worth a commit of its own.
+        if changed or (self._has_changed_fact and commit.writes()):
+            commit.facts.append((*_CHANGED, changed or None))
+            self._has_changed_fact = bool(changed)
+        self.active = self._has_changed_fact or bool(self._kept)
+        return tuple(changed)
+
+    def _running_calls(self) -> dict[int, list[Ref]]:
+        """Return the calls that go on although their attempts are over, by each task whose turn they keep."""
+        calls: dict[int, list[Ref]] = {}
+        unsuccessful = {encode(task_id): task_id for task_id, kept in self._kept.items() if not kept.succeeded}
+        for ref, lineage in self._lineages.outliving.items():
+            for task_id in {ref[0], *(unsuccessful[name] for name in lineage.above if name in unsuccessful)}:
+                calls.setdefault(task_id, []).append(ref)
+        return calls
+
+    def _release(self, task_id: int) -> None:
+        self._write(self._kept.pop(task_id).entry_key, None)
+        self._unstored.discard(task_id)
+        if task_id in self._stored:
+            self._stored.remove(task_id)
+            self._table.commit.facts.append((_KEPT, str(task_id), None))
+
+    def _store_kept_turns(self, calls: Mapping[int, list[Ref]]) -> None:
+        for task_id in sorted(self._unstored):
+            kept = self._kept[task_id]
+            kept.calls = calls.get(task_id, kept.calls)
+            self._table.commit.facts.append((_KEPT, str(task_id), msgspec.to_builtins(kept)))
+            self._write(kept.entry_key, -task_id)
+        self._stored |= self._unstored
+        self._unstored.clear()
+
+    def _write(self, entry_key: str, value: int | None) -> None:
+        self._table.commit.records.append(RecordChange(QUEUES, entry_key, None if value is None else b"%d" % value))
+        self._changed.add(queue_in(entry_key))
+        self.active = True
