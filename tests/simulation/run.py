@@ -18,10 +18,12 @@ from wsaios.kernel.states import ALLOWED, State
 
 TURNS: Final = 300
 
-_NOT_SIMULATED: Final = frozenset((was, State.PENDING) for was in (State.READY, State.RUNNING, State.FAILED))
-"""Only cascades, durable functions and providers' batches make these transitions, and the histories have none of them.
+_NOT_SIMULATED: Final = frozenset(
+    (was, State.PENDING) for was in (State.READY, State.RUNNING, State.FAILED, State.LOST)
+)
+"""Only cascades, durable functions, providers' batches and order keys make these transitions. None is used here.
 
-tests/integration/models/test_cascade.py checks that all three occur.
+tests/integration/models/test_cascade.py checks that the first three occur, and order_keys.py has the last.
 """
 
 MUST_BE_MET: Final = frozenset(

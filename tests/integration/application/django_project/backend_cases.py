@@ -66,6 +66,19 @@ class WithWorkers(TransactionTestCase):
         result.refresh()
         return result
 
+    def test_calls_with_one_order_key_run_in_order(self):
+        later = timezone.now() + timedelta(hours=1)
+        first = jobs.echo.using(order_key="chat").using(run_after=later).enqueue("first")
+        second = jobs.echo.using(order_key="chat", priority=100).enqueue("second")
+        assert self.tasks.why(second.id).task_ahead == first.id
+        self.tasks.cancel(first.id)
+        assert self.finished(second).status == "SUCCESSFUL"
+        assert jobs.echo.get_result(second.id).task.order_key == "chat"
+        with self.assertRaisesRegex(InvalidTask, "order_key: must be 1 to 200"):
+            jobs.echo.using(order_key="")
+        with self.assertRaisesRegex(InvalidTask, "does not support order_key"):
+            jobs.echo.using(order_key="chat", backend="immediate")
+
     def test_results_and_signals_equal_those_of_the_immediate_backend(self):
         for task, args, kwargs in CALLS:
             with self.subTest(task=task.name, args=args):

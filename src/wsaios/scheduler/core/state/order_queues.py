@@ -27,14 +27,14 @@ _KEPT: Final = "order.kept"
 class KeptTurn(msgspec.Struct):
     """The turn of a task that has finished, although some of its code may still run.
 
+    That is a call which was cancelled or has timed out, of the task itself or of work that it has started.
+
     Attributes:
-        succeeded: The task succeeded, so the work that it started was not cancelled, and does not keep the turn.
         has_open_steps: Its children have yet to be cancelled, and its clean-up has yet to be submitted.
         calls: The attempts that kept the turn when it was stored. A new owner adopts those that workers still run.
     """
 
     entry_key: str
-    succeeded: bool
     has_open_steps: bool
     calls: list[Ref] = []
 
@@ -98,11 +98,14 @@ class OrderQueues:
             body.dependencies_left -= 1
             self._write(entry_key, None)
             return
-        succeeded = task.state == State.SUCCEEDED
-        has_open_steps = not succeeded and body.durable is not None and body.durable.has_waited
+        has_open_steps = body.durable is not None and body.durable.has_waited
+        previous_state, _, previous_fence, _ = body.history[-2]
+        # A client that cancels a task while no scheduler runs does not know whether a worker still has the call.
+        was_interrupted = task.state == State.CANCELLED and previous_state == State.RUNNING
         # `settle` releases the turn in this same commit if no call is left, so the fact is rarely stored.
-        if has_open_steps or self._lineages.outliving:
-            self._kept[task.id] = KeptTurn(entry_key, succeeded, has_open_steps)
+        if has_open_steps or was_interrupted or self._lineages.outliving:
+            calls = [(task.id, previous_fence)] if was_interrupted else []
+            self._kept[task.id] = KeptTurn(entry_key, has_open_steps, calls)
             self._unstored.add(task.id)
             self.active = True
         else:
@@ -143,9 +146,9 @@ class OrderQueues:
     def _running_calls(self) -> dict[int, list[Ref]]:
         """Return the calls that go on although their attempts are over, by each task whose turn they keep."""
         calls: dict[int, list[Ref]] = {}
-        unsuccessful = {encode(task_id): task_id for task_id, kept in self._kept.items() if not kept.succeeded}
+        by_name = {encode(task_id): task_id for task_id in self._kept}
         for ref, lineage in self._lineages.outliving.items():
-            for task_id in {ref[0], *(unsuccessful[name] for name in lineage.above if name in unsuccessful)}:
+            for task_id in {ref[0], *(by_name[name] for name in lineage.above if name in by_name)}:
                 calls.setdefault(task_id, []).append(ref)
         return calls
 
