@@ -256,10 +256,10 @@ class Child:
         run.handler = handler
         CALL.set((None, run))
         call = self._batch if handler.batched else self._single
-        if all(attempt.traceparent is None for attempt in run.attempts):
-            return call(run)
+        # A call sees the context variables that imports have set, and its own do not reach the next call.
         context = copy_context()
-        context.run(enter_attempts, run.attempts)
+        if any(attempt.traceparent is not None for attempt in run.attempts):
+            context.run(enter_attempts, run.attempts)
         return context.run(call, run)
 
     def _single(self, run: Execution) -> list[Ended]:
