@@ -50,6 +50,18 @@ class StepError(msgspec.Struct, frozen=True, array_like=True):
     exception: bytes = b""
 
 
+class TakenSignal(msgspec.Struct, frozen=True, array_like=True):
+    """What is needed to put back the event that a wait has taken: its key in `SIGNALS`, and when it arrived.
+
+    Attributes:
+        answers_one_wait: Its sender named this wait, so no other may get it.
+    """
+
+    key: str
+    at_us: int
+    answers_one_wait: bool
+
+
 class StepRecord(msgspec.Struct, array_like=True, gc=False):
     """One step of a durable function.
 
@@ -64,6 +76,9 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         sender: Who sent its event.
         cleans_up: It began after its task was cancelled, so it may have undone earlier steps.
         started_work: Its child has started other work, whose usage is not in `spend`.
+        hints: The classes and unset fields of the models in `result`; see `kernel/codec/hints.py`.
+        signal: The event that a wait has taken. Releases up to 0.8.0 did not record it, and theirs are not put back.
+        stopped_fence: The fence of the last attempt that cancelled this wait. It takes no event for that attempt.
     """
 
     name: str
@@ -83,6 +98,9 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
     sender: str = ""
     cleans_up: bool = False
     started_work: bool = False
+    hints: bytes = b""
+    signal: TakenSignal | None = None
+    stopped_fence: int | None = None
 
 
 class StepPage(msgspec.Struct, frozen=True, array_like=True):
@@ -158,6 +176,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         passed: For a replayed child, the usage that its parent's record includes.
         arguments: For a child, the `StepRecord.arguments` of its step.
         cleans: Set for the task that runs the clean-up of a cancelled function.
+        stored_stage: The number of handlers that follow the last function which has stored a result or begun a wait.
     """
 
     recorded: bool = False
@@ -178,6 +197,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     charged: int = 0
     arguments: str = ""
     cleans: CleanUp | None = None
+    stored_stage: int | None = None
 
 
 class LateUsage(msgspec.Struct, frozen=True, array_like=True):

@@ -9,6 +9,8 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.definitions.calls import check_name
+from wsaios.engines.invoke.durable.unset_fields import unset_in, unset_in_hint, warn_of_set_fields
+from wsaios.kernel.codec.hints import decode_value_hints, encode_value_hints
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.durable import SignalReceipt
 from wsaios.kernel.ids import encode
@@ -20,17 +22,21 @@ _LOG: Final = logging.getLogger("wsaios")
 def signal_request(task: int, event: str, data: Any, idempotency_key: str | None) -> SignalTask:
     """Return the request. The service replaces its sender with the caller's credential."""
     event = check_name("event", event)
-    data = checked(data, "data")
+    plain = checked(data, "data")
+    hints = encode_value_hints(data)
+    if hints:
+        not_in_hints = unset_in(data) - unset_in_hint(decode_value_hints(hints), plain)
+        warn_of_set_fields(f"the event {event!r}", not_in_hints)
     key = ""
     token = ""
     sender = ""
     if idempotency_key is not None:
         key = check_name("idempotency_key", idempotency_key)
         # A scheduler of release 0.3.0 ignores the key, but recognises this token for an hour.
-        token = "signal:" + sha256(msgspec.json.encode([task, event, key, data], order="sorted")).hexdigest()
+        token = "signal:" + sha256(msgspec.json.encode([task, event, key, plain], order="sorted")).hexdigest()
     with suppress(KeyError, OSError):  # a container may run as a user without a name
         sender = f"user:{getpass.getuser()}"
-    return SignalTask(task, event, data, token, bool(token), key=key, sender=sender, receipt=True)
+    return SignalTask(task, event, plain, token, bool(token), key=key, sender=sender, receipt=True, hints=hints)
 
 
 def receipt_of(request: SignalTask, answer: SignalReceipt | None) -> SignalReceipt:

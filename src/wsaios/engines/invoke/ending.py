@@ -29,7 +29,10 @@ async def supervised(call: Awaitable[Any], run: Execution) -> Any:
     current_chain()
     try:
         value = await call
-        if run.journal is None or not run.journal.restarting:
+        if run.journal is None:
+            return value
+        if not run.journal.restarting:
+            await run.journal.put_back_events()
             return value
     except (Exception, asyncio.CancelledError) as error:
         journal = run.journal

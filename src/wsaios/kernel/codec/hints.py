@@ -12,6 +12,7 @@ import msgspec
 from wsaios.kernel.codec.records import field_names, field_value, fields_set, fields_with_own_form
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+_VALUE: Final = "value"
 
 
 class Hint(NamedTuple):
@@ -59,6 +60,16 @@ def encode_hints(arguments: Mapping[str, object] | None) -> bytes:
     except RecursionError:  # a field that a model's serializer leaves out may refer back to its model
         return b""
     return msgspec.msgpack.encode([*table, _Entry(fields=fields)]) if fields else b""
+
+
+def encode_value_hints(value: object) -> bytes:
+    """Return the hints for a single value, such as a step's result or an event's data."""
+    return encode_hints({_VALUE: value})
+
+
+def decode_value_hints(data: bytes) -> Hint:
+    """Return the hint for a single value."""
+    return decode_hints(data).fields.get(_VALUE, NO_HINT) if data else NO_HINT
 
 
 def decode_hints(data: bytes) -> Hint:

@@ -53,7 +53,7 @@ class WatchStep(msgspec.Struct):
 
 
 class UnwatchStep(msgspec.Struct):
-    """Stop waiting for a step, so that it takes no event. The reply is True."""
+    """Stop waiting for a step, so that it takes no event, and put back one that it has taken. The reply is True."""
 
     token: Any
     task: int
@@ -90,7 +90,8 @@ class DeliverSignal(msgspec.Struct):
 
     An event with the name and `key` of an earlier one is not delivered, as long as the task exists.
     With `again`, a `client_token` that was accepted before does not deliver the event twice. With `since`, the event
-    is refused unless it answers the wait that began then; `tenant` must then be the task's.
+    is refused unless it answers the wait that began then; `tenant` must then be the task's. `hints` are as in
+    `StepRecord`.
     """
 
     token: Any
@@ -103,6 +104,7 @@ class DeliverSignal(msgspec.Struct):
     tenant: str = ""
     key: str = ""
     sender: str = ""
+    hints: bytes = b""
 
 
 Subtask = Literal["task", "batch", "run"]

@@ -455,7 +455,14 @@ class Dispatcher:
     async def _signal_task(self, request: SignalTask) -> SignalReceipt | None:
         sent = ClientToken(request.token, request.again)
         receipt = await self._service.durable.signal(
-            request.task, request.event, request.data, sent, request.since, key=request.key, sender=request.sender
+            request.task,
+            request.event,
+            request.data,
+            sent,
+            request.since,
+            key=request.key,
+            sender=request.sender,
+            hints=request.hints,
         )
         return receipt if request.receipt else None
 

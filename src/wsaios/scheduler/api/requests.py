@@ -910,7 +910,8 @@ class ScanRecords(Read[list[Record]], frozen=True, tag="records_scan"):
 class SignalTask(Write[SignalReceipt | None], frozen=True, tag="task_signal"):
     """Deliver an event to one task, for its `Context.wait_for`. With `since`, only to the wait that began then.
 
-    The answer is None without `receipt`, because a client of release 0.3.0 can read no other.
+    The answer is None without `receipt`, because a client of release 0.3.0 can read no other. `hints` are as in
+    `StepRecord`.
     """
 
     deduplicated: ClassVar[bool] = True
@@ -923,6 +924,7 @@ class SignalTask(Write[SignalReceipt | None], frozen=True, tag="task_signal"):
     key: Token = ""
     sender: str = ""
     receipt: bool = False
+    hints: bytes = b""
 
     def inspects(self) -> int:
         """Return the task's id."""
@@ -997,7 +999,7 @@ class AwaitStep(Write[StepRecord | None], frozen=True, tag="step_await"):
 
 
 class StopAwaiting(Write[bool], frozen=True, tag="step_unawait"):
-    """Stop waiting for a step, so that it takes no event."""
+    """Stop waiting for a step, so that it takes no event, and put back one that it has taken."""
 
     task: Number
     fence: int

@@ -4,17 +4,18 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Awaitable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from typing import Any, Final, NoReturn, Protocol
 
 from wsaios.engines.invoke.awaited_work import model_wait_of
+from wsaios.engines.invoke.durable.loop_lock import LoopLock
 from wsaios.engines.invoke.durable.order import let_others_react
 from wsaios.engines.invoke.durable.timers import has_timer
 from wsaios.engines.invoke.owner import Owner
 from wsaios.kernel.durable import ModelWait, StepRecord
 from wsaios.kernel.errors import Fenced, Interrupted, LedgerUnavailable, NotPossible, NotRunning, Unacknowledged
 from wsaios.kernel.ports.engine import Attempt
-from wsaios.scheduler.api.requests import AwaitStep, ParkCall, Request, ResumeCall, StopAwaiting, SuspendCall
+from wsaios.scheduler.api.requests import AwaitStep, ParkCall, Request, ResumeCall, SuspendCall
 
 SETTLE_S: Final = 0.1
 """How long a function must have done nothing but wait before it is suspended."""
@@ -66,7 +67,7 @@ class Connection:
         self._model_waits: dict[str, ModelWait] = {}
         self._short_waits = self._children = 0
         self._idle_since_s = 0.0
-        self._parking: tuple[asyncio.AbstractEventLoop, asyncio.Lock] | None = None
+        self._parking_lock = LoopLock()
         self._timer: asyncio.TimerHandle | None = None
         self._background: set[asyncio.Task[None]] = set()
 
@@ -96,10 +97,6 @@ class Connection:
             slot.callback(self._release_slot, wait.name, released=False)
         try:
             step: StepRecord = await self.ask(request)
-        except asyncio.CancelledError:
-            if wait.kind == "wait_for" and not self.over:
-                self._start(self._stop_awaiting(wait.name))
-            raise
         finally:
             self._waiting.remove(wait.name)
             self._short_waits -= short
@@ -118,7 +115,7 @@ class Connection:
             return
         with self.working():
             try:
-                async with self._parking_lock():
+                async with self._parking_lock.get():
                     if self in _parked and not self._call.cancelled:
                         await self.answer(ResumeCall(*self._ref))
                     _parked.discard(self)
@@ -182,18 +179,17 @@ class Connection:
         await asyncio.sleep(_CANCEL_S)
         raise asyncio.CancelledError
 
+    def start(self, work: Awaitable[None]) -> None:
+        """Run something in the background."""
+        task = asyncio.ensure_future(work)
+        self._background.add(task)
+        task.add_done_callback(self._background.discard)
+
     def _release_slot(self, name: str, *, released: bool) -> None:
         """Give up the call's slot or take it back. Only a lane of coroutines can do that without a suspension."""
         if (track_wait := getattr(getattr(self._call, "lane", None), "track_wait", None)) is not None:
             track_wait(self._call, waiting=released)
             (_without_slot.add if released else _without_slot.discard)((*self._ref, name))
-
-    def _parking_lock(self) -> asyncio.Lock:
-        """Return the lock for the running event loop. A plain handler has another loop for each step."""
-        loop = asyncio.get_running_loop()
-        if self._parking is None or self._parking[0] is not loop:
-            self._parking = (loop, asyncio.Lock())
-        return self._parking[1]
 
     def _only_waits(self) -> bool:
         return bool(self._waiting) and not self.over and self._working.keys() <= self._interruptible.keys()
@@ -215,12 +211,7 @@ class Connection:
 
     def _settled(self) -> None:
         self._timer = None
-        self._start(self._suspend())
-
-    def _start(self, work: Awaitable[None]) -> None:
-        task = asyncio.ensure_future(work)
-        self._background.add(task)
-        task.add_done_callback(self._background.discard)
+        self.start(self._suspend())
 
     async def _suspend(self) -> None:
         await let_others_react()
@@ -243,7 +234,7 @@ class Connection:
 
     async def _park(self) -> bool:
         """Ask to stay in memory while a child runs, and return whether the call may."""
-        async with self._parking_lock():
+        async with self._parking_lock.get():
             has_room = self in _parked or len(_parked) < _MAX_PARKED
             in_time = time.monotonic() - self._idle_since_s < self.park_s
             may_stay = (has_room and in_time) or self._kept_for()
@@ -251,8 +242,3 @@ class Connection:
                 return False
             _parked.add(self)
             return bool(await self.answer(ParkCall(*self._ref, self._kept_for())))
-
-    async def _stop_awaiting(self, name: str) -> None:
-        if name not in self._waiting:
-            with suppress(NotPossible):
-                await self.answer(StopAwaiting(*self._ref, name))

@@ -17,12 +17,13 @@ from wsaios.engines.invoke.durable.chains import current_chain, moment
 from wsaios.engines.invoke.durable.changed_arguments import warn_of_changed_arguments
 from wsaios.engines.invoke.durable.connection import Connection, RunningCall
 from wsaios.engines.invoke.durable.errors import Origin, from_step
+from wsaios.engines.invoke.durable.event_waits import EventWaits
 from wsaios.engines.invoke.durable.exceptions import revived, stored
 from wsaios.engines.invoke.durable.loops import Loops, bound_to, digest_of
 from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing, StepNames
-from wsaios.engines.invoke.durable.order import Order, let_others_react
+from wsaios.engines.invoke.durable.order import Arrivals, Order, let_others_react
 from wsaios.engines.invoke.durable.raised import RaisedErrors
-from wsaios.engines.invoke.durable.results import as_type, put_result, result_of
+from wsaios.engines.invoke.durable.results import as_type, data_of, put_result, result_of
 from wsaios.engines.invoke.durable.running import Outcome, RunningSteps
 from wsaios.engines.invoke.durable.step_functions import StepCall
 from wsaios.engines.invoke.durable.timers import until_no_timer
@@ -74,6 +75,8 @@ class Journal:
         self._begun: set[str] | None = None
         self._active: dict[str, StepKind] = {}
         self._running = RunningSteps()
+        self._event_waits = EventWaits(self._ref, self._connection)
+        self._arrivals = Arrivals()
         self._cancelled: list[str] = []
         self._raised = RaisedErrors(self._ref[0])
         self._loading = asyncio.Lock()
@@ -179,14 +182,16 @@ class Journal:
 
     async def wait_for(self, event: str, timeout_s: float | None, show: object, kind: Any) -> Any:
         """Return the data of an event, as the type `kind`."""
-        with self._named(event, "wait_for") as name:
+        with self._named(event, "wait_for") as name, self._event_waits.waiting(name):
             step = await self._stored(name, "wait_for")
             if step is None:
                 limit_s = None if timeout_s is None else seconds("timeout_s", timeout_s)
-                step = await self._await(StepWait(name, "wait_for", event, limit_s, _json(_SHOW, show, "show")))
+                wait = StepWait(name, "wait_for", event, limit_s, _json(_SHOW, show, "show"))
+                self._event_waits.note_request(name)
+                step = await self._await(wait)
         if step.error is not None:
             raise self._final(TimeoutError(step.error.message), name)
-        return self._as_type(name, msgspec.json.decode(step.result), kind)
+        return self._converted(name, "result_type", partial(data_of, event, step, kind))
 
     def key(self, given: str) -> str:
         """Return a step's idempotency key: 35 letters, digits, ``_`` and ``-``, which any service accepts."""
@@ -226,6 +231,13 @@ class Journal:
         for task in running:
             if task.done() and not task.cancelled():
                 task.result()
+
+    async def put_back_events(self) -> None:
+        """Put back the events of the waits that a function has left behind at its return, so that they are logged."""
+        if not (self.cancelled or self._connection.over) and self._event_waits.abandon_all():
+            self._finishing = True
+            self.close()
+            await self._event_waits.stop_abandoned(self._connect())
 
     def close(self) -> None:
         """Stop what the function has left running."""
@@ -320,6 +332,7 @@ class Journal:
                     if self._ended:
                         self._loops = Loops(self._ended.values())
                         self._order = Order()
+                        self._event_waits.note_stored(self._ended.values())
                         self._earlier_clean_up = [step for step in self._ended.values() if step.cleans_up]
         if self._earlier_clean_up and not self._only_cleans_up:
             first = min(self._earlier_clean_up, key=lambda step: step.started_us).name
@@ -333,6 +346,11 @@ class Journal:
             self._running.cancel_left()
             if not self.cleaning_up:
                 await self._save_cancelled()
+        await self._stop_cancelled_waits()
+
+    async def _stop_cancelled_waits(self) -> None:
+        if self._event_waits.has_cancelled and not (self._finishing or self.cancelled):
+            await self._event_waits.stop_cancelled()
 
     async def _begin_clean_up(self) -> None:
         """Continue only if the task is cancelled. After a timeout, pause or shutdown the function will start again."""
@@ -415,7 +433,10 @@ class Journal:
         except (SystemExit, KeyboardInterrupt) as error:
             # In a task of its own, it would stop the event loop.
             return error
+        # The waits inside a step are not reached again once it is stored.
+        await self._stop_cancelled_waits()
         await self._save(step, time.monotonic() - began_s)
+        self._note_arrival(step)
         return step if outcome is None else outcome
 
     async def _save(self, step: StepRecord, ran_s: float = 0.0) -> None:
@@ -431,9 +452,16 @@ class Journal:
                 pass
         except (InvalidInput, UnknownLane) as error:
             raise self._final(error, "") from None
+        await self._arrivals.turn(step.ended_us)
+        self._note_arrival(step)
         self._check_kind(step, wait.kind)
         await self._ended_here()
         return step
+
+    def _note_arrival(self, step: StepRecord) -> None:
+        """Note that a step has ended, if it may be in a race that a wait for an event takes part in."""
+        if self._event_waits.active and len(self._active) > 1:
+            self._arrivals.note(step.ended_us)
 
     async def _results(self, step: StepRecord) -> list[Any]:
         results: list[Any] = []

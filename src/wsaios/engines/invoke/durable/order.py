@@ -53,3 +53,24 @@ class Order:
                 self._stored.pop(name)[1].set()
             await let_others_react()
         self._idle.set()
+
+
+class Arrivals:
+    """Spaces out the outcomes that arrive together although their steps ended in different commits, as `Order` does.
+
+    A function could otherwise see two steps end together and read an event, and cancel that wait at its next start.
+    """
+
+    def __init__(self) -> None:
+        self._ended_us = 0
+        self._reaction: asyncio.Task[None] | None = None
+
+    def note(self, ended_us: int) -> None:
+        """Note that the function is about to get the outcome of a step."""
+        self._ended_us = ended_us
+        self._reaction = asyncio.create_task(let_others_react())
+
+    async def turn(self, ended_us: int) -> None:
+        """Return when the function has reacted to the steps that ended earlier."""
+        while self._reaction is not None and not self._reaction.done() and self._ended_us < ended_us:
+            await asyncio.wait([self._reaction])

@@ -2,15 +2,18 @@
 
 from collections.abc import Callable
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 import msgspec
 
 from wsaios.engines.invoke.annotations import return_type
+from wsaios.engines.invoke.durable.unset_fields import now_set, unset_in, unset_in_hint, warn_of_set_fields
 from wsaios.kernel.codec.changes import changes_in
+from wsaios.kernel.codec.hints import decode_value_hints, encode_value_hints
 from wsaios.kernel.codec.json_text import JsonWriter
-from wsaios.kernel.codec.typed import Convert, converter_of, is_json_type
+from wsaios.kernel.codec.restoring import restored
+from wsaios.kernel.codec.typed import Convert, converter_of, is_json_type, members
 from wsaios.kernel.durable import StepError, StepRecord
 from wsaios.kernel.task import Failure
 
@@ -24,8 +27,14 @@ def put_result(step: StepRecord, function: Callable[..., Any], value: object, wr
         return
     back = msgspec.json.decode(data)
     misfit = ""
+    hints = b""
+    is_plain = True
     try:
-        back = _as_annotated(back, return_type(function))
+        annotation = return_type(function)
+        _, is_plain = _conversion(annotation)
+        if not is_plain:
+            hints = encode_value_hints(value)
+        back = _as_annotated(back, annotation, hints)
     except Exception as error:  # noqa: BLE001  # a user's validator may raise anything
         misfit = str(error) or type(error).__name__
     if changes := changes_in(value, back, misfit):
@@ -34,6 +43,9 @@ def put_result(step: StepRecord, function: Callable[..., Any], value: object, wr
     else:
         step.result = data
         step.typed = not misfit
+        step.hints = hints
+        if not is_plain:
+            warn_of_set_fields(f"the result of {_name_of(function)}", now_set(unset_in(value), back))
 
 
 def result_of(function: Callable[..., Any], step: StepRecord) -> Any:
@@ -43,7 +55,7 @@ def result_of(function: Callable[..., Any], step: StepRecord) -> Any:
     """
     value = msgspec.json.decode(step.result)
     try:
-        return _as_annotated(value, return_type(function))
+        return _as_annotated(value, return_type(function), step.hints)
     except Exception:
         if step.typed:
             raise
@@ -56,10 +68,29 @@ def as_type(value: Any, kind: Any) -> Any:
     return value if convert is None else convert(value)
 
 
-def _as_annotated(value: Any, annotation: Any) -> Any:
+def data_of(event: str, step: StepRecord, kind: Any) -> Any:
+    """Decode the data of the event that a wait has taken, as the type `kind`. Raise if it does not fit."""
+    plain = msgspec.json.decode(step.result)
+    value = as_type(plain, kind)
+    if step.hints:
+        hint = decode_value_hints(step.hints)
+        value = restored(value, plain, members(kind), hint)
+        warn_of_set_fields(f"the event {event!r}", now_set(unset_in_hint(hint, plain), value))
+    return value
+
+
+def _name_of(function: Callable[..., Any]) -> str:
+    while isinstance(function, partial):
+        function = function.func
+    return str(getattr(function, "__qualname__", type(function).__qualname__))
+
+
+def _as_annotated(value: Any, annotation: Any, hints: bytes) -> Any:
     convert, is_plain = _conversion(annotation)
     converted = value if convert is None else convert(value)
-    return value if is_plain or value is None else converted
+    if is_plain or value is None:
+        return value
+    return restored(converted, value, members(annotation), decode_value_hints(hints)) if hints else converted
 
 
 def _conversion(kind: Any) -> tuple[Convert | None, bool]:

@@ -246,6 +246,8 @@ class Functions:
             body.deaths = body.losses = body.worker_deaths = 0
             durable.retry = [name for name in durable.retry if name != step.name]
             table.touch(task)
+        if step.state == "succeeded":
+            self._store.note_progress(task)
         self._store_step(event, task)
 
     def _store_step(self, event: ev.WriteStep, task: Task | Outcome) -> None:
@@ -279,7 +281,7 @@ class Functions:
         durable.waiting = describe(waiting)
         durable.waits = [StepWait(wait.name, wait.kind, wait.subject) for wait in waits]
         if (reservation := table.executor.slots.reservation((task.id, task.fence))) is not None:
-            self._parked.note_released_key(task.id, reservation)
+            self._parked.note_released_key(task, reservation)
         keeps_turn = self._parked.keeps_turn(event)
         table.cancel_attempt(task)
         task.body.attempts -= 1

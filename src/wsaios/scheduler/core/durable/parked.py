@@ -4,10 +4,11 @@ from collections.abc import Sequence
 
 from wsaios.kernel.durable import ModelWait
 from wsaios.kernel.ports.durable_events import Park, Suspend
-from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.task import MODEL, HandlerSpec, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers
+from wsaios.scheduler.core.state.released_keys import Release
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 
@@ -39,7 +40,7 @@ class ParkedCallKeys:
             table.reply(event.token, value=False)
         else:
             if self._must_release_key(reservation, event.kept_for) and (key := slots.release_key(reservation)):
-                self.note_released_key(event.task, reservation)
+                self.note_released_key(table.tasks[event.task], reservation)
                 table.listener.key_freed(key)
             table.reply(event.token, value=True)
 
@@ -66,12 +67,13 @@ class ParkedCallKeys:
             return False
         return not self._must_release_resources(reservation, event.kept_for)
 
-    def note_released_key(self, task_id: int, reservation: Reservation) -> None:
-        """Record that a task gives up its key, if `keep_slot` would have prevented that."""
-        waits = [watcher.requests[0].wait for watcher in self._watchers.of(task_id).values()]
+    def note_released_key(self, task: Task, reservation: Reservation) -> None:
+        """Record that a task gives up its key, if it does so to wait for children."""
+        waits = [watcher.requests[0].wait for watcher in self._watchers.of(task.id).values()]
         children = [wait.subject for wait in waits if wait.kind in {"call", "call_many"}]
-        if reservation.shard.concurrency_key and children and all(child.startswith(MODEL) for child in children):
-            self._table.released_keys.add(task_id, reservation)
+        if reservation.shard.concurrency_key and children:
+            only_models = all(child.startswith(MODEL) for child in children)
+            self._table.released_keys.add(task, reservation, Release.MODEL if only_models else Release.CHILD)
 
     def _must_release_key(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
         keys = {model.concurrency_key or self._spec_of(model).calls.get("concurrency_key") for model in models}

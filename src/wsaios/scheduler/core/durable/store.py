@@ -45,6 +45,13 @@ class Store:
             self._table.touch(task)
         return durable
 
+    def note_progress(self, task: Task) -> None:
+        """Record that a task's function has a step which a retry will not run again."""
+        durable = self.enrol(task)
+        if durable.stored_stage != len(task.body.then):
+            durable.stored_stage = len(task.body.then)
+            self._table.touch(task)
+
     def put(self, collection: str, task: int, key: str, value: bytes | None) -> None:
         """Write a record of a task, or delete it if `value` is None."""
         self._table.commit.records.append(RecordChange(collection, key, value))

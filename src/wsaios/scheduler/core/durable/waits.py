@@ -15,6 +15,7 @@ from wsaios.kernel.durable import (
     StepError,
     StepRecord,
     StepWait,
+    TakenSignal,
     WaitView,
     approval_key,
     prefix_of,
@@ -29,21 +30,20 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
 from wsaios.kernel.views import moment, moment_or_none
 from wsaios.scheduler.core.durable.children import Children
+from wsaios.scheduler.core.durable.signals import (
+    StoredSignal,
+    decode_signal,
+    encode_signal,
+    event_in,
+    idempotency_record,
+    signal_prefix,
+)
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT, CLIENT_WINDOW_US
 
-
-class _Signal(msgspec.Struct, array_like=True):
-    """An event that no step has taken yet."""
-
-    at_us: int
-    data: bytes
-    sender: str = ""
-
-
-_SIGNAL: Final = msgspec.msgpack.Decoder(_Signal)
+_ANSWER_DROPPED: Final = "a function has cancelled a wait just as it was answered; no other wait gets that answer"
 
 
 class Waits:
@@ -75,34 +75,63 @@ class Waits:
         key = step_key(task.id, len(task.body.then), wait.name)
         queries: list[Query] = [store.one(key)]
         if wait.kind == "wait_for":
-            queries.append(store.under(SIGNALS, _signal_prefix(task.id, wait.subject), 1))
+            queries.append(store.under(SIGNALS, signal_prefix(task.id, wait.subject), 1))
         elif child:
             queries.append(store.tasks([child]) if wait.kind == "call" else BatchById(child))
         store.ask(queries, partial(self._loaded, request, key))
 
     def unwatch(self, request: UnwatchStep) -> None:
-        """Stop waiting for a step.
+        """Stop waiting for a step, and put back the event that it has taken.
 
-        This first sends an empty query, so that a `watch` that is still waiting for the ledger is processed before it.
+        A `watch` that is still waiting for the ledger is processed first, because answers come in order.
         """
-        self._store.ask([self._store.tasks(())], partial(self._unwatch, request))
+        task = self._store.running(request.task, request.fence)
+        if task is None:
+            self._table.reply(request.token, value=True)
+            return
+        key = step_key(task.id, len(task.body.then), request.name)
+        self._store.ask([self._store.one(key)], partial(self._unwatch, request, key))
 
-    def _unwatch(self, request: UnwatchStep, _: QueryResult) -> None:
+    def _unwatch(self, request: UnwatchStep, key: str, loaded: QueryResult) -> None:
         task = self._store.running(request.task, request.fence)
         if task is not None:
             for watching in self._watchers.take(task.id, request.name):
                 self._table.reply(watching.token)
             self._list_wait(task, request.name, None)
+            if (step := self._store.step_in(loaded, task.id, key)) is not None:
+                step.stopped_fence = request.fence
+                self._put_back(task, step)
+                self._store.put_step(task.id, key, step)
         self._table.reply(request.token, value=True)
+
+    def _put_back(self, task: Task, step: StepRecord) -> None:
+        """Store the event of a cancelled wait under its old key, and change the step as if it had never taken it."""
+        taken = step.signal
+        if taken is None:
+            return
+        step.signal = None
+        event = event_in(taken.key)
+        if taken.answers_one_wait:
+            # A person has approved what this wait showed, and the next wait may show something else.
+            handler = self._table.shards[task.shard].handler
+            self._table.warn(_ANSWER_DROPPED, handler=handler, task=encode(task.id), events=[event])
+            return
+        signal = StoredSignal(taken.at_us, step.result, step.sender, step.hints)
+        step.state = "waiting"
+        step.ended_us = 0
+        step.result = step.hints = b""
+        step.sender = ""
+        self._store_signal(task, taken.key, event, signal, self._event_waits(task))
 
     def signal(self, event: DeliverSignal) -> None:
         """Store an event for a task, and wake the task if it is waiting for that event."""
         sent = IdempotencyOf(((CLIENT, event.client_token),) if event.again else (), self._table.now_us)
         store = self._store
-        queries: list[Query] = [store.tasks([event.task]), sent, RecordsByKey(SIGNALS, (_key_of(event),), 0)]
+        keyed = RecordsByKey(SIGNALS, (idempotency_record(event.task, event.event, event.key),), 0)
+        queries: list[Query] = [store.tasks([event.task]), sent, keyed]
         if event.since is not None:
             queries.append(store.under(APPROVALS, approval_key(event.tenant, prefix_of(event.task))))
-            queries.append(store.under(SIGNALS, _signal_prefix(event.task, event.event), 1))
+            queries.append(store.under(SIGNALS, signal_prefix(event.task, event.event), 1))
         store.ask(queries, partial(self._deliver, event))
 
     def _holder(self, request: WatchStep) -> Task | None:
@@ -119,6 +148,10 @@ class Waits:
             return
         durable = self._store.enrol(task)
         step = self._store.step_in(loaded, task.id, key)
+        if step is not None and step.stopped_fence == request.fence:
+            # The function cancelled this wait while the request was being processed again.
+            self._table.reply(request.token)
+            return
         if not durable.has_waited:
             durable.has_waited = True
             self._table.touch(task)
@@ -135,6 +168,7 @@ class Waits:
             # A function that makes progress is not the cause of the crashes that it has seen.
             task.body.deaths = task.body.losses = task.body.worker_deaths = 0
             self._table.touch(task)
+            self._store.note_progress(task)
             self._store.put_step(task.id, key, step)
         if wait.name in durable.retry:
             durable.retry.remove(wait.name)
@@ -202,12 +236,14 @@ class Waits:
 
         An event that arrived after the step's timeout does not count.
         """
-        for key, value in self._store.records_in(answer, SIGNALS, task.id, _signal_prefix(task.id, event))[:1]:
-            signal = _SIGNAL.decode(value)
+        for key, value in self._store.records_in(answer, SIGNALS, task.id, signal_prefix(task.id, event))[:1]:
+            signal = decode_signal(value)
             if step.wake_us is None or signal.at_us <= step.wake_us:
                 step.state = "succeeded"
                 step.result = signal.data
                 step.sender = signal.sender
+                step.hints = signal.hints
+                step.signal = TakenSignal(key, signal.at_us, signal.answers_one_wait)
                 self._store.put(SIGNALS, task.id, key, None)
                 self._store.enrol(task).signals -= 1
                 self._table.touch(task)
@@ -238,7 +274,7 @@ class Waits:
         ended = loaded.outcomes[0].state if loaded.outcomes else table.ended_now.get(event.task)
         waits = [] if task is None else self._event_waits(task)
         events = sorted({wait.subject for wait in waits})
-        key = _key_of(event)
+        key = idempotency_record(event.task, event.event, event.key)
         digest = blake2b(msgspec.json.encode(msgspec.json.decode(event.data), order="sorted"), digest_size=16).digest()
         earlier = dict(self._store.records_in(keyed, SIGNALS, event.task, key)).get(key)
         if earlier not in {None, digest}:
@@ -279,7 +315,7 @@ class Waits:
         store = self._store
         task = event.task
         now = moment(self._table.now_us)
-        if store.records_in(signals, SIGNALS, task, _signal_prefix(task, event.event)):
+        if store.records_in(signals, SIGNALS, task, signal_prefix(task, event.event)):
             return False
         listed = store.records_in(waits, APPROVALS, task, approval_key(event.tenant, prefix_of(task)))
         return any(
@@ -289,28 +325,23 @@ class Waits:
 
     def _keep_signal(self, event: DeliverSignal, task: Task, waits: list[StepWait]) -> None:
         table = self._table
-        durable = self._store.enrol(task)
         self._signals += 1
-        key = f"{_signal_prefix(task.id, event.event)}{table.now_us:019d}.{table.epoch:012d}.{self._signals:012d}"
-        self._store.put(SIGNALS, task.id, key, msgspec.msgpack.encode(_Signal(table.now_us, event.data, event.sender)))
-        durable.signals += 1
-        table.touch(task)
+        key = f"{signal_prefix(task.id, event.event)}{table.now_us:019d}.{table.epoch:012d}.{self._signals:012d}"
+        signal = StoredSignal(table.now_us, event.data, event.sender, event.hints, event.since is not None)
+        self._store_signal(task, key, event.event, signal, waits)
         if event.client_token:
             table.commit.keys.append(
                 IdempotencyRow(CLIENT, event.client_token, task.id, "", table.now_us + CLIENT_WINDOW_US)
             )
+
+    def _store_signal(self, task: Task, key: str, event: str, signal: StoredSignal, waits: list[StepWait]) -> None:
+        """Store an event, and wake those of a task's `waits` that are for it."""
+        self._store.put(SIGNALS, task.id, key, encode_signal(signal))
+        self._store.enrol(task).signals += 1
+        self._table.touch(task)
         for wait in waits:
-            if wait.subject == event.event:
+            if wait.subject == event:
                 self._list_wait(task, wait.name, None)
-                self._wake(task, f"event {event.event!r} has arrived")
+                self._wake(task, f"event {event!r} has arrived")
                 for request in self._watchers.take(task.id, wait.name):
                     self.watch(request)
-
-
-def _key_of(event: DeliverSignal) -> str:
-    """Return the record key of an event's idempotency key. No event has such a name, because names are printable."""
-    return f"{prefix_of(event.task)}\x1e{event.event}\x1f{event.key}"
-
-
-def _signal_prefix(task: int, event: str) -> str:
-    return f"{prefix_of(task)}{event}\x1f"

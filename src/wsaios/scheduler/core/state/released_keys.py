@@ -1,34 +1,62 @@
-"""Warn when a task starts with a concurrency key that another gave up to wait for a model."""
+"""Warn when a task starts with a concurrency key that another has given up in the middle of its work."""
 
-from typing import Final
+from enum import Enum
+from typing import Final, NamedTuple
 
+from wsaios.kernel.ids import encode
+from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Shard, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.core.state.lineages import Lineages
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
 _OVERLAP: Final = (
-    "a task has started while another with the same concurrency key waits for a model; set keep_slot=True on the "
-    "handler to keep the key during that wait, or keep_slot=False to silence this"
+    "a task has started while another with the same concurrency key {}. To run them one after another, give the "
+    "tasks an order_key; to silence this, set keep_slot=False on the handler"
 )
 
 
-class ReleasedKeys:
-    """The waiting tasks of handlers that have not set `keep_slot`. Each handler gets one warning."""
+class Release(Enum):
+    """Why a task has given up its key, in the words of the warning."""
 
-    def __init__(self, table: WorkingSet) -> None:
+    MODEL = "waits for a model; set keep_slot=True on the handler to keep the key during that wait"
+    CHILD = "waits for a call of another handler"
+    BACKOFF = "waits for a retry that will reuse its stored steps"
+
+
+class _Released(NamedTuple):
+    """The last reservation of a task that has given up its key."""
+
+    reservation: Reservation
+    cause: Release
+
+
+class ReleasedKeys:
+    """The tasks that wait without their keys. Each handler gets one warning."""
+
+    def __init__(self, table: WorkingSet, lineages: Lineages) -> None:
         self._table = table
+        self._lineages = lineages
         self._keys: dict[int, str] = {}
-        self._waiting: dict[str, dict[int, Reservation]] = {}
-        """By key, the last reservation of each task that has given it up."""
+        self._waiting: dict[str, dict[int, _Released]] = {}
         self._warned: set[str] = set()
 
-    def add(self, task_id: int, reservation: Reservation) -> None:
-        """Record that a task waits for a model without its key."""
+    def add(self, task: Task, reservation: Reservation, cause: Release) -> None:
+        """Record that a task waits without its key, unless its handler's `keep_slot` shows that this is known."""
         shard = reservation.shard
         spec = self._table.executor.handlers.get(shard.handler)
-        if spec is not None and spec.keep_slot is None and shard.handler not in self._warned:
-            self._keys[task_id] = shard.concurrency_key
-            self._waiting.setdefault(shard.concurrency_key, {})[task_id] = reservation
+        if spec is None or shard.handler in self._warned:
+            return
+        if spec.keep_slot is None or (spec.keep_slot and cause is not Release.MODEL):
+            self._keys[task.id] = shard.concurrency_key
+            self._waiting.setdefault(shard.concurrency_key, {})[task.id] = _Released(reservation, cause)
+
+    def note_failure(self, task: Task, reservation: Reservation | None) -> None:
+        """Record a durable function whose attempt has failed, if its retry will continue after stored steps."""
+        durable = task.body.durable
+        has_steps = durable is not None and durable.stored_stage == len(task.body.then)
+        if has_steps and task.state == State.RETRYING and reservation is not None and reservation.shard.concurrency_key:
+            self.add(task, reservation, Release.BACKOFF)
 
     def discard(self, task_id: int) -> None:
         """Forget a task that has its key again, or has ended."""
@@ -43,9 +71,23 @@ class ReleasedKeys:
         waiting = self._waiting.get(shard.concurrency_key)
         if not waiting or shard.handler.startswith(MODEL):
             return
-        # A suspended call holds its key until it has returned.
-        handlers = [call.shard.handler for call in waiting.values() if not (call.key and call.left)]
-        if self._table.executor.slots.key_room(shard.concurrency_key, concurrency_limit) < len(handlers):
-            for handler in sorted(set(handlers) - self._warned):
-                self._warned.add(handler)
-                self._table.warn(_OVERLAP, handler=handler)
+        # A task gives up its key so that the work which it starts can have it.
+        ancestors = self._lineages.of(task).above
+        passed = [
+            released
+            for task_id, released in waiting.items()
+            if not _still_holds_key(released.reservation) and not (ancestors and encode(task_id) in ancestors)
+        ]
+        if self._table.executor.slots.key_room(shard.concurrency_key, concurrency_limit) < len(passed):
+            for reservation, cause in passed:
+                self._warn(reservation.shard.handler, cause)
+
+    def _warn(self, handler: str, cause: Release) -> None:
+        if handler not in self._warned:
+            self._warned.add(handler)
+            self._table.warn(_OVERLAP.format(cause.value), handler=handler)
+
+
+def _still_holds_key(reservation: Reservation) -> bool:
+    """Return whether a call that is suspended or has timed out has yet to return."""
+    return bool(reservation.key and reservation.left)

@@ -1,0 +1,50 @@
+"""The records of the events that no step has taken yet, and their keys."""
+
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.durable import SIGNALS, end_of, prefix_of
+from wsaios.kernel.ports.ledger import RecordsBetween
+
+_END_OF_NAME: Final = "\x1f"
+
+
+class StoredSignal(msgspec.Struct, array_like=True):
+    """An event that no step has taken yet.
+
+    Attributes:
+        hints: As in `StepRecord`.
+        answers_one_wait: Its sender named the wait that it answers.
+    """
+
+    at_us: int
+    data: bytes
+    sender: str = ""
+    hints: bytes = b""
+    answers_one_wait: bool = False
+
+
+encode_signal: Final = msgspec.msgpack.Encoder().encode
+decode_signal: Final = msgspec.msgpack.Decoder(StoredSignal).decode
+
+
+def signal_prefix(task: int, event: str) -> str:
+    """Return how the keys of a task's events with this name begin. They sort by arrival."""
+    return f"{prefix_of(task)}{event}{_END_OF_NAME}"
+
+
+def event_in(key: str) -> str:
+    """Return the name of the event that has this key."""
+    return key.partition("/")[2].partition(_END_OF_NAME)[0]
+
+
+def idempotency_record(task: int, event: str, idempotency_key: str) -> str:
+    """Return the record key of an event's idempotency key. It sorts before the events, whose names are printable."""
+    return f"{prefix_of(task)}\x1e{event}{_END_OF_NAME}{idempotency_key}"
+
+
+def first_signal_after(task: int, event: str) -> RecordsBetween:
+    """Return the query for a task's first event whose name sorts after `event`, which may be empty."""
+    low = end_of(signal_prefix(task, event))
+    return RecordsBetween(SIGNALS, low, end_of(prefix_of(task)), 1, descending=False, now_us=0)
