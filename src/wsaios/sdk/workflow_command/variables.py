@@ -17,9 +17,15 @@ _OF_SESSION: Final = re.compile(
     r"|LS_COLORS|LSCOLORS|GPG_TTY|STY|WINDOW|WINDOWID|DISPLAY|WAYLAND_DISPLAY|XAUTHORITY|TMUX|SESSIONNAME"
     r"|SSH_(CLIENT|CONNECTION|TTY|AUTH_SOCK|AGENT_PID)"
     r"|(TERM|TMUX|ITERM|KITTY|ALACRITTY|WEZTERM|KONSOLE|GNOME_TERMINAL|VTE|VSCODE|WT|DBUS|XDG_SESSION)_\w+"
+    # Editors and pagers.
+    r"|(GIT_|SUDO_)?EDITOR|VISUAL|(AWS_|BAT_|GH_|GIT_|MAN|PSQL_)?PAGER|LESS|LESSOPEN|LESSCLOSE"
     # Service managers.
     r"|INVOCATION_ID|JOURNAL_STREAM|NOTIFY_SOCKET|MAINPID|MANAGERPID|XDG_RUNTIME_DIR|LISTEN_(PID|FDS|FDNAMES)"
     r"|WATCHDOG_(PID|USEC)|TRIGGER_UNIT|(SYSTEMD|MEMORY_PRESSURE|TRIGGER_TIMER|SUPERVISOR|XPC)_\w+"
+)
+_STARTS_PROGRAM: Final = re.compile(
+    r"subprocess|\b(popen|startfile|pexpect|plumbum)\b|\b(system|which|exec[lv]p?e?|(posix_)?spawn[lv]?p?e?)\("
+    r"|\b(import|from) sh\b"
 )
 _WORD: Final = re.compile(r"\w+")
 _QUOTED_WORD: Final = re.compile(r"""(?:["']|\$\{?)(\w+)""")
@@ -44,6 +50,9 @@ def conflicting_variables(need: VariableNeed, salt: str, added_here: Sequence[st
         differing -= set(added_here).difference(need.digests)
     source = _source_of(need.files) if differing else ""
     of_session = set(filter(_OF_SESSION.fullmatch, differing))
+    # A run that has given up the ledger keeps its PATH, with which a library may look for a program.
+    if "PATH" in differing and need.added is not None and not _STARTS_PROGRAM.search(source):
+        of_session.add("PATH")
     conflicting = differing - of_session
     if not need.is_strict:
         words = set(_WORD.findall(source))
