@@ -131,6 +131,18 @@ class PostgresServer:
         self.stop()
         self.start()
 
+    def demote(self) -> None:
+        """Restart it as a read-only replica, as the old primary is after a failover."""
+        self.stop()
+        (self._data / "standby.signal").touch()
+        self.start()
+
+    def copy_from(self, stopped: "PostgresServer") -> None:
+        """Replace its files by those of a stopped server, so that it continues as that server's successor."""
+        self.stop(signal.SIGQUIT)
+        shutil.rmtree(self._data)
+        subprocess.run(["/bin/cp", "-a", str(stopped._data), str(self._data)], check=True)  # noqa: SLF001  # same class
+
     def crash(self) -> None:
         """End it at once, as a fault of the machine would; what was committed is found again by `start`."""
         self.stop(signal.SIGQUIT)

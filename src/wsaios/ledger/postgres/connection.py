@@ -7,9 +7,11 @@ from datetime import datetime
 from functools import cache
 from typing import Any, Final, TypeVar
 
+from asyncpg.exceptions import PostgresError
+
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.ledger.postgres.driver.address import Channel, address_of, channel_of
-from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, LOST, translated
+from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, LOST, is_read_only, translated
 from wsaios.ledger.postgres.driver.session import CLOSE_TIMEOUT_S, Session, Statement, named
 from wsaios.ledger.postgres.driver.watchdog import cancel_and_wait
 from wsaios.ledger.postgres.schema import reject_unfinished_copy, require
@@ -18,6 +20,8 @@ T = TypeVar("T")
 _TERMINATE_TIMEOUT_S: Final = 10.0
 _POLL_S: Final = 0.02
 _UNREACHABLE_TIMEOUT_S: Final = 10.0
+_READ_ONLY_SETTING: Final = "default_transaction_read_only"
+"""If the URL has this setting, a new connection would be read-only too."""
 
 
 @cache
@@ -129,6 +133,13 @@ class SharedConnection:
                     session.abandon()
                     self._lose(session)
                     raise
+                except PostgresError as error:
+                    # After a failover, a new connection may reach the new primary. The statement has had no effect.
+                    if is_read_only(error) and _READ_ONLY_SETTING not in self._address.dsn:
+                        self._idle = True
+                        session.abandon()
+                        self._lose(session)
+                    raise
                 except asyncio.CancelledError:
                     # Clean up in the background, so that a caller's timeout does not wait for the server.
                     self._cleanup = asyncio.create_task(session.end_implicit_transaction(), name="wsaios-cleanup")
@@ -144,9 +155,10 @@ class SharedConnection:
             return session
         if session is not None:
             self._lose(session)
-        session = await Session.open(self._address, _sql(), "intake")
+        session = await Session.open(self._address, _sql(), "intake", prefer_primary=True)
         session.watchdog.unreachable_timeout_s = _UNREACHABLE_TIMEOUT_S
         try:
+            session.require_primary()
             await require(session, self.name, self._address.schema)
             await reject_unfinished_copy(session, self.name)
             self._since = await session.value("backend_since")

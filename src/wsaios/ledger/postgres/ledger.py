@@ -81,7 +81,8 @@ class PostgresLedger:
         self._lock_wait_s = lock_wait_s
         self._lease_us = int(lease_s * 1e6)
         self._sql = named("commit", "lookups", "recovery", "reads", "pruning", "intake")
-        self._lease_keeper = LeaseKeeper(partial(Session.open, self._address, self._sql, "reader"), lease_s)
+        self._connect = partial(Session.open, self._address, self._sql, prefer_primary=True)
+        self._lease_keeper = LeaseKeeper(partial(self._connect, "reader"), lease_s)
         self._mutex = threading.RLock()
         self._bridge = Bridge()
         self._holder: Holder | None = None
@@ -165,7 +166,7 @@ class PostgresLedger:
         """
         with self._mutex:
             if self._reader is None:
-                self._reader = PostgresReads(self._address, self._sql)
+                self._reader = PostgresReads(self._address, self._sql, for_owner=self._holder is not None)
             return self._reader
 
     def check(self, *, half: bool = False) -> list[str]:
@@ -275,10 +276,12 @@ class PostgresLedger:
 
     async def _begin(self, holder: Holder) -> RecoveryState:
         """Connect, take the lock, migrate the schema, raise the epoch and load the recovery state."""
-        session = await Session.open(self._address, self._sql, "owner")
+        session = await self._connect("owner")
         try:
             acquirer = LockAcquirer(self.name, self._address.schema, session)
             await acquirer.enter(self._lock_wait_s, self.reconnect_grace, client=holder.kind == "client")
+            # Only now: a scheduler that finds an owner stands by even on a replica, which may be promoted later.
+            session.require_primary()
             self._failpoint("open.locked")
             await upgrade(session, self.name, self._address.schema, self._failpoint)
             await reject_unfinished_copy(session, self.name)
@@ -297,9 +300,10 @@ class PostgresLedger:
             if owned is not None:
                 self._old_pid = owned.session.pid
                 await owned.session.close()
-            session = await Session.open(self._address, self._sql, "owner")
+            session = await self._connect("owner")
         try:
             if owned is None or session is not owned.session:
+                session.require_primary()
                 acquirer = LockAcquirer(self.name, self._address.schema, session)
                 await acquirer.enter_again(
                     self._tokens, self._old_pid, self._lock_wait_s, Fenced(self.name, self._epoch)
@@ -351,6 +355,8 @@ class PostgresLedger:
         self._owned = owned
         self._epoch = epoch
         self._renewed_s = began_s
+        if self._reader is not None:
+            self._reader.follow_owner()
         return state
 
     async def _check(self, *, half: bool) -> list[str]:
@@ -388,7 +394,7 @@ class PostgresLedger:
 
     async def _release_on_new_session(self) -> None:
         """Record a clean shutdown after the owner's session was lost, for example in a restart of the server."""
-        session = await Session.open(self._address, self._sql, "owner")
+        session = await self._connect("owner")
         try:
             if (await claim_of(session)).session in self._tokens:
                 await session.change("owner_leave", {"epoch": self._epoch})

@@ -21,8 +21,8 @@ T = TypeVar("T")
 class PostgresReads:
     """Implements `Reads` on a dedicated connection. Each call sees a consistent snapshot."""
 
-    def __init__(self, address: PostgresAddress, sql: Mapping[str, Statement]) -> None:
-        """Connect to the ledger.
+    def __init__(self, address: PostgresAddress, sql: Mapping[str, Statement], *, for_owner: bool = False) -> None:
+        """Connect to the ledger. A replica is accepted, except `for_owner`, who must see its own commits.
 
         Raises:
             LedgerUnavailable: the ledger does not exist, has an older schema, or is an unfinished copy.
@@ -34,12 +34,19 @@ class PostgresReads:
         self._bridge = Bridge()
         self._session: Session | None = None
         self._closed = False
+        self._for_owner = for_owner
+        self._must_reconnect = False
         try:
             with translated(self._ledger):
                 self._bridge.run(self._connected())
         except BaseException:
             self.close()
             raise
+
+    def follow_owner(self) -> None:
+        """Reconnect before the next read, to a primary: the owner has connected, perhaps to another server."""
+        self._for_owner = True
+        self._must_reconnect = True
 
     def task_view(self, task_id: int) -> TaskView | None:
         """Return everything stored about one task, or None if it does not exist."""
@@ -129,10 +136,16 @@ class PostgresReads:
 
     async def _connected(self) -> Session:
         session = self._session
+        if self._must_reconnect:
+            self._must_reconnect = False
+            if session is not None:
+                session.abandon()
         if session is None or session.closed():
             self._session = None
-            session = await Session.open(self._address, self._sql, "reader")
+            session = await Session.open(self._address, self._sql, "reader", prefer_primary=self._for_owner)
             try:
+                if self._for_owner:
+                    session.require_primary()
                 await require(session, self._ledger, self._address.schema)
                 await reject_unfinished_copy(session, self._ledger)
             except BaseException:

@@ -35,6 +35,13 @@ class PostgresAddress(NamedTuple):
     schema: str
     connect_s: float = CONNECT_S
 
+    def primary_only(self) -> "PostgresAddress":
+        """Return an address that skips the replicas among its hosts, unless the user has chosen a kind of server."""
+        parts = urlsplit(self.dsn)
+        if parse_query(parts.query).get("target_session_attrs") or os.environ.get("PGTARGETSESSIONATTRS"):
+            return self
+        return self._replace(dsn=f"{self.dsn}{'&' if parts.query else '?'}target_session_attrs=primary")
+
 
 def is_postgres(path_or_url: str) -> bool:
     """Return whether a string is a PostgreSQL URL. A SQLAlchemy-style ``+driver`` suffix on the scheme is accepted."""

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import asyncpg
 
@@ -22,13 +22,21 @@ _TRANSACTION_POOLING: Final = (
 )
 
 
+class Connected(NamedTuple):
+    """A connection of the driver, the pid of its server process, and whether that server is a replica."""
+
+    connection: Any
+    pid: int
+    is_replica: bool
+
+
 @cache
 def _sql(name: str) -> str:
     return statements("postgres", "connect")[name].replace(":names", "$1").replace(":wanted", "$2")
 
 
-async def connect(address: PostgresAddress, settings: Mapping[str, str]) -> tuple[Any, int]:
-    """Return a connection on which `settings` are verified to hold, and the pid of its server process.
+async def connect(address: PostgresAddress, settings: Mapping[str, str]) -> Connected:
+    """Return a connection on which `settings` are verified to hold.
 
     Raises:
         LedgerUnavailable: a pooler shares server sessions between clients, or drops the settings.
@@ -40,13 +48,13 @@ async def connect(address: PostgresAddress, settings: Mapping[str, str]) -> tupl
         connection = await _connect(address, {})
     try:
         async with asyncio.timeout(_SETUP_TIMEOUT_S):
-            pid, differing = await _run(connection, "session_state", settings)
+            pid, is_replica, differing = await _run(connection, "session_state", settings)
             # A pooler reports a made-up pid. Check it before setting anything, which other clients would inherit.
             if pid != connection.get_server_pid() and await _shares_sessions(address, connection, pid):
                 raise LedgerUnavailable(address.name, _TRANSACTION_POOLING)  # noqa: TRY301
             if differing:
                 await _run(connection, "session_set", settings)
-                _, differing = await _run(connection, "session_state", settings)
+                *_, differing = await _run(connection, "session_state", settings)
             if differing:
                 reason = (
                     f"something in front of the server drops {', '.join(differing)}; connect to the server directly"
@@ -57,7 +65,7 @@ async def connect(address: PostgresAddress, settings: Mapping[str, str]) -> tupl
         # The socket is closed in the next loop iteration, and the loop may stop after this call.
         await asyncio.sleep(0)
         raise
-    return connection, pid
+    return Connected(connection, pid, is_replica)
 
 
 async def _connect(address: PostgresAddress, settings: Mapping[str, str]) -> Any:

@@ -22,6 +22,7 @@ LOST: Final = (
     OSError,
 )
 """The exception types that mean that the connection is lost or the server is shutting down."""
+READ_ONLY: Final = "the server is read-only; connect to the primary, not a standby"
 _TRANSLATIONS: Final[tuple[Translation, ...]] = (
     (
         asyncpg.InvalidAuthorizationSpecificationError,
@@ -41,11 +42,6 @@ _TRANSLATIONS: Final[tuple[Translation, ...]] = (
     ),
     (asyncpg.TooManyConnectionsError, LedgerUnavailable, "the server has no free connections; raise max_connections"),
     (asyncpg.DiskFullError, LedgerUnavailable, "the server's disk is full; free some space"),
-    (
-        asyncpg.ReadOnlySQLTransactionError,
-        LedgerUnavailable,
-        "the server is read-only; connect to the primary, not a standby",
-    ),
     (
         (asyncpg.UndefinedTableError, asyncpg.UndefinedColumnError, asyncpg.UndefinedFunctionError),
         LedgerBroken,
@@ -101,9 +97,19 @@ def translated(ledger: str) -> Iterator[None]:
         raise LedgerBroken(ledger, f"a row cannot be read ({error}); restore the ledger from a backup") from error
 
 
+def is_read_only(error: BaseException) -> bool:
+    """Return whether the server has refused a statement because it accepts no writes."""
+    if isinstance(error, asyncpg.FeatureNotSupportedError):
+        # A replica gives this code for BEGIN READ WRITE and for unlogged tables.
+        return "during recovery" in str(error)
+    return isinstance(error, asyncpg.ReadOnlySQLTransactionError)
+
+
 def to_ledger_error(ledger: str, error: BaseException) -> OperatorError:
     """Convert a driver error into a ledger error. It quotes the driver's message, which contains no password."""
     detail = str(error) or type(error).__name__
+    if is_read_only(error):
+        return LedgerUnavailable(ledger, f"{READ_ONLY} ({detail})")
     for phrase, reason in _BY_PHRASE.items():
         if phrase in detail:
             return LedgerUnavailable(ledger, f"{reason} ({detail})")

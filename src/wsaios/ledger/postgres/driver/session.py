@@ -9,8 +9,8 @@ from typing import Any, Final, Literal, NamedTuple
 
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.ledger.postgres.driver.address import PostgresAddress
-from wsaios.ledger.postgres.driver.connect import connect
-from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
+from wsaios.ledger.postgres.driver.connect import Connected, connect
+from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, READ_ONLY
 from wsaios.ledger.postgres.driver.watchdog import Watchdog
 from wsaios.ledger.statements import statements
 
@@ -65,22 +65,42 @@ def _watchdog_sql() -> str:
     return named("watchdog")["forgotten"].text
 
 
+async def _move_to_primary(replica: Connected, address: PostgresAddress, settings: Mapping[str, str]) -> Connected:
+    """Replace a connection to a replica by one to the primary, if that is among the address's hosts."""
+    connected = None
+    try:
+        connected = await connect(address.primary_only(), settings)
+    except DRIVER_ERRORS:
+        connected = replica
+    finally:
+        if connected is not replica:
+            replica.connection.terminate()
+    return connected
+
+
 class Session:
     """One connection to a PostgreSQL ledger, monitored by a watchdog. The caller translates driver errors."""
 
     def __init__(
-        self, connection: Any, pid: int, address: PostgresAddress, sql: Mapping[str, Statement], limit_s: float
+        self, connected: Connected, address: PostgresAddress, sql: Mapping[str, Statement], limit_s: float
     ) -> None:
-        self._connection = connection
+        self._connection = connected.connection
         self._sql = sql
-        self.watchdog = Watchdog(connection, pid, address.dsn, _watchdog_sql(), limit_s)
+        self._is_replica = connected.is_replica
+        # A replica knows nothing of the primary's sessions, so the watchdog would take each of them for dead.
+        probed = address if connected.is_replica else address.primary_only()
+        self.watchdog = Watchdog(connected.connection, connected.pid, probed.dsn, _watchdog_sql(), limit_s)
         self._watch = self.watchdog.watch
-        self.pid = pid
+        self.pid = connected.pid
         self.ledger = address.name
 
     @classmethod
-    async def open(cls, address: PostgresAddress, sql: Mapping[str, Statement], purpose: Purpose) -> "Session":
+    async def open(
+        cls, address: PostgresAddress, sql: Mapping[str, Statement], purpose: Purpose, *, prefer_primary: bool = False
+    ) -> "Session":
         """Connect with the settings for `purpose`. Unqualified table names resolve to the ledger's schema.
+
+        With `prefer_primary`, the session is on a replica only if none of the address's hosts is a primary.
 
         Raises:
             LedgerUnavailable: the database's encoding is not UTF8. Other encodings cannot store every string, and
@@ -93,15 +113,25 @@ class Session:
             **{name: value for name, value in _OVERRIDES.items() if name not in address.dsn},
             **_SETTINGS[purpose],
         }
-        connection, pid = await connect(address, settings)
-        session = cls(connection, pid, address, sql, math.inf if purpose == "maintenance" else _RESPONSE_TIMEOUT_S)
+        connected = await connect(address, settings)
+        if prefer_primary and connected.is_replica:
+            connected = await _move_to_primary(connected, address, settings)
+        session = cls(connected, address, sql, math.inf if purpose == "maintenance" else _RESPONSE_TIMEOUT_S)
         # The server reports its encoding at startup, but a proxy in front of it may not pass that on.
-        encoding = getattr(connection.get_settings(), "server_encoding", _ENCODING)
+        encoding = getattr(connected.connection.get_settings(), "server_encoding", _ENCODING)
         if encoding != _ENCODING:
             await session.close()
             reason = f"the database is encoded in {encoding}, and a ledger needs {_ENCODING}; {_REMEDY}"
             raise LedgerUnavailable(address.name, reason)
         return session
+
+    def require_primary(self) -> None:
+        """Raise `LedgerUnavailable` if the server is a replica. The caller then closes the session.
+
+        A session that stayed on the replica would never reach the primary to which the address leads later.
+        """
+        if self._is_replica:
+            raise LedgerUnavailable(self.ledger, READ_ONLY)
 
     async def rows(self, name: str, **given: Any) -> list[Any]:
         """Run a named statement and return its rows."""
