@@ -12,6 +12,7 @@ from tests.integration.alerts.site import QUICK, alerts_when, wait_for_file
 from tests.polling import eventually
 from tests.servers.ray import pass_isolated
 from tests.servers.redis import served_redis
+from tests.servers.wsaios_worker import WorkerProcess
 from wsaios.kernel.errors import InvalidInput
 
 FAST = "cooldown_s = 0\nscale_in_s = 0.05\n"
@@ -82,6 +83,21 @@ async def test_a_command_scales_celery_workers_from_none_and_the_next_leader_sca
 
     await scaled_in(await site.open(config))
     assert calls.read_text().endswith('["far; $HOME", "--to=0"]\n')
+
+
+@pytest.mark.slow
+async def test_a_lane_that_may_have_no_worker_wants_one_while_a_task_runs(site, celery):
+    handler = "tests.integration.alerts.site:wait_for_file"
+    scheduler = await site.open(celery.replace('["far"]', f'["{handler}"]'))
+    metrics = scheduler._enable_metrics()
+    await eventually(metrics.scrape, lambda text: b'wsaios_desired_replicas{lane="far"} 0.0' in text)
+    with WorkerProcess(site.folder, "--slots", 4):
+        task = await scheduler.submit(handler, {"folder": str(site.folder)})
+        await eventually(lambda: list(site.folder.glob("*.pid")))
+        assert b'wsaios_desired_replicas{lane="far"} 1.0' in await metrics.scrape()
+        (site.folder / "go").touch()
+        await task.result()
+        assert b'wsaios_desired_replicas{lane="far"} 0.0' in await metrics.scrape()
 
 
 @pytest.mark.slow

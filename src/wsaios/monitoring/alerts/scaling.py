@@ -16,12 +16,16 @@ _HEADROOM: Final = 0.7
 """Scaling aims at this share of the utilisation threshold, so that a scale-in does not cause the next alert."""
 _SMOOTHED: Final = 0.1
 """Utilisation is averaged over this share of `scale_in_s`, because a sample shows only one instant."""
+_LONG_CALL_S: Final = 30.0
+"""A call that has run for this long, or for `scale_in_s` if that is less, postpones a shared pool's scale-in."""
+_MAX_POSTPONED_PERIODS: Final = 12
 
 
 class PoolSize(NamedTuple):
     """The workers that a lane has, and the numbers between which it may scale.
 
-    With `shared`, others start workers too, so the lane never scales below the size that it had before.
+    With `shared`, others start workers too, so the lane never scales below the size that it had before. They also
+    choose which workers stop, and give their calls only a grace period.
     """
 
     size: int
@@ -41,10 +45,15 @@ class Scaled(msgspec.Struct):
 
 
 class Demand:
-    """The peak of a lane's smoothed utilisation over a period."""
+    """The peak of a lane's smoothed utilisation over a period.
+
+    Attributes:
+        postponed_s: Since when a scale-in has been due, but was postponed.
+    """
 
     def __init__(self, now_s: float) -> None:
         self.since_s = now_s
+        self.postponed_s: float | None = None
         self._peaks: deque[tuple[float, float]] = deque()
 
     def peak(self, utilization: float, now_s: float, period_s: float) -> float:
@@ -99,7 +108,8 @@ class Scaling:
             causes += [("", condition) for condition in backlog]
             causes = [(key, condition) for key, condition in causes if condition.subject == f"lane:{lane}"]
             if not causes:
-                self._when_calm(lane, load.utilization / target, options, sample.now_s)
+                longest_call_s = _longest_call_s(lane, sample) if pool.shared else None
+                self._when_calm(lane, load.utilization / target, longest_call_s, options, sample.now_s)
                 continue
             self._demand.pop(lane, None)
             # With free slots, tasks wait for something that more workers would not give them, such as a rate limit.
@@ -127,15 +137,31 @@ class Scaling:
             self.scaled[lane] = Scaled(wanted, least, alert, now_s, now_s)
             self._log.record(alert, "scale_out", f"lane:{lane}", _change(size, wanted), cause.message, now_s)
 
-    def _when_calm(self, lane: str, needed: float, options: ScaleConfig, now_s: float) -> None:
-        """Scale in if the lane has `needed` only a share of its workers for a whole period."""
+    def _when_calm(
+        self, lane: str, needed: float, longest_call_s: float | None, options: ScaleConfig, now_s: float
+    ) -> None:
+        """Scale in if the lane has `needed` only a share of its workers for a whole period.
+
+        `longest_call_s` is the age of the oldest call that a scale-in could interrupt, if there is one. Such a call
+        keeps one worker, and a long one postpones the scale-in for up to `_MAX_POSTPONED_PERIODS` more periods.
+        """
         if lane not in self.scaled:
             return
         demand = self._demand.setdefault(lane, Demand(now_s))
         peak = demand.peak(needed, now_s, options.scale_in_s)
-        if now_s - demand.since_s >= options.scale_in_s:
-            size = max(self.scaled[lane].least, math.ceil(round(self.scaled[lane].size * peak, 3)))
-            self._scale_in(lane, size, f"{amount(size, 'worker')} sufficed for {about(options.scale_in_s)}", now_s)
+        scaled = self.scaled[lane]
+        size = max(scaled.least, math.ceil(round(scaled.size * peak, 3)))
+        if longest_call_s is not None:
+            size = max(size, 1)
+        if now_s - demand.since_s < options.scale_in_s or size >= scaled.size:
+            demand.postponed_s = None
+            return
+        if longest_call_s is not None and longest_call_s >= min(_LONG_CALL_S, options.scale_in_s):
+            if demand.postponed_s is None:
+                demand.postponed_s = now_s
+            if now_s - demand.postponed_s < _MAX_POSTPONED_PERIODS * options.scale_in_s:
+                return
+        self._scale_in(lane, size, f"{amount(size, 'worker')} sufficed for {about(options.scale_in_s)}", now_s)
 
     def _scale_in(self, lane: str, size: int, cause: str, now_s: float) -> None:
         scaled = self.scaled[lane]
@@ -145,6 +171,10 @@ class Scaling:
             scaled.size = size
             scaled.changed_s = now_s
             self._demand.pop(lane, None)
+
+
+def _longest_call_s(lane: str, sample: Sample) -> float | None:
+    return max((sample.now_s - task.since_us / 1e6 for task in sample.running if task.lane == lane), default=None)
 
 
 def _change(before: int, after: int) -> str:

@@ -21,7 +21,7 @@ from wsaios.monitoring.alerts.source import Condition, Sample, Source
 from wsaios.monitoring.alerts.thresholds import Thresholds
 from wsaios.monitoring.runner.anomalies import AnomalyWatch
 from wsaios.monitoring.runner.pools import check_scaling, pools_of
-from wsaios.monitoring.runner.sampler import Sampler
+from wsaios.monitoring.runner.sampler import Sampler, running_tasks
 from wsaios.monitoring.runner.webhook import Webhook, notifications, signing_keys
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.posting import post
@@ -140,7 +140,16 @@ class Monitor:
             return {}
         # The workers of a shared pool follow this number, so it must not follow them.
         own = {lane: pool.least if pool.shared else pool.size for lane, pool in self._sizes().items()}
-        return own | {lane: scaled.size for lane, scaled in self._term.scaling.scaled.items()}
+        wanted = own | {lane: scaled.size for lane, scaled in self._term.scaling.scaled.items()}
+        return {lane: 1 if size == 0 and self._runs_calls(lane) else size for lane, size in wanted.items()}
+
+    def _runs_calls(self, lane: str) -> bool:
+        core = self._wiring.loop.core
+        if core is not None:
+            return any(task.lane == lane for task in running_tasks(core))
+        # While the ledger is unavailable there is no core, but the workers continue their calls.
+        remote = self._wiring.remote
+        return remote is not None and any(worker.lane == lane and worker.running for worker in remote.workers().items)
 
     @property
     def _runs_alerts(self) -> bool:
@@ -159,7 +168,8 @@ class Monitor:
             pause_s = self.config.interval_s
             try:
                 if core is not None and self._wiring.loop.running():
-                    sample = await self._sampler.sample(core, self.config.stall_s)
+                    is_scaled_out = self._term is not None and bool(self._term.scaling.scaled)
+                    sample = await self._sampler.sample(core, self.config.stall_s, with_running=is_scaled_out)
                     pause_s = max(pause_s, min(_MAX_PAUSE_S, (time.monotonic() - begun_s) * _PAUSE_FACTOR))
                     term = await self._step(core, sample)
                     if not self.config.enabled and not term.log.alerts:

@@ -63,8 +63,12 @@ class Sampler:
         if self._keeps_finished:
             self._finished.extend([Closed(closed.outcome, b"", closed.handler) for closed in effects.closed[-_KEPT:]])
 
-    async def sample(self, core: Core, stall_s: float) -> Sample:
-        """Return the current load. Raises `WsaiosError` if the ledger cannot be read."""
+    async def sample(self, core: Core, stall_s: float, *, with_running: bool = False) -> Sample:
+        """Return the current load. It lists the running tasks `with_running`, or if a source reads them.
+
+        Raises:
+            WsaiosError: the ledger cannot be read.
+        """
         self._healthy = self._progress.healthy(core, self._wiring.clock.now_us() / 1e6, stall_s)
         queued = await self._count(core)
         now_us = self._wiring.clock.now_us()
@@ -72,7 +76,7 @@ class Sampler:
         finished = list(self._finished)
         self._finished.clear()
         self._keeps_finished = any(source.reads_finished for source in self._sources)
-        running = _running(core) if any(source.reads_running for source in self._sources) else []
+        running = running_tasks(core) if with_running or any(source.reads_running for source in self._sources) else []
         return Sample(now_us / 1e6, lanes, finished, running)
 
     def _queue(self, lane: str, shard: Shard) -> Queue:
@@ -174,7 +178,8 @@ def _percentile(weighted: list[tuple[int, int]]) -> int:
     return next(value for (value, _), total in zip(weighted, totals, strict=True) if total >= _PERCENTILE * totals[-1])
 
 
-def _running(core: Core) -> list[RunningTask]:
+def running_tasks(core: Core) -> list[RunningTask]:
+    """Return the tasks whose calls are running, also those that have released their slots to wait."""
     slots = core.executor.slots
     running = []
     for number, fence in slots:
