@@ -170,7 +170,8 @@ class FailingWorkers:
     def _better_than(self, outcomes: _Outcomes, handler: str) -> list[_Outcomes]:
         """If a worker keeps failing a handler, return the workers on which it has succeeded meanwhile."""
         series = outcomes.by_handler[handler]
-        if not series.tasks or not outcomes.is_failing(handler):
+        # A worker does not name the handlers of the calls that ended before it joined this leader.
+        if not handler or not series.tasks or not outcomes.is_failing(handler):
             return []
         since_s = series.failed_s - RECENT_S
         return [

@@ -1,9 +1,12 @@
 """Which workers a retry may go to, and when a worker is reported as failing."""
 
+from datetime import UTC, datetime
+
 from tests.unit.engines.remote.lanes import works
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.failing_workers import RECENT_S, FailingWorkers
 from wsaios.engines.remote.messages import Registration
+from wsaios.kernel.ports.workers import WorkerView
 
 
 class Lane:
@@ -47,6 +50,18 @@ def test_tasks_that_give_up_are_reported_but_make_no_retry_avoid_their_worker():
     lane.fail("a", 6, gave_up=True)
     lane.fail("a", 7)
     assert lane.for_retry() == "b"
+
+
+def test_calls_that_ended_before_their_workers_joined_name_no_handler():
+    handlers = []
+    failing = FailingWorkers("lane", lambda _, **fields: handlers.append(fields["handler"]))
+    for handler in ("", "h"):
+        failing.succeeded("b", handler, 99)
+        for task, work in enumerate(works(1, 2, 3)):
+            work.handler = handler
+            failing.failed("a", work, task, "RuntimeError")
+    view = WorkerView("a", "lane", "active", 1, 0, 1.0, [], [], {}, {}, 0.0, 0.0, None, 0, datetime.now(UTC))
+    assert (failing.describe(view).failing, handlers) == (["h"], ["h"])
 
 
 def test_a_retry_waits_only_for_a_worker_that_has_succeeded_within_a_minute():
