@@ -9,7 +9,7 @@ import pytest
 
 from tests.acceptance.model_service import chat, error
 from tests.acceptance.two_models import answer, asked, number_in
-from tests.integration.dashboard.pages import ENGLISH, expect, open_form, press, shows_state, sign_in
+from tests.integration.dashboard.pages import CHINESE, ENGLISH, expect, open_form, press, shows_state, sign_in
 from tests.integration.service.helpers import finished, ok, problem, submit, unique
 from tests.servers.wsaios_serve import ADMIN_KEY
 from tests.servers.wsaios_worker import WorkerProcess
@@ -255,6 +255,23 @@ def test_recent_failures_of_a_worker_leave_its_button_in_view(page):
     expect(page.get_by_role("button", name="Drain")).to_be_in_viewport()
     cells = page.locator(".card", has_text="Recent failures").locator("td")
     expect(cells).to_have_text(["gpu-1", "7", "9", "RuntimeError (task_1)"])
+
+
+@pytest.mark.parametrize("chinese", [False, True], ids=["English", "Chinese"])
+def test_workers_with_long_names_leave_their_buttons_in_view(page, chinese):
+    worker = {"id": "ip-10-0-12-34.eu-central-1.compute.internal-18234-9f3a1c", "lane": "default,process,thread"}
+    worker |= {"state": "active", "running": 112, "slots": 132, "cpu": 1, "memory": 1, "gpu": 1}
+    worker |= {"handlers": ["myapp.documents.invoices:extract_line_items"], "heartbeat_at": "2026-12-31T12:00:00Z"}
+    worker |= {"labels": {"zone": "eu-central-1a", "accelerator": "nvidia_a100_sxm4_80gb"}}
+    page.route("**/api/v1/workers", lambda route: route.fulfill(json={"items": [worker]}))
+    page.set_viewport_size({"width": 1280, "height": 720})
+    sign_in(page, ADMIN_KEY, "#/workers")
+    if chinese:
+        press(page, "中文")
+    expect(page.get_by_role("button", name=CHINESE["Drain"] if chinese else "Drain", exact=True)).to_be_in_viewport(
+        ratio=1
+    )
+    assert not scrolls_sideways(page.locator("table"))
 
 
 def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp_path):

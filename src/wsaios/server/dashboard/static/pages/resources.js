@@ -33,16 +33,16 @@ export const workerList = (page) =>
     t("Workers"),
     "/workers",
     [
-      [t("Worker"), (worker) => worker.id],
+      [t("Worker"), (worker) => worker.id, "wrap long"],
       [t("State"), (worker) => badge(worker.state)],
-      [t("Lane"), (worker) => worker.lane],
+      [t("Lane"), (worker) => worker.lane.replaceAll(",", ", "), "wrap"],
       [t("Running"), (worker) => `${worker.running} / ${worker.slots}`, "number"],
       ["CPU", (worker) => percent(worker.cpu), "number"],
       [t("Memory"), (worker) => percent(worker.memory), "number"],
       ["GPU", (worker) => percent(worker.gpu), "number"],
-      [t("Handlers"), (worker) => worker.handlers.join(", "), "text"],
-      [t("Labels"), (worker) => pairs(worker.labels)],
-      [t("Heartbeat"), (worker) => moment(worker.heartbeat_at)],
+      [t("Handlers"), (worker) => worker.handlers.join(", "), "wrap long"],
+      [t("Labels"), (worker) => pairs(worker.labels), "wrap"],
+      [t("Heartbeat"), (worker) => moment(worker.heartbeat_at), "wrap"],
       [
         "",
         (worker) =>
