@@ -5,10 +5,10 @@ from typing import Any, Final
 
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
+from wsaios.server.rest.bodies import HAS_ARRIVED
+
 HEADERS_S: Final = 30.0
 MAX_HEADER_BYTES: Final = 1 << 20
-HAS_ARRIVED: Final = "wsaios.has_arrived"
-"""The key that a request's scope gets when the whole body has arrived."""
 _TIMED_OUT: Final = b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
 _TOO_LARGE: Final = b"HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
 

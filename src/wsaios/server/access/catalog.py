@@ -117,7 +117,7 @@ class Catalog:
     def check(self, handler: str, arguments: Mapping[str, Any]) -> None:
         """Raise InvalidValues unless the arguments fit. An unknown handler is left for `access` to refuse."""
         schema = self.schema(handler)
-        if schema is not None:
+        if schema is not None and not schema.accepts(arguments):
             refuse(schema.violations(arguments, ("arguments",)))
 
     def check_rows(self, handler: str, rows: Iterable[Mapping[str, Any]]) -> None:

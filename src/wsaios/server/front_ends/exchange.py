@@ -6,6 +6,7 @@ from typing import Final
 from starlette import types as asgi
 
 from wsaios.server.front_ends.messages import Link, Receive, Request, ResponseBody, ResponseStart
+from wsaios.server.rest.bodies import HAS_ARRIVED
 
 WINDOW_BYTES: Final = 256 << 10
 """A route that has sent this much waits until its caller has taken it."""
@@ -14,7 +15,7 @@ _DISCONNECT: Final = {"type": "http.disconnect"}
 
 def scope_of(request: Request) -> asgi.Scope:
     """Return the scope that the front end's server gave the request."""
-    return {
+    scope: asgi.Scope = {
         "type": "http",
         "asgi": {"version": "3.0", "spec_version": "2.3"},
         "http_version": request.http_version,
@@ -30,6 +31,9 @@ def scope_of(request: Request) -> asgi.Scope:
         "extensions": request.extensions,
         "state": {},
     }
+    if request.body is not None:
+        scope[HAS_ARRIVED] = True
+    return scope
 
 
 class Exchange:

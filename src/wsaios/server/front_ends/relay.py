@@ -17,7 +17,7 @@ from wsaios.server.front_ends.messages import (
     Sent,
     ToFrontEnd,
 )
-from wsaios.server.slow_clients import HAS_ARRIVED
+from wsaios.server.rest.bodies import HAS_ARRIVED
 
 _ResponsePart = ResponseStart | ResponseBody | Abandoned
 

@@ -17,6 +17,7 @@ from wsaios.server.rest import openapi, problems
 from wsaios.server.rest.gateway import Gateway
 from wsaios.server.rest.leader_link import CHALLENGE, PROOF
 from wsaios.server.rest.openai import app as openai_api
+from wsaios.server.rest.route_cache import RouteCache
 from wsaios.server.rest.routes import (
     accounts,
     alerts,
@@ -123,6 +124,7 @@ def build_app(
         return {"role": role}
 
     app.router.routes.extend(route for group in groups for route in group.bind(gateway))
+    app.add_middleware(RouteCache, router=app.router)
     generate = app.openapi
 
     def document() -> dict[str, Any]:

@@ -11,12 +11,13 @@ import msgspec
 from starlette.datastructures import FormData
 from starlette.exceptions import HTTPException
 from starlette.formparsers import MultiPartException, MultiPartParser
-from starlette.requests import Request
+from starlette.requests import ClientDisconnect, Request
 
 from wsaios.kernel.codec.json_nesting import is_deeper_than, without_strings
 from wsaios.kernel.codec.json_value import MAX_DEPTH
 from wsaios.kernel.errors import InvalidInput
 from wsaios.server.access.catalog import Schema, refuse
+from wsaios.server.rest.headers import header
 
 BODY_BYTES: Final = 2 << 20
 LARGE_BODY_BYTES: Final = 16 << 20
@@ -28,6 +29,8 @@ MAX_VALUES: Final = 4_000_000
 PATIENCE_S: Final = 30.0
 MIN_BYTES_PER_S: Final = 8 << 10
 TENANT_BYTES: Final = 512 << 20
+HAS_ARRIVED: Final = "wsaios.body_arrived"
+"""A key that our HTTP server adds to a request's scope once it has the whole body. Reading it then takes no wait."""
 _MAX_FIELDS: Final = 200
 
 
@@ -61,8 +64,12 @@ async def chunks(request: Request, limit_bytes: int) -> AsyncGenerator[bytes, No
 
 def is_small(request: Request) -> bool:
     """Return whether a request announces a body of at most `SMALL_BYTES`."""
-    announced = request.headers.get("content-length", "")
-    return announced.isdecimal() and int(announced) <= SMALL_BYTES
+    return _announces_at_most(request, SMALL_BYTES)
+
+
+def _announces_at_most(request: Request, limit_bytes: int) -> bool:
+    announced = header(request.scope, b"content-length") or ""
+    return announced.isdecimal() and int(announced) <= limit_bytes
 
 
 async def read(request: Request, limit_bytes: int) -> bytes:
@@ -80,15 +87,22 @@ class HeldBody:
 
     async def read(self, request: Request, limit_bytes: int) -> bytes:
         """Return the whole body; see `chunks`. Raise a 429 if the tenant's bodies are too large together."""
-        parts = []
-        async for chunk in chunks(request, limit_bytes):
-            if self._held[self._tenant] > self._size_bytes and self._held[self._tenant] + len(chunk) > TENANT_BYTES:
-                reason = f"a tenant's requests in progress may have at most {TENANT_BYTES >> 20} MiB together"
-                raise HTTPException(429, reason, {"Connection": "close", "Retry-After": "1"})
-            self._held[self._tenant] += len(chunk)
-            self._size_bytes += len(chunk)
-            parts.append(chunk)
-        return b"".join(parts)
+        if HAS_ARRIVED in request.scope and _announces_at_most(request, limit_bytes):
+            # The timeouts of `chunks` would cost more than all other checks of a small request.
+            message = await request.receive()
+            if message["type"] == "http.disconnect":
+                raise ClientDisconnect
+            return self._hold(message["body"])
+        return b"".join([self._hold(chunk) async for chunk in chunks(request, limit_bytes)])
+
+    def _hold(self, chunk: bytes) -> bytes:
+        held_bytes = self._held[self._tenant]
+        if chunk and held_bytes > self._size_bytes and held_bytes + len(chunk) > TENANT_BYTES:
+            reason = f"a tenant's requests in progress may have at most {TENANT_BYTES >> 20} MiB together"
+            raise HTTPException(429, reason, {"Connection": "close", "Retry-After": "1"})
+        self._held[self._tenant] = held_bytes + len(chunk)
+        self._size_bytes += len(chunk)
+        return chunk
 
     def hand_over(self) -> "HeldBody":
         """Return an object that counts the body from now on, in place of this one."""

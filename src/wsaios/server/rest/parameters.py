@@ -13,6 +13,7 @@ from wsaios.kernel.errors import InvalidInput, RunFailed, TaskFailed
 from wsaios.kernel.ids import Prefix, decode
 from wsaios.kernel.task import NAME_LENGTH
 from wsaios.scheduler.api.requests import Request
+from wsaios.server.rest.headers import header
 from wsaios.server.rest.routing import Call
 
 T = TypeVar("T")
@@ -69,7 +70,7 @@ async def wait_for(call: Call, end: Request[Any], seconds: float) -> Any:
 
 def idempotency_key(call: Call) -> str | None:
     """Return the header Idempotency-Key. Raise InvalidInput if it is not a valid name."""
-    key = call.request.headers.get("idempotency-key")
+    key = header(call.request.scope, b"idempotency-key")
     return None if key is None else check_name("Idempotency-Key", key)
 
 

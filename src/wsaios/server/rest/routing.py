@@ -27,6 +27,7 @@ from wsaios.server.access.guard import Guard
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.gateway import Gateway
+from wsaios.server.rest.headers import header
 from wsaios.server.rest.problems import is_private, problem_response
 
 API: Final = "/api/v1"
@@ -105,12 +106,18 @@ class Operation:
             if parameter.name != "body"
         }
 
+    def has_fixed_address(self, method: str, path: str) -> bool:
+        """Return whether this is the route's own method and path, and the path has no parameters."""
+        return method == self.method and path == self.path and not self.in_path
+
     def arguments(self, request: Request) -> dict[str, Any]:
         """Convert the path and query parameters.
 
         Raises:
             InvalidInput: lists every parameter that is unknown or invalid.
         """
+        if not request.path_params and not request.scope["query_string"]:
+            return {}
         given: dict[str, Any] = dict(request.path_params)
         wrong: list[Violation] = []
         if request.scope["query_string"]:
@@ -275,7 +282,7 @@ def shutdown_error() -> HTTPException:
 
 def credentials_of(request: Request) -> Credentials:
     """Return a request's bearer credential, or else the verified client certificate of ASGI's TLS extension."""
-    scheme, _, credential = request.headers.get("authorization", "").partition(" ")
+    scheme, _, credential = (header(request.scope, b"authorization") or "").partition(" ")
     if scheme.lower() == "bearer":
         return credential.strip(), None
     tls = (request.scope.get("extensions") or {}).get("tls", {})
