@@ -32,15 +32,25 @@ class Rule(NamedTuple):
 
     Attributes:
         check: Validates a value. Without it, a value only has to be of the option's type.
-        identity: The option says what the batch asks, so another value makes another batch.
+        asks: The option shapes the request that a row sends to the batch's first model. That implies `identity`.
+        identity: Another value makes another batch.
+        own_key: The key of a run has the option in a form of its own, which stored keys depend on. Any other option
+            with `identity` enters the key by its name and value, and so should a new one.
         changeable: The option says how the batch runs, and can be changed after the batch was accepted.
         setting: The option configures the batch's handler or model, so it cannot apply to one that a scheduler has.
     """
 
     check: Check | None = None
+    asks: bool = False
     identity: bool = False
+    own_key: bool = False
     changeable: bool = False
     setting: bool = False
+
+    @property
+    def identifies(self) -> bool:
+        """Whether another value makes another batch."""
+        return self.asks or self.identity
 
 
 def number(low: float, high: float) -> Check:
@@ -116,16 +126,16 @@ class BatchOptions(msgspec.Struct, frozen=True, kw_only=True):
     token_budget: Annotated[int | None, Rule(integer(1, 10**15), changeable=True)] = None
     provider_batch: Annotated[bool | None, Rule(_boolean, changeable=True)] = None
     finish_within_s: Annotated[float | str | None, Rule(time_limit_s, changeable=True)] = None
-    prompt: Annotated[str | None, Rule(_template, identity=True)] = None
-    system: Annotated[str | None, Rule(text, identity=True)] = None
-    schema: Annotated[dict[str, Any] | None, Rule(_schema, identity=True)] = None
-    fields: Annotated[list[str] | None, Rule(check_fields, identity=True)] = None
-    labels: Annotated[list[str] | dict[str, str | None] | None, Rule(check_labels, identity=True)] = None
-    multi_label: Annotated[bool | None, Rule(_boolean, identity=True)] = None
-    examples: Annotated[list[Example] | None, Rule(check_examples, identity=True)] = None
-    params: Annotated[dict[str, Any] | None, Rule(_params, identity=True)] = None
-    then_prompt: Annotated[str | list[str | None] | None, Rule(_templates, identity=True)] = None
-    id_column: Annotated[str | None, Rule(_column, identity=True)] = None
+    prompt: Annotated[str | None, Rule(_template, asks=True, own_key=True)] = None
+    system: Annotated[str | None, Rule(text, asks=True, own_key=True)] = None
+    schema: Annotated[dict[str, Any] | None, Rule(_schema, asks=True, own_key=True)] = None
+    fields: Annotated[list[str] | None, Rule(check_fields, asks=True, own_key=True)] = None
+    labels: Annotated[list[str] | dict[str, str | None] | None, Rule(check_labels, asks=True, own_key=True)] = None
+    multi_label: Annotated[bool | None, Rule(_boolean, asks=True, own_key=True)] = None
+    examples: Annotated[list[Example] | None, Rule(check_examples, asks=True, own_key=True)] = None
+    params: Annotated[dict[str, Any] | None, Rule(_params, asks=True, own_key=True)] = None
+    then_prompt: Annotated[str | list[str | None] | None, Rule(_templates, identity=True, own_key=True)] = None
+    id_column: Annotated[str | None, Rule(_column, identity=True, own_key=True)] = None
     store_columns: Annotated[bool | None, Rule(_boolean, identity=True)] = None
     cheap_model: Annotated[str | None, Rule(model_name, identity=True)] = None
     agreement: Annotated[float | None, Rule(share, identity=True)] = None
@@ -154,8 +164,20 @@ def declared(kind: type[msgspec.Struct]) -> dict[str, Declared]:
 
 OPTIONS: Final = declared(BatchOptions)
 CHANGEABLE: Final = tuple(name for name, declaration in OPTIONS.items() if declaration.rule.changeable)
-IDENTITY: Final = tuple(name for name, declaration in OPTIONS.items() if declaration.rule.identity)
+IDENTITY: Final = tuple(name for name, declaration in OPTIONS.items() if declaration.rule.identifies)
+ASKING: Final = tuple(name for name, declaration in OPTIONS.items() if declaration.rule.asks)
 _DEFAULT: Final = BatchDefinition()
+
+
+def asking_except(*names: str) -> tuple[str, ...]:
+    """Return the options that shape a row's request, apart from the named ones."""
+    return tuple(name for name in ASKING if name not in names)
+
+
+def without_implied(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return validated options without those that `check_options` derives, so that an error names a given one."""
+    implied = {name for source, name in (("fields", "schema"), ("examples", "labels")) if source in options}
+    return {name: value for name, value in options.items() if name not in implied}
 
 
 def check_options(given: Mapping[str, Any], kind: type[msgspec.Struct] = BatchOptions) -> dict[str, Any]:

@@ -12,8 +12,8 @@ import msgspec
 
 from wsaios.definitions.cascade_options import WHOLE_REQUEST
 from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS, check_params, model_input
-from wsaios.definitions.template import path_from, template_of, value_of
-from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition
+from wsaios.definitions.template import Template, path_from, template_of, value_of
+from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition, apply_options
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.model_kinds import EMBEDDING_MODEL, LANGUAGE_MODEL, ModelKind, stored_kind
 from wsaios.kernel.task import MODEL, HandlerSpec, kind_of
@@ -41,37 +41,44 @@ class _Arguments(msgspec.Struct, array_like=True):
     values: dict[str, Any]
 
 
+def row_arguments(definition: BatchDefinition, own: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the arguments with which a row calls its batch's first model. No other function builds them.
+
+    `own` are those that the row has by itself: its filled template or its conversation, with its attachments.
+
+    Raises:
+        InvalidInput: the definition cannot apply to the row.
+    """
+    if "url" in own and own.keys() == {"url", "body"}:
+        _check_whole_request(definition)
+    if "schema" in own and definition.labels is not None:
+        raise InvalidInput("schema", "a row cannot have its own, because the batch has labels")
+    if "params" in own and definition.params is not None:
+        check_params("params", own["params"])
+    return apply_options(definition, own)
+
+
+def template_arguments(template: Template, kind: ModelKind, columns: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the own arguments of a row that fills a template. Raises as `Template.render`."""
+    return {kind.input_name: template.render(columns)}
+
+
 def render_row(
     definition: BatchDefinition, row: Mapping[str, Any], handler: str, spec: HandlerSpec | None = None
 ) -> dict[str, Any]:
-    """Return the arguments with which a row calls `handler`, the first one of its batch.
+    """Return the arguments with which a stored row calls `handler`, the first one of its batch.
 
-    Without a template the row is the arguments, apart from its id and the columns that only later stages use. Its own
-    system text, schema and parameters take precedence over the definition's.
+    Without a template the row is its own arguments, apart from its id and the columns that only later stages use.
 
     Raises:
         InvalidInput: the row lacks a value that the template needs, or the definition cannot apply to it.
     """
+    kind = kind_of(spec) or stored_kind(embeds=definition.embeds)
+    if definition.prompt is not None and ARGUMENTS not in row:
+        return row_arguments(definition, template_arguments(template_of(definition.prompt), kind, row))
     if (reason := why_unreadable(row)) is not None:
         raise InvalidInput("row", reason, code=UNREADABLE)
-    if definition.prompt is not None and ARGUMENTS not in row:
-        name = _kind(definition, spec).input_name
-        return {name: template_of(definition.prompt).render(row), **definition.shared}
-    own = _own_arguments(definition, row, handler, spec)
-    shared = definition.shared
-    if definition.cheap_model is not None and own.keys() == {"url", "body"}:
-        raise InvalidInput("cheap_model", WHOLE_REQUEST)
-    if not shared:
-        return own
-    if own.keys() == {"url", "body"}:
-        name = min(shared) if definition.labels is None else "labels"
-        raise InvalidInput(name, "does not apply to a row that is a whole request; put it in the row's body")
-    if definition.labels is not None and "schema" in own:
-        raise InvalidInput("schema", "a row cannot have its own, because the batch has labels")
-    arguments = {**own, **shared, **own}
-    if "params" in own and "params" in shared:
-        arguments["params"] = shared["params"] | check_params("params", own["params"])
-    return arguments
+    return row_arguments(definition, _own_arguments(definition, kind, row, handler, spec))
 
 
 def template_warning(definition: BatchDefinition, stored: bytes) -> str:
@@ -145,19 +152,15 @@ def decode_row(row: bytes) -> dict[str, Any]:
         raise InvalidInput("row", f"the ledger no longer has its columns: {error}") from None
 
 
-def row_with_arguments(
-    columns: Mapping[str, Any], arguments: Mapping[str, Any], shared: Mapping[str, Any]
-) -> Mapping[str, Any]:
-    """Return a row to submit that holds both the input's `columns` and the `arguments` of its call.
+def row_with_arguments(columns: Mapping[str, Any], arguments: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a row to submit that holds both the input's `columns` and its own `arguments`.
 
     This is for readers that rename or convert columns. `render_row` gets the arguments back. To save space, an argument
-    that equals a column is stored as that column's name, and one that comes from `shared` is left out.
+    that equals a column is stored as that column's name.
     """
     converted = _Arguments({}, {})
     by_value = {id(value): column for column, value in columns.items()}
     for name, value in arguments.items():
-        if name in shared and value is shared[name]:
-            continue
         column = name if name in columns and _is_same(columns[name], value) else by_value.get(id(value))
         if column is None:
             converted.values[name] = value
@@ -182,8 +185,12 @@ def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in row.items() if name not in {ARGUMENTS, PARTIAL}}
 
 
-def _kind(definition: BatchDefinition, spec: HandlerSpec | None) -> ModelKind:
-    return kind_of(spec) or stored_kind(embeds=definition.embeds)
+def _check_whole_request(definition: BatchDefinition) -> None:
+    if definition.cheap_model is not None:
+        raise InvalidInput("cheap_model", WHOLE_REQUEST)
+    if definition.shared:
+        name = min(definition.shared) if definition.labels is None else "labels"
+        raise InvalidInput(name, "does not apply to a row that is a whole request; put it in the row's body")
 
 
 def _for_cheap_model(arguments: dict[str, Any], expensive: HandlerSpec | None) -> dict[str, Any]:
@@ -214,7 +221,7 @@ def _is_same(first: object, second: object) -> bool:
 
 
 def _own_arguments(
-    definition: BatchDefinition, row: Mapping[str, Any], handler: str, spec: HandlerSpec | None
+    definition: BatchDefinition, kind: ModelKind, row: Mapping[str, Any], handler: str, spec: HandlerSpec | None
 ) -> dict[str, Any]:
     if ARGUMENTS in row:
         try:
@@ -224,7 +231,7 @@ def _own_arguments(
             raise InvalidInput(ARGUMENTS, "this name is reserved; rename the column") from None
     unused = {column for text in definition.then_prompts.values() for column in template_of(text).wanted}
     if handler.startswith(MODEL):
-        taken = _MODEL_ARGUMENTS | {_kind(definition, spec).input_name}
+        taken = _MODEL_ARGUMENTS | {kind.input_name}
         if "prompt" in row or "messages" in row or "text" in row:
             taken -= {"url", "body"}
     elif spec is None or spec.accepts is None:

@@ -171,6 +171,18 @@ _REASONS: Final = {
 _DEFAULT: Final = BatchDefinition()
 
 
+def apply_options(definition: BatchDefinition, own: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a row's own arguments, shaped by its batch's options. Its system text, schema and parameters win.
+
+    `own` has the filled template and the attachments, so an option that changes a request takes effect here.
+    """
+    shared = definition.shared
+    arguments = {**own, **shared, **own}
+    if "params" in own and "params" in shared:
+        arguments["params"] = shared["params"] | own["params"]
+    return arguments
+
+
 def label_schema(labels: dict[str, str], *, several: bool = False) -> dict[str, Any]:
     """Return the JSON Schema that stands for one of these labels in a model's arguments, or for a list of them."""
     choice = {"type": "string", "enum": list(labels)}

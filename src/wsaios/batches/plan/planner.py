@@ -54,7 +54,7 @@ from wsaios.batches.trial.report import EXAMPLES, TrialResults, input_text
 from wsaios.batches.trial.trial import INPUT_ROWS, SAMPLE, Trial
 from wsaios.config.lanes import RemoteLane, remote_lanes, routes_of
 from wsaios.definitions.batch_definitions import no_effect, stage_prompts
-from wsaios.definitions.batch_options import BatchOptions
+from wsaios.definitions.batch_options import BatchOptions, asking_except, without_implied
 from wsaios.definitions.calls import stages_of
 from wsaios.definitions.chains import Chain
 from wsaios.definitions.credentials import without_credentials
@@ -82,7 +82,8 @@ from wsaios.tables.output.nested import Part
 from wsaios.tables.progress import ReadingPhase, ReadingProgress
 from wsaios.tables.source import InputTable, Source
 
-PROMPT_OPTIONS: Final = ("prompt", "system", "params", "schema", "fields", "labels")
+PROMPT_OPTIONS: Final = asking_except("multi_label", "examples")
+"""The options of which a batch has at least one if it shapes its requests. The two others come only with labels."""
 TEXTS: Final = "texts"
 """Where a batch's metadata has `BatchPlan.texts_digest`."""
 READERS: Final = "readers"
@@ -312,7 +313,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     def definition(self) -> dict[str, Any]:
         """Return the options to submit with `rows`, which say what each row asks. None are needed for plain calls."""
         request = self.request
-        others = request.identity(BatchOptions) | request.given(["fields", "examples"])
+        others = request.identity(BatchOptions) | request.given(["examples"])
         if self.table.findings.failed_rows or not (self.file.can_reopen or self.openai_format):
             others["store_columns"] = True
         plain = self.openai_format or (request.model is None and not self.intake.then_prompts)
@@ -576,8 +577,10 @@ def with_request_lines(
     lines = None if plain else request_lines(file.content, request.reading, model_given=request.model is not None)
     if lines is None:
         return request, None
-    unfit = request.given(("system", "fields", "schema", "labels", "keep_failed", "attach", "then", "keep_columns"))
-    unfit |= request.given(("examples", "expect", "expect_file", "verbatim", "explode"))
+    # The parameters are merged into each body, and `multi_label` is refused for lack of labels.
+    unfit = without_implied(request.given(asking_except("params", "multi_label")))
+    unfit |= request.given(("keep_failed", "attach", "then", "keep_columns"))
+    unfit |= request.given(("expect", "expect_file", "verbatim", "explode"))
     unfit["id_column"] = request.id_column not in {None, ID_FIELD}
     # The results of an upload are not written in that format, so they can have other ids and later stages.
     refuse_options(unfit | ({"then": False, "id_column": False} if is_upload else {}))

@@ -1,16 +1,13 @@
 """How a batch's rows become prompts."""
 
-from typing import Any
+from msgspec.structs import asdict
 
 from wsaios.batches.rows.prompts import Prompts, RequestLines
-from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.batch_definitions import asked_by, no_effect
 from wsaios.definitions.batch_options import BatchOptions
 from wsaios.definitions.decision_models import refusal
-from wsaios.definitions.examples import encode_examples
-from wsaios.definitions.labels import check_labels
 from wsaios.definitions.template import Template
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.batch_definition import EXAMPLES, examples_digest, label_schema
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.model_kinds import EMBEDDING_MODEL, ModelKind
@@ -43,11 +40,7 @@ def prompts_of(
     if template is not None and mapped:
         reason = "cannot be combined with a template, whose placeholders name the columns"
         raise InvalidInput(option("mapping"), reason, code="conflict")
-    labels = None if options.labels is None else check_labels(option("labels"), options.labels)
-    schema = options.schema if labels is None else label_schema(labels, several=bool(options.multi_label))
-    examples = None if options.examples is None else examples_digest(encode_examples(options.examples))
-    given = (("system", options.system), ("params", options.params or None), ("schema", schema), (EXAMPLES, examples))
-    shared: dict[str, Any] = {name: value for name, value in given if value is not None}
+    asked = asked_by(asdict(options) | {"params": options.params or None})
     kind = EMBEDDING_MODEL if model is None else model.kind
     _check_inputs(options, attaches, kind)
     if model is None:
@@ -55,7 +48,7 @@ def prompts_of(
             raise InvalidInput(option("model"), "the built-in model cannot answer a file in the OpenAI Batch format")
         if options.params:
             raise no_effect("params", "the built-in model takes no parameters")
-        return None if template is None and labels is None else Prompts(kind, template=template, shared=shared)
+        return Prompts(kind, asked, template) if asked.renders else None
     if attaches and model.backend.text_only:
         raise no_effect(attaches, "a local Hugging Face model reads only text; use a model on a server")
     max_labels = {
@@ -63,10 +56,10 @@ def prompts_of(
     }
     if attaches and max_labels:
         raise refusal(option(attaches), min(max_labels), "reads only text")
-    model.backend.check_params(option("params"), shared.get("params", {}))
+    model.backend.check_params(option("params"), asked.params or {})
     # OpenAI rejects a request with both names, so a row's limit takes the name that the model's default has.
     limit = "max_completion_tokens" if "max_completion_tokens" in model.config.params else "max_tokens"
-    return Prompts(kind, template, shared, lines, limit, max_labels=max_labels)
+    return Prompts(kind, asked, template, lines, limit, max_labels=max_labels)
 
 
 def _check_inputs(options: BatchOptions, attaches: str, kind: ModelKind) -> None:

@@ -49,23 +49,6 @@ from wsaios.tables.options import TableOptions
 from wsaios.tables.source import Source
 
 _MAX_RATE: Final = 1e10
-_SHAPE_ROWS: Final = frozenset(
-    {
-        "prompt",
-        "system",
-        "schema",
-        "fields",
-        "labels",
-        "multi_label",
-        "examples",
-        "params",
-        "then_prompt",
-        "id_column",
-        "attach",
-    }
-)
-"""The options that reach the batch's definition and key through its `RowSelection`."""
-_OWN_PLACE_IN_KEY: Final = frozenset({"handler", "model", "mapping", "limit", "then", "buffer", "overflow"})
 
 
 def _model(field: str, value: object) -> str:
@@ -92,17 +75,17 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     reading: TableOptions = TableOptions()
     config: str | None = None
 
-    handler: Annotated[str | None, Rule(identity=True)] = None
-    model: Annotated[str | None, Rule(_model, identity=True)] = None
-    attach: Annotated[tuple[str, ...], Rule(_names, identity=True)] = ()
+    handler: Annotated[str | None, Rule(identity=True, own_key=True)] = None
+    model: Annotated[str | None, Rule(_model, identity=True, own_key=True)] = None
+    attach: Annotated[tuple[str, ...], Rule(_names, identity=True, own_key=True)] = ()
     attach_scans: Annotated[bool, Rule(identity=True)] = False
-    mapping: Annotated[dict[str, str], Rule(identity=True)] = msgspec.field(default_factory=dict)
-    limit: Annotated[int | None, Rule(integer(1, MAX_ROWS), identity=True)] = None
+    mapping: Annotated[dict[str, str], Rule(identity=True, own_key=True)] = msgspec.field(default_factory=dict)
+    limit: Annotated[int | None, Rule(integer(1, MAX_ROWS), identity=True, own_key=True)] = None
     lane: Annotated[str | None, Rule(check_name, identity=True)] = None
     max_attempts: Annotated[int | None, Rule(ATTEMPT_CHECKS["max_attempts"], identity=True)] = None
-    then: Annotated[tuple[str, ...], Rule(_names, identity=True)] = ()
-    buffer: Annotated[int, Rule(integer(1, MAX_BUFFER), identity=True)] = BUFFER
-    overflow: Annotated[str, Rule(one_of(*OVERFLOWS), identity=True)] = "wait"
+    then: Annotated[tuple[str, ...], Rule(_names, identity=True, own_key=True)] = ()
+    buffer: Annotated[int, Rule(integer(1, MAX_BUFFER), identity=True, own_key=True)] = BUFFER
+    overflow: Annotated[str, Rule(one_of(*OVERFLOWS), identity=True, own_key=True)] = "wait"
 
     batch_size: Annotated[int | None, Rule(integer(1, MAX_BATCH_SIZE), identity=True, setting=True)] = None
     base_url: Annotated[str | None, Rule(_url, setting=True)] = None
@@ -204,11 +187,8 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 
     def identity(self, kind: type[BatchOptions]) -> dict[str, Any]:
         """Return the options of `kind` that make the batch another one, and that its key takes as they are."""
-        names = (
-            {name for name, declaration in declared(kind).items() if declaration.rule.identity}
-            - _SHAPE_ROWS
-            - _OWN_PLACE_IN_KEY
-        )
+        rules = {name: declaration.rule for name, declaration in declared(kind).items()}
+        names = [name for name, rule in rules.items() if rule.identifies and not rule.own_key]
         defaults = {} if self.cheap_model is None else {"agreement": AGREEMENT, "confidence": CONFIDENCE}
         return defaults | {name: value for name, value in self.given(sorted(names)).items() if value is not False}
 

@@ -1,7 +1,7 @@
-"""Build the arguments of a model task from a row of an input file."""
+"""Read the arguments that a row of an input file has by itself. `row_arguments` adds those of its batch."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, Final
 
@@ -16,9 +16,11 @@ from wsaios.definitions.model_inputs import (
     merge_params,
     starts_with_system,
 )
+from wsaios.definitions.rendering import row_arguments, template_arguments
 from wsaios.definitions.template import Template, decoded
 from wsaios.inference.formats.batch_lines import parse_line
 from wsaios.inference.formats.requests import CHAT, is_request
+from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InputError, InvalidInput, MissingColumn
 from wsaios.kernel.message import option
 from wsaios.kernel.model_kinds import EMBEDDING_MODEL, ModelKind
@@ -60,8 +62,8 @@ class Prompts(msgspec.Struct, frozen=True):
 
     Attributes:
         kind: the kind of the model.
-        template: the template, or None to use the columns that are named like the arguments.
-        shared: `system`, `params` and `schema`, if given.
+        asked: the part of the batch's definition that shapes each request.
+        template: the parsed template, or None to use the columns that are named like the arguments.
         lines: set if each row is a whole request. The `params` in `shared` then override those of its body.
         token_limit: the parameter that gets the column `max_tokens`.
         task_rows: whether a row may also have a task's other arguments: `params` and `schema`, or `url` and `body`.
@@ -69,12 +71,22 @@ class Prompts(msgspec.Struct, frozen=True):
     """
 
     kind: ModelKind
+    asked: BatchDefinition = BatchDefinition()
     template: Template | None = None
-    shared: dict[str, Any] = {}
     lines: RequestLines | None = None
     token_limit: str = "max_tokens"  # noqa: S105  # not a password
     task_rows: bool = False
     max_labels: dict[str, int] = {}
+
+    @property
+    def shared(self) -> Mapping[str, Any]:
+        """The arguments that all rows send."""
+        return self.asked.shared
+
+    @property
+    def definition(self) -> BatchDefinition | None:
+        """The definition from which the scheduler will build the rows' arguments; None if they are sent as they are."""
+        return self.asked if self.asked.renders and self.lines is None else None
 
     @property
     def accepted(self) -> frozenset[str]:
@@ -98,10 +110,10 @@ class Prompts(msgspec.Struct, frozen=True):
         has_limit = not self.shared.get("params", {}).keys().isdisjoint(TOKEN_LIMITS)
         return self.shared.keys() & {"system"} | ({"max_tokens"} if has_limit else set())
 
-    def arguments(
+    def own_arguments(
         self, row: Row, source: str, findings: Findings | None = None, *, decimal_comma: bool = False
     ) -> dict[str, Any]:
-        """Return the task's arguments. Columns that the prompt does not use are left out.
+        """Return the row's own arguments. Columns that the prompt does not use are left out.
 
         `findings` gets a note on each column that is named like a field of a request, saying whether it is sent.
 
@@ -110,7 +122,7 @@ class Prompts(msgspec.Struct, frozen=True):
         """
         if self.template is not None:
             try:
-                return {self.kind.input_name: self.template.render(row.values), **self.shared}
+                return template_arguments(self.template, self.kind, row.values)
             except InvalidInput as error:
                 raise template_error(error, row, source) from None
 
@@ -126,7 +138,7 @@ class Prompts(msgspec.Struct, frozen=True):
                 return arguments | {"body": body}
             if self.task_rows and is_request(row.values):
                 return row.values
-            arguments = self._input(row, source) | self.shared
+            arguments = self._input(row, source)
         except InvalidInput as error:
             raise _in_row(error, row, source) from None
         if self.task_rows:
@@ -145,9 +157,11 @@ class Prompts(msgspec.Struct, frozen=True):
                     reason = _NOT_SENT.get(name) or "only mapped columns are; to send it, add " + _mapping(name, column)
                     findings.add(f"unsent {name}", f"the column {column!r} is not sent: " + reason)
 
-    def _check_decision(self, arguments: dict[str, Any], row: Row, source: str) -> None:
+    def _check_decision(self, own: dict[str, Any], row: Row, source: str) -> None:
+        if not self.max_labels:
+            return
         try:
-            check_decision_row(arguments, self.max_labels)
+            check_decision_row(row_arguments(self.asked, own), self.max_labels)
         except InvalidInput as error:
             raise InputError(source, row.place, error.reason) from None
 
@@ -208,7 +222,8 @@ class Prompts(msgspec.Struct, frozen=True):
         return None
 
     def _add_token_limit(self, arguments: dict[str, Any], count: int | None, row: Row) -> str | None:
-        params = arguments.get("params", {})
+        # Stored rows repeat the batch's parameters beside their limit, and digests of submissions cover those rows.
+        params = arguments.get("params", self.shared.get("params", {}))
         if not params.keys().isdisjoint(TOKEN_LIMITS):
             return f": the parameter {min(params.keys() & TOKEN_LIMITS)} replaces it"
         if count is None:
@@ -234,7 +249,7 @@ def template_error(error: InvalidInput, row: Row, source: str) -> InputError:
 
 
 def sent_columns(findings: Findings) -> list[str]:
-    """Return which of `system` and `max_tokens` any row has sent, given the findings of `Prompts.arguments`."""
+    """Return which of `system` and `max_tokens` any row has sent, given the findings of `Prompts.own_arguments`."""
     return [name for name in _SENT if f"sent {name}" in findings.notes]
 
 

@@ -9,7 +9,7 @@ import msgspec
 from wsaios.batches.rows.prompts import Prompts, template_error
 from wsaios.batches.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.batches.rows.typed_cells import TypedCells
-from wsaios.definitions.rendering import RESULT, stage_columns
+from wsaios.definitions.rendering import RESULT, row_arguments, stage_columns
 from wsaios.definitions.template import is_blank, path_from, template_of, value_of
 from wsaios.kernel.blobs import Blob, resolved_size, too_large
 from wsaios.kernel.codec.text import listed
@@ -80,6 +80,7 @@ class InputEntry(msgspec.Struct, frozen=True, gc=False):
     """A row ready to become a task: its number, its line, its id in the results, its arguments and its columns.
 
     A row with a `failure` has no arguments, and fails for that reason without a call. `is_partial` is as in `Row`.
+    `own` has the arguments before the batch's options apply, which is how the row is stored.
     """
 
     number: int
@@ -89,6 +90,7 @@ class InputEntry(msgspec.Struct, frozen=True, gc=False):
     columns: dict[str, Any] = {}
     failure: str = ""
     is_partial: bool = False
+    own: dict[str, Any] = {}
 
 
 class CheckedInput(msgspec.Struct, frozen=True):
@@ -146,17 +148,19 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     left_out = {id_column}
     placeholders = stage_columns(selection.then_prompts.values())
     attachments = selection.attachments
+    definition = None if selection.prompts is None else selection.prompts.definition
     for row in islice(rows, selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
         columns = row.values
         failure = row.failure
         if not failure:
-            arguments = _arguments(row, selection, left_out, findings)
+            own = _own_arguments(row, selection, left_out, findings)
             _check_placeholders(placeholders, row, source)
             try:
                 if attachments is not None:
-                    arguments = attachments.attach(row, arguments, findings, with_names=selection.kind != "documents")
+                    own = attachments.attach(row, own, findings, with_names=selection.kind != "documents")
                     columns = attachments.without_content(columns)
+                arguments = own if definition is None else row_arguments(definition, own)
                 encode(arguments, payload)
                 _check_size(payload, row, selection)
             except InputError as error:
@@ -166,14 +170,14 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
             else:
                 if findings is not None:
                     _note_warning(row, arguments, selection, findings)
-                yield InputEntry(row.number, row.line, identity, arguments, columns, is_partial=row.is_partial)
+                yield InputEntry(row.number, row.line, identity, arguments, columns, is_partial=row.is_partial, own=own)
                 continue
         if findings is not None:
             findings.failed_rows.add(row.number)
         yield InputEntry(row.number, row.line, identity, {}, columns, failure)
 
 
-def _arguments(
+def _own_arguments(
     row: Row, selection: RowSelection, left_out: set[str | None], findings: Findings | None
 ) -> dict[str, Any]:
     source = selection.source
@@ -277,10 +281,10 @@ def _prompt_arguments(row: Row, prompts: Prompts, selection: RowSelection, findi
     if selection.kind == "xlsx":
         # A spreadsheet stores a prompt such as 2024 as a number.
         values = {name: value if type(value) is bool else str(value) for name, value in values.items()}
-    mapped = Row(row.number, row.line, values, file=row.file)
+    mapped = row if values is row.values else Row(row.number, row.line, values, file=row.file)
     if selection.mapping.pairs and findings is not None:
         prompts.note_unmapped(row, mapped, {column for _, column in selection.mapping.pairs}, findings)
-    return prompts.arguments(mapped, selection.source, findings, decimal_comma=selection.decimal_comma)
+    return prompts.own_arguments(mapped, selection.source, findings, decimal_comma=selection.decimal_comma)
 
 
 def _refuse_repeat(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, suspects: set[int]) -> None:

@@ -5,32 +5,40 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import InputEntry, RowSelection
+from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.labels import is_multi_label
 from wsaios.definitions.rendering import ARGUMENTS, PARTIAL, row_with_arguments, unreadable_row
 from wsaios.definitions.template import template_of
-from wsaios.kernel.batch_definition import EXAMPLES
+from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
 
 _encode: Final = msgspec.json.Encoder().encode
+_DEFAULT: Final = BatchDefinition()
 
 
 def definition_options(selection: RowSelection, stages: Sequence[str] = ()) -> dict[str, Any]:
     """Return the options of `submit_many` that say what the rows ask. `stages` are the handlers after the first."""
     options: dict[str, Any] = {} if selection.id_column is None else {"id_column": selection.id_column}
     if (prompts := selection.prompts) is not None and prompts.lines is None:
-        options |= prompts.shared
-        options.pop(EXAMPLES, None)  # only their digest
-        if prompts.labels is not None:
-            if is_multi_label(options.pop("schema")):
-                options["multi_label"] = True
-            options["labels"] = prompts.labels
+        options |= _asking_options(prompts)
         if selection.attachments is not None:
+            options.pop("prompt", None)
             options["store_columns"] = True  # each row has its own messages, which no template can give
-        elif prompts.template is not None:
-            options["prompt"] = prompts.template.text
     if selection.then_prompts:
         options["then_prompt"] = [selection.then_prompts.get(name, "") for name in stages if name.startswith(MODEL)]
+    return options
+
+
+def _asking_options(prompts: Prompts) -> dict[str, Any]:
+    """Return the options that `prompts` was made from, apart from the examples, which it has only encoded."""
+    values = {name: getattr(prompts.asked, name) for name in asking_except("examples")}
+    options = {name: value for name, value in values.items() if value != getattr(_DEFAULT, name)}
+    if "schema" in options and prompts.labels is not None:  # a schema that stands for labels
+        if is_multi_label(options.pop("schema")):
+            options["multi_label"] = True
+        options["labels"] = prompts.labels
     return options
 
 
@@ -40,7 +48,6 @@ def stored_rows(entries: Iterable[InputEntry], selection: RowSelection) -> Itera
     A row that is too large for a task keeps only its id and the columns that later stages need.
     """
     prompts = selection.prompts
-    shared = {} if prompts is None or prompts.lines is not None else prompts.shared
     template = None if prompts is None or selection.attachments is not None else prompts.template
     needed = {
         selection.id_column,
@@ -48,21 +55,18 @@ def stored_rows(entries: Iterable[InputEntry], selection: RowSelection) -> Itera
     }
     for entry in entries:
         columns = entry.columns
-        arguments = entry.arguments
         if entry.failure:
             least = {name: value for name, value in columns.items() if name == selection.id_column}
             yield _storable(unreadable_row(columns, entry.failure)) or unreadable_row(least, entry.failure)
             continue
+        own = entry.own
         # A spreadsheet's numbers enter a prompt as Python writes them, which can differ from JSON.
-        renders = template is not None and (selection.kind != "xlsx" or template.render(columns) in arguments.values())
-        if renders and ARGUMENTS not in columns:
-            row: Mapping[str, Any] = columns
-        else:
-            row = row_with_arguments(columns, arguments, shared)
+        renders = template is not None and (selection.kind != "xlsx" or template.render(columns) in own.values())
+        row = columns if renders and ARGUMENTS not in columns else row_with_arguments(columns, own)
         stored = _storable({**row, PARTIAL: True} if entry.is_partial else row)
         if stored is None:
             least = {name: value for name, value in columns.items() if name in needed}
-            stored = row_with_arguments(least | ({PARTIAL: True} if entry.is_partial else {}), arguments, shared)
+            stored = row_with_arguments(least | ({PARTIAL: True} if entry.is_partial else {}), own)
         yield stored
 
 

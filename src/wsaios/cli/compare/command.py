@@ -7,15 +7,9 @@ import typer
 
 from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.struct_options import command_of
-from wsaios.tables.options import TableOptions
+from wsaios.sdk.compare.shared_options import FOR_FULL_RUN
 
-_SHARED: Final = (
-    *("labels", "labels_file", "multi_label", "fields", "schema", "expect_file", "verbatim"),
-    *("examples", "examples_column"),
-    *("system", "params", "attach", "attach_scans", "reread", "id_column", "limit"),
-    *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
-    *("running", "rpm", "tpm", "request_timeout_s", "retry_failed", "quiet", "as_json"),
-)
+_SHARED: Final = frozenset({*FOR_FULL_RUN, "expect_file", "retry_failed", "quiet", "as_json"})
 _OWN: Final = (
     ("model", list[str], "NAME", "A model to compare, named as for batch run. Repeatable."),
     ("prompt", list[str], "TEMPLATE", "A prompt with {column} placeholders. Repeatable."),
@@ -44,7 +38,8 @@ def _fields() -> list[Any]:
         (name, Annotated[kind | None, typer.Option(*_flags_of(name), metavar=metavar, help=text)], None)
         for name, kind, metavar, text in _OWN
     ]
-    shared = [(name, hints[name], getattr(RunFlags(source=[]), name)) for name in _SHARED]
+    defaults = msgspec.structs.asdict(RunFlags(source=[]))
+    shared = [(name, hints[name], default) for name, default in defaults.items() if name in _SHARED]
     return [("source", Annotated[list[str], source]), *own, ("overwrite", Annotated[bool, overwrite], False), *shared]
 
 

@@ -15,18 +15,10 @@ from wsaios.definitions.batch_options import Rule, check_options, number, text
 from wsaios.inference.weights import names_built_in
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.sdk.compare.shared_options import FOR_FULL_RUN
 from wsaios.tables.files.opening import Named, names_of
 from wsaios.tables.input_file import STANDARD_INPUT
-from wsaios.tables.options import TableOptions
 
-FOR_FULL_RUN: Final = (
-    *("system", "labels", "labels_file", "multi_label", "fields", "schema", "validate", "verbatim"),
-    *("examples", "examples_column"),
-    *("params", "attach", "attach_scans", "reread", "id_column", "limit"),
-    *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
-    *("running", "rpm", "tpm", "request_timeout_s"),
-)
-"""The options of `map` that every candidate gets, and that the full run needs too."""
 _ONLY_COMPARING: Final = ("expect", "expect_file", "sample", "max_cost", "retry_failed", "quiet")
 _VARYING: Final = ("model", "prompt", "prompt_file", "price")
 _NOT_FOR_BUILT_IN: Final = ("system", "params", "rpm", "tpm", "request_timeout_s", "max_cost")

@@ -18,14 +18,15 @@ from wsaios.batches.hosts.driver import BatchDriver, CommandHost
 from wsaios.batches.map.frames import DictRows, Frame
 from wsaios.batches.map.job import HANDLER_WAIT_S
 from wsaios.batches.map.results import Results
-from wsaios.batches.plan.planner import PROMPT_OPTIONS, BatchPlan, prepare
+from wsaios.batches.plan.planner import BatchPlan, prepare
 from wsaios.batches.plan.supplied import InputRows
 from wsaios.batches.progress.displays import SilentProgress
 from wsaios.batches.trial.method import Method, method_of, with_batch
 from wsaios.batches.trial.order import random_order
 from wsaios.batches.trial.report import example_lines
+from wsaios.definitions.batch_definitions import asked_by
+from wsaios.definitions.batch_options import ASKING
 from wsaios.definitions.credentials import without_credentials
-from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
@@ -261,9 +262,7 @@ async def _keep_projection_and_method(answers: Answers, plan: BatchPlan, host: C
 
 def _method_of(plan: BatchPlan) -> Method:
     """Return what a plan asks, including the settings of its model as far as they are known."""
-    request = plan.request
-    asked = BatchDefinition(examples=request.encoded_examples, **request.given(("multi_label", *PROMPT_OPTIONS)))
-    method = method_of(asked, plan.meta())
+    method = method_of(asked_by(plan.request.given(ASKING)), plan.meta())
     return replace(method, params=without_credentials(method.params))
 
 

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.workflow.definition import Step, handlers_of
 from wsaios.definitions.workflow.inputs import bind_input
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
@@ -28,7 +29,8 @@ _MAX_REUSED: Final = 100
 _MAX_PAGE: Final = 32
 _MAX_SEARCHED: Final = 1000
 _PAGE_ITEMS: Final = 1000
-_QUESTION_OPTIONS: Final = ("prompt", "system", "labels", "multi_label", "examples", "fields", "schema")
+_QUESTION_OPTIONS: Final = asking_except("params")
+"""The options that say what a step asks. With other parameters, it is still the same question."""
 _FAILED: Final = frozenset({"failed", "lost", "expired"})
 
 

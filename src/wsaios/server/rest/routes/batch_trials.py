@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from wsaios.definitions.batch_options import CHANGEABLE
+from wsaios.definitions.batch_options import CHANGEABLE, asking_except
 from wsaios.definitions.credentials import has_hidden
 from wsaios.definitions.examples import decode_examples
 from wsaios.kernel.batch_definition import BatchDefinition
@@ -23,18 +23,8 @@ from wsaios.tables.options import TableOptions
 routes: Final = Routes("batches")
 _SEARCHED_BATCHES: Final = 1000
 _MAX_TRIALS: Final = 20
-_REPEATED: Final = (
-    "prompt",
-    "system",
-    "schema",
-    "fields",
-    "labels",
-    "multi_label",
-    "params",
-    "id_column",
-    "store_columns",
-    *CHANGEABLE,
-)
+_REPEATED: Final = (*asking_except("examples"), "id_column", "store_columns", *CHANGEABLE)
+"""The options that a definition has in the form in which they are given. Its examples are encoded."""
 _DEFAULT: Final = BatchDefinition()
 
 
