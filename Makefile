@@ -88,9 +88,9 @@ demo-serve: $(DEMO_READY) ## serve the dashboard with live work; PORT=8420
 	@tools/setup.sh $(VENV) server,optimize,parquet
 	@$(PY) demo/serve.py $(PORT)
 
-demo-load: $(DEMO_READY) ## overload a service, and watch it alert, scale out and recover; RATE=200 for less
+demo-load: $(DEMO_READY) ## overload a service, and watch it alert, scale out and recover; RATE=200 for less, FRONT_ENDS=2 for more cores
 	@tools/setup.sh $(VENV) server
-	@$(PY) demo/load.py $(addprefix --rate ,$(RATE))
+	@$(PY) demo/load.py $(addprefix --rate ,$(RATE)) $(addprefix --front-ends ,$(FRONT_ENDS))
 
 demo-cluster: $(CLUSTER_READY) ## embed docstrings on a local cluster, killing a worker and the leader; ROWS=1000 for less
 	@tools/apt_install.sh postgresql redis-server

@@ -58,9 +58,10 @@ scale.process = {{ most = {2 * workers}, cooldown_s = {seconds / 10}, scale_in_s
 
 
 @contextmanager
-def serving(folder: Path, env: dict[str, str]) -> Iterator[str]:
+def serving(folder: Path, env: dict[str, str], front_ends: int) -> Iterator[str]:
     """Run `wsaios serve` in a folder, and yield its URL."""
-    log, command = folder / "serve.log", [*WSAIOS, "serve", "--app", "app:scheduler", "--port", "0"]
+    log = folder / "serve.log"
+    command = [*WSAIOS, "serve", "--app", "app:scheduler", "--port", "0", f"--front-ends={front_ends}"]
     with log.open("wb") as file, subprocess.Popen(command, cwd=folder, env=env, stdout=file, stderr=file) as server:
         try:
             while not (found := re.search(r"serving .* on (http://\S+) ", log.read_text())):
@@ -98,6 +99,7 @@ def main() -> None:
     parser.add_argument("--rate", type=float, default=1000, help="tasks a second")
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--workers", type=int, default=10, help="processes that the load keeps busy; 2 at the start")
+    parser.add_argument("--front-ends", type=int, default=0, help="processes that take the service's connections")
     parser.add_argument("--chart", type=Path, default=Path(__file__).with_name("work") / "load.svg")
     given = parser.parse_args()
     given.chart.parent.mkdir(parents=True, exist_ok=True)
@@ -109,7 +111,7 @@ def main() -> None:
             Path(folder, name).write_text(text)
         Path(folder, "wsaios.toml").write_text(settings(given.rate, given.seconds, given.workers))
         with (
-            serving(Path(folder), env) as url,
+            serving(Path(folder), env, given.front_ends) as url,
             httpx.Client(
                 base_url=f"{url}/api/v1", headers={"Authorization": f"Bearer {key}"}, timeout=60, trust_env=False
             ) as http,

@@ -18,6 +18,8 @@ _NOT_ON_WINDOWS = {
     ),
     "needs Unix sockets": (
         "unit/system/test_unix_socket.py",
+        "integration/dashboard/test_front_ends.py",
+        "integration/service/test_front_end_crashes.py",
         "integration/service/test_front_ends.py",
         "test_only_its_own_user_can_open_the_socket_of_a_batch_run",
         "integration/transport/test_lost_answers.py",

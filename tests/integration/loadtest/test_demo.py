@@ -15,8 +15,9 @@ def demo(tmp_path, *options):
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
-def test_a_load_test_leads_to_an_alert_a_scale_out_a_recovery_and_a_scale_in(tmp_path):
-    done = demo(tmp_path, "--rate=10", "--seconds=3", "--workers=4")
+@pytest.mark.parametrize("front_ends", [0, 2])
+def test_a_load_test_leads_to_an_alert_a_scale_out_a_recovery_and_a_scale_in(tmp_path, front_ends):
+    done = demo(tmp_path, "--rate=10", "--seconds=3", "--workers=4", f"--front-ends={front_ends}")
     assert done.returncode == 0, done.stdout + done.stderr
     places = [done.stdout.index(text) for text in ("s  alert ", "s  scale out ", "s  resolved ", "s  scale in ")]
     assert places == sorted(places)
