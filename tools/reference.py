@@ -154,7 +154,7 @@ def _bare(annotation: object) -> object:
     text = annotation if isinstance(annotation, str) else inspect.formatannotation(annotation)
     text = re.sub(r"ForwardRef\('([^']*)'[^)]*\)", r"\1", text)
     text = re.sub(r"\*<class '(.*)'>", r"Unpack[\1]", text)  # how Python 3.11 prints it
-    return _Source(re.sub(r"\b(?:[a-z_]\w*\.)+(?=\w)|~", "", text))
+    return _Source(re.sub(r"\b(?:[a-z_]\w*\.)+(?=\w)|[~+]", "", text))
 
 
 def _signature(name: str, value: Callable[..., object]) -> str:

@@ -17,10 +17,10 @@ async def summarize(context: wsaios.Context, text: str) -> None: ...
 
 
 async def right_calls_pass(client: wsaios.Client, async_client: wsaios.AsyncClient) -> None:
-    assert_type(await scheduler.enqueue(send_mail, "ada", priority=1), wsaios.Task)
-    assert_type(await async_client.with_options(priority=1).enqueue(summarize, text="a"), wsaios.Task)
-    assert_type(client.enqueue(summarize, "a"), BlockingTask)
-    assert_type(scheduler.blocking.enqueue(send_mail, to="ada"), BlockingTask)
+    assert_type(await scheduler.enqueue(send_mail, "ada", priority=1), wsaios.Task[None])
+    assert_type(await async_client.with_options(priority=1).enqueue(summarize, text="a"), wsaios.Task[None])
+    assert_type(client.enqueue(summarize, "a"), BlockingTask[None])
+    assert_type(scheduler.blocking.enqueue(send_mail, to="ada"), BlockingTask[None])
 
 
 def wrong_calls_are_found(client: wsaios.Client) -> None:

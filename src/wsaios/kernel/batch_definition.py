@@ -19,6 +19,8 @@ OPENAI_JOB: Final = "openai_job"
 Its value is the job's endpoint.
 """
 STOP: Final = "stop"
+STOPPED: Final = "BatchStopped"
+"""The failure kind of the rows that fail without a call because their batch has stopped."""
 CAPS: Final = ("max_cost", "token_budget")
 OPERATOR_CAPS: Final = "operator_caps"
 """The names of the caps that an operator has set. A submitter who repeats the submission cannot change them."""

@@ -44,7 +44,8 @@ class FunctionCalls(Generic[R]):
         """Submit one task that calls a registered function with these arguments. Await it if you would await `submit`.
 
         A type checker checks the arguments against the function's signature. Leave out the `Context`; a type checker
-        accepts that only if it is the first parameter. For options, use `with_options`.
+        accepts that only if it is the first parameter. For options, use `with_options`. It also knows the type of
+        the task's result, if the function's return type is one of JSON's own, such as ``list[str]``.
 
         A field that would not arrive as it was sent, such as a secret, is logged once.
 

@@ -1,8 +1,9 @@
 """Handles for the tasks, batches and runs that `submit`, `submit_many` and `run_workflow` return."""
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, Generic
 
+from wsaios.engines.invoke.result_types import Result_co
 from wsaios.kernel.durable import SignalReceipt, TaskStep
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.task import Batch as BatchRow
@@ -15,8 +16,11 @@ Verbs = Operations
 """Alias of `Operations`; the public signatures of release 0.1.0 show this name."""
 
 
-class Task:
-    """A handle to a submitted task. Two handles to the same task are equal."""
+class Task(Generic[Result_co]):
+    """A handle to a submitted task. Two handles to the same task are equal.
+
+    In an annotation, ``Task[int]`` is a task whose result is an `int`, and ``Task`` means ``Task[Any]``.
+    """
 
     __slots__ = ("_operations", "number")
 
@@ -29,7 +33,7 @@ class Task:
         """The task id, accepted by every method and command that takes a task."""
         return encode(self.number)
 
-    async def result(self, timeout_s: float | None = None) -> Any:
+    async def result(self, timeout_s: float | None = None) -> Result_co:
         """Wait for the task and return its result.
 
         Raises:
@@ -37,7 +41,8 @@ class Task:
             TimeoutError: `timeout_s` passed; the task is not cancelled.
         """
         # Pass the handle itself: encoding and parsing the id would double the cost of this call.
-        return await self._operations.result(self, timeout_s=timeout_s)
+        result: Result_co = await self._operations.result(self, timeout_s=timeout_s)
+        return result
 
     async def status(self) -> Status:
         """Return the current status of the task."""

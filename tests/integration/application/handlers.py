@@ -53,6 +53,17 @@ def uses_blocking_forms(context: wsaios.Context) -> dict:
     }
 
 
+@scheduler.handler(max_attempts=1)
+async def invert(number: int) -> float:
+    return 1 / number
+
+
+@in_plain_lanes
+def keeps_the_other_rows(context: wsaios.Context) -> list:
+    rows = context.blocking.call_many("rows", invert, [{"number": 0}, {"number": 2}], return_exceptions=True)
+    return [row.kind if isinstance(row, wsaios.errors.TaskFailed) else row for row in rows]
+
+
 @in_plain_lanes
 def takes_the_first_result() -> list:
     tasks = [scheduler.blocking.submit("double", {"number": delay_s}, delay_s=delay_s) for delay_s in (3600, 0)]

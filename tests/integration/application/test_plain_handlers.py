@@ -56,6 +56,12 @@ async def test_a_plain_handler_is_suspended_while_it_waits_and_then_replays_its_
 
 
 @in_each_lane
+async def test_a_plain_handler_gets_the_error_of_a_row_in_its_place(scheduler, lane):
+    task = await scheduler.submit(f"keeps_the_other_rows/{lane}")
+    assert await task.result(timeout_s=60) == ["ZeroDivisionError", 0.5]
+
+
+@in_each_lane
 async def test_cancelling_a_task_ends_its_blocking_wait(scheduler, lane, tmp_path):
     path = tmp_path / "state"
 

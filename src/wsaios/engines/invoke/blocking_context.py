@@ -1,9 +1,11 @@
 """The durable methods of `Context`, for plain handlers."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, ParamSpec, TypeVar, overload
+from typing import Any, Literal, ParamSpec, TypeVar, overload
 
 from wsaios.engines.invoke.blocking import run_blocking
+from wsaios.engines.invoke.result_types import Arguments, Json, JsonItem, MayBeBatched, NameOrFunction, Returns, Rows
+from wsaios.kernel.errors import TaskFailed
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -28,6 +30,37 @@ class BlockingContext:
         # A step that has begun is finished and stored, even if the call is cancelled meanwhile.
         return run_blocking(self._context.step(name, function, *args, **kwargs))
 
+    @overload
+    def call(
+        self,
+        name: str,
+        handler: NameOrFunction,
+        arguments: Arguments = None,
+        /,
+        *,
+        result_type: type[T],
+        **options: Any,
+    ) -> T: ...
+
+    @overload
+    def call(self, name: str, handler: MayBeBatched, arguments: Arguments = None, /, **options: Any) -> Any: ...
+
+    @overload
+    def call(
+        self,
+        name: str,
+        handler: Callable[..., Returns[Json]],
+        arguments: Arguments = None,
+        /,
+        *,
+        result_type: None = ...,
+        then: None = ...,
+        **options: Any,
+    ) -> Json: ...
+
+    @overload
+    def call(self, name: str, handler: NameOrFunction, arguments: Arguments = None, /, **options: Any) -> Any: ...
+
     def call(
         self,
         name: str,
@@ -41,6 +74,63 @@ class BlockingContext:
         """Run a child task as a step, and return its result; see `Context.call`."""
         return self._wait(self._context.call(name, handler, arguments, result_type=result_type, **options))
 
+    @overload
+    def call_many(
+        self,
+        name: str,
+        handler: NameOrFunction,
+        rows: Rows,
+        /,
+        *,
+        result_type: type[T],
+        return_exceptions: Literal[False] = False,
+        **options: Any,
+    ) -> list[T]: ...
+
+    @overload
+    def call_many(
+        self,
+        name: str,
+        handler: NameOrFunction,
+        rows: Rows,
+        /,
+        *,
+        result_type: type[T],
+        return_exceptions: bool,
+        **options: Any,
+    ) -> list[T | TaskFailed]: ...
+
+    @overload
+    def call_many(
+        self,
+        name: str,
+        handler: Callable[..., Returns[JsonItem]],
+        rows: Rows,
+        /,
+        *,
+        result_type: None = ...,
+        then: None = ...,
+        return_exceptions: Literal[False] = False,
+        **options: Any,
+    ) -> list[JsonItem]: ...
+
+    @overload
+    def call_many(
+        self,
+        name: str,
+        handler: Callable[..., Returns[JsonItem]],
+        rows: Rows,
+        /,
+        *,
+        result_type: None = ...,
+        then: None = ...,
+        return_exceptions: bool,
+        **options: Any,
+    ) -> list[JsonItem | TaskFailed]: ...
+
+    @overload
+    def call_many(self, name: str, handler: NameOrFunction, rows: Rows, /, **options: Any) -> list[Any]: ...
+
     def call_many(
         self,
         name: str,
@@ -49,6 +139,7 @@ class BlockingContext:
         /,
         *,
         result_type: Any = Any,
+        return_exceptions: bool = False,
         **options: Any,
     ) -> list[Any]:
         """Run a child batch as a step, and return its results; see `Context.call_many`."""
@@ -57,13 +148,25 @@ class BlockingContext:
         if not isinstance(rows, list | tuple):
             rows = iter(list(rows))
         results: list[Any] = self._wait(
-            self._context.call_many(name, handler, rows, result_type=result_type, **options)
+            self._context.call_many(
+                name, handler, rows, result_type=result_type, return_exceptions=return_exceptions, **options
+            )
         )
         return results
 
     def sleep(self, name: str, seconds: float) -> None:
         """Sleep as a step; see `Context.sleep`."""
         self._wait(self._context.sleep(name, seconds))
+
+    @overload
+    def wait_for(
+        self, event: str, *, timeout_s: float | None = None, show: object = None, result_type: type[T]
+    ) -> T: ...
+
+    @overload
+    def wait_for(
+        self, event: str, *, timeout_s: float | None = None, show: object = None, result_type: Any = Any
+    ) -> Any: ...
 
     def wait_for(
         self, event: str, *, timeout_s: float | None = None, show: object = None, result_type: Any = Any

@@ -5,7 +5,7 @@ import math
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Final, Literal, ParamSpec, Protocol, TypeVar, cast, overload
 
 import msgspec
 
@@ -13,10 +13,11 @@ from wsaios.engines.invoke.blocking_context import BlockingContext
 from wsaios.engines.invoke.call_log import LoggingCall, recording_logger
 from wsaios.engines.invoke.failures import shortened
 from wsaios.engines.invoke.owner import NO_OWNER, Owner
+from wsaios.engines.invoke.result_types import Arguments, Json, JsonItem, MayBeBatched, NameOrFunction, Returns, Rows
 from wsaios.engines.invoke.unawaited import watched
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, TaskFailed
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MAX_AMOUNT, REQUESTS
 from wsaios.kernel.ports.component_calls import ComponentCall, StateAccess
@@ -204,6 +205,37 @@ class Context:
         """
         return await self._steps().step(name, function, args, kwargs)
 
+    @overload
+    async def call(
+        self,
+        name: str,
+        handler: NameOrFunction,
+        arguments: Arguments = None,
+        /,
+        *,
+        result_type: type[T],
+        **options: Any,
+    ) -> T: ...
+
+    @overload
+    async def call(self, name: str, handler: MayBeBatched, arguments: Arguments = None, /, **options: Any) -> Any: ...
+
+    @overload
+    async def call(
+        self,
+        name: str,
+        handler: Callable[..., Returns[Json]],
+        arguments: Arguments = None,
+        /,
+        *,
+        result_type: None = ...,
+        then: None = ...,
+        **options: Any,
+    ) -> Json: ...
+
+    @overload
+    async def call(self, name: str, handler: NameOrFunction, arguments: Arguments = None, /, **options: Any) -> Any: ...
+
     @watched
     async def call(
         self,
@@ -230,6 +262,63 @@ class Context:
         """
         return await self._steps().call(name, handler, arguments, result_type, options)
 
+    @overload
+    async def call_many(
+        self,
+        name: str,
+        handler: NameOrFunction,
+        rows: Rows,
+        /,
+        *,
+        result_type: type[T],
+        return_exceptions: Literal[False] = False,
+        **options: Any,
+    ) -> list[T]: ...
+
+    @overload
+    async def call_many(
+        self,
+        name: str,
+        handler: NameOrFunction,
+        rows: Rows,
+        /,
+        *,
+        result_type: type[T],
+        return_exceptions: bool,
+        **options: Any,
+    ) -> list[T | TaskFailed]: ...
+
+    @overload
+    async def call_many(
+        self,
+        name: str,
+        handler: Callable[..., Returns[JsonItem]],
+        rows: Rows,
+        /,
+        *,
+        result_type: None = ...,
+        then: None = ...,
+        return_exceptions: Literal[False] = False,
+        **options: Any,
+    ) -> list[JsonItem]: ...
+
+    @overload
+    async def call_many(
+        self,
+        name: str,
+        handler: Callable[..., Returns[JsonItem]],
+        rows: Rows,
+        /,
+        *,
+        result_type: None = ...,
+        then: None = ...,
+        return_exceptions: bool,
+        **options: Any,
+    ) -> list[JsonItem | TaskFailed]: ...
+
+    @overload
+    async def call_many(self, name: str, handler: NameOrFunction, rows: Rows, /, **options: Any) -> list[Any]: ...
+
     @watched
     async def call_many(
         self,
@@ -239,16 +328,23 @@ class Context:
         /,
         *,
         result_type: Any = Any,
+        return_exceptions: bool = False,
         **options: Any,
     ) -> list[Any]:
         """Run a child batch as the step `name`, and return its results in the order of the rows; see `call`.
 
         `options` are those of `Scheduler.submit_many`. A replay runs only the rows that did not succeed.
 
+        With `return_exceptions`, such a row's `TaskFailed` takes the place of its result, and is not raised. Its kind
+        is ``MaxCostReached`` if a cap stopped the row, and ``InvalidInput`` if the result does not fit `result_type`.
+        A replay then runs those rows again only if the function has raised one of these errors.
+
         Raises:
             TaskFailed: for the first row that did not succeed, after all rows have finished.
         """
-        return await self._steps().call_many(name, handler, rows, result_type, options)
+        return await self._steps().call_many(
+            name, handler, rows, result_type, options, return_exceptions=return_exceptions
+        )
 
     @watched
     async def sleep(self, name: str, seconds: float) -> None:
@@ -257,6 +353,16 @@ class Context:
         The time counts from when the step first began, so a retry or a restart does not begin the sleep again.
         """
         await self._steps().sleep(name, seconds)
+
+    @overload
+    async def wait_for(
+        self, event: str, *, timeout_s: float | None = None, show: object = None, result_type: type[T]
+    ) -> T: ...
+
+    @overload
+    async def wait_for(
+        self, event: str, *, timeout_s: float | None = None, show: object = None, result_type: Any = Any
+    ) -> Any: ...
 
     @watched
     async def wait_for(

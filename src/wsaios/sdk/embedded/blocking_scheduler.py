@@ -6,10 +6,10 @@ from typing import Any, TypeVar
 from wsaios.engines.invoke.blocking import iterate_blocking, run_blocking
 from wsaios.engines.invoke.registered import Registered
 from wsaios.engines.local.slot_release import CALL
-from wsaios.sdk.function_calls import FunctionCalls
 from wsaios.sdk.identifiers import Handle
 from wsaios.sdk.remote.blocking import BlockingBatch, BlockingRun, BlockingTask, BlockingTriggers
 from wsaios.sdk.remote.blocking_operations import BlockingOperations
+from wsaios.sdk.remote.typed_calls import BlockingCalls
 from wsaios.sdk.workflow_loader import Definition
 
 R = TypeVar("R")
@@ -29,7 +29,7 @@ class _InCallingThread:
         return run_blocking(awaitable, _cancellation_check())
 
 
-class BlockingScheduler(BlockingOperations[Any], FunctionCalls[BlockingTask]):
+class BlockingScheduler(BlockingOperations[Any], BlockingCalls):
     """Has the operations of a `Scheduler`, which block instead of being awaited."""
 
     def __init__(self, scheduler: Any) -> None:

@@ -62,7 +62,6 @@ from wsaios.sdk.embedded.standby import Standby, follow_on_standby, forward_on_s
 from wsaios.sdk.embedded.startup import Startup, restart_error
 from wsaios.sdk.embedded.triggers import TriggerDeclarations
 from wsaios.sdk.embedded.view import Role, SchedulerView
-from wsaios.sdk.function_calls import FunctionCalls
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
@@ -71,6 +70,7 @@ from wsaios.sdk.reload.models import ModelChanges
 from wsaios.sdk.reload.scheduler import SchedulerConfig, configured_settings
 from wsaios.sdk.remote.call_client import away_from_owner, call_client
 from wsaios.sdk.remote.handler_waits import keeps_slot_for
+from wsaios.sdk.remote.typed_calls import AsyncCalls
 from wsaios.sdk.subtasks import Subtasks
 from wsaios.sdk.triggers import Declarations, Triggers
 from wsaios.sdk.workflow_loader import Definition, name_in, plan_from
@@ -92,9 +92,7 @@ _HANDLER_WAIT_S: Final = 1.0
 """If a handler runs this long after a task that it created called stop or drain, assume that it awaits that call."""
 
 
-class Scheduler(
-    LifecycleMixin, Registration, TriggerDeclarations, Operations, FunctionCalls[Coroutine[Any, Any, Task]]
-):
+class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations, AsyncCalls):
     """A durable scheduler that stores work in a ledger and runs it in this process.
 
     Use it as ``async with Scheduler("sqlite:///work.db") as scheduler:``, or call `start` and `stop`. One scheduler

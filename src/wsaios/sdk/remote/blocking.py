@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import wraps
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
 
+from wsaios.engines.invoke.result_types import Result_co
 from wsaios.kernel.errors import InvalidInput
 from wsaios.registry.event_loop import loop_factory
 from wsaios.scheduler.api.component_clients import RelationsClient
@@ -194,11 +195,11 @@ def blocking(method: Callable[Concatenate[T, P], Awaitable[R]]) -> Callable[Conc
     return call
 
 
-class BlockingTask(Blocking[Task]):
+class BlockingTask(Blocking[Task[Result_co]]):
     """A `Task` whose methods block instead of being awaited."""
 
     @property
-    def inner(self) -> Task:
+    def inner(self) -> Task[Result_co]:
         """The wrapped async handle."""
         return self._inner
 
@@ -212,7 +213,10 @@ class BlockingTask(Blocking[Task]):
         """The number encoded in the id."""
         return self._inner.number
 
-    result = blocking(Task.result)
+    def result(self, timeout_s: float | None = None) -> Result_co:
+        """Wait for the task and return its result; see `Task.result`."""
+        return self._wait(self._inner.result(timeout_s))
+
     status = blocking(Task.status)
     arguments = blocking(Task.arguments)
     history = blocking(Task.history)

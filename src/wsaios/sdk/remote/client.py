@@ -38,7 +38,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.service.waiting.timeouts import wait_with_timeout
-from wsaios.sdk.function_calls import HANDLER_DEFAULTS, FunctionCalls
+from wsaios.sdk.function_calls import HANDLER_DEFAULTS
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
@@ -55,6 +55,7 @@ from wsaios.sdk.remote.blocking_operations import BlockingOperations
 from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.remote.handler_waits import outside_quota
 from wsaios.sdk.remote.redirection import ledger_in_use
+from wsaios.sdk.remote.typed_calls import AsyncCalls, BlockingCalls
 from wsaios.sdk.triggers import Triggers
 from wsaios.sdk.workflow_loader import Definition, name_in, plan_from
 from wsaios.system import processes
@@ -78,7 +79,7 @@ _UNOWNED: Final = (
 )
 
 
-class AsyncClient(Operations, FunctionCalls[Coroutine[Any, Any, Task]]):
+class AsyncClient(Operations, AsyncCalls):
     """Submits, awaits, inspects and controls the work in a ledger from another process.
 
     Use it as ``async with AsyncClient("sqlite:///work.db") as client:``, or close it with `aclose`. Any number of
@@ -418,7 +419,7 @@ def _subject(request: requests.TimedWait) -> str:
     return encode(request.batch, "batch") if isinstance(request, requests.BatchEnd) else encode(request.run, "run")
 
 
-class Client(BlockingOperations[AsyncClient], FunctionCalls[BlockingTask]):
+class Client(BlockingOperations[AsyncClient], BlockingCalls):
     """A blocking `AsyncClient` for programs without an event loop, with the same arguments and operations.
 
     Use it as ``with Client("sqlite:///work.db") as client:``, or close it with `close`. Threads and forked processes

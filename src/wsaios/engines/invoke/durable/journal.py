@@ -31,6 +31,7 @@ from wsaios.engines.invoke.owner import Owner
 from wsaios.engines.invoke.registered import Function, resolve_handler
 from wsaios.engines.invoke.sent_arguments import warn_of_changes
 from wsaios.engines.invoke.sent_rows import with_warnings
+from wsaios.kernel.batch_definition import STOPPED
 from wsaios.kernel.blobs import RAISE_LIMIT
 from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -39,6 +40,7 @@ from wsaios.kernel.errors import InvalidInput, TaskFailed, UnknownLane
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.task import Failure
+from wsaios.kernel.views import RowResult
 from wsaios.scheduler.api.requests import AwaitStep, BatchResults, LoadSteps, SaveStep
 
 _ARGUMENTS: Final = JsonWriter(1 << 30)
@@ -154,8 +156,13 @@ class Journal:
         rows: Iterable[Mapping[str, object]],
         kind: Any,
         options: dict[str, Any],
+        *,
+        return_exceptions: object = False,
     ) -> list[Any]:
-        """Return the results of a child batch, each as the type `kind`."""
+        """Return the results of a child batch, each as the type `kind`; with `return_exceptions`, its errors too."""
+        if not isinstance(return_exceptions, bool):
+            reason = f"must be True or False, not {return_exceptions!r:.80}"
+            raise self._final(InvalidInput("return_exceptions", reason), "")
         with self._named(given, "call_many") as name:
             handler = resolve_handler(callee, "context.call_many").name
             # An iterator is not read again after a restart, because its source may be gone.
@@ -169,6 +176,9 @@ class Journal:
                 wait = StepWait(name, "call_many", check_name("handler", handler), arguments=digest)
                 step = await self._await(wait, encoded, options)
             self._compare_arguments(given, step, digest)
+            if return_exceptions:
+                with self._connection.working():
+                    return [self._result_or_error(step, row, kind) for row in await self._rows(step)]
             if step.error is not None and step.error.kind == MAX_COST_REACHED:
                 raise self._failed(step, step.error)
             with self._connection.working():
@@ -465,16 +475,30 @@ class Journal:
 
     async def _results(self, step: StepRecord) -> list[Any]:
         results: list[Any] = []
-        while page := await self._connection.ask(BatchResults(step.child, len(results), _ROWS_PER_PAGE)):
-            for row in page:
-                if row.state != "succeeded":
-                    failure = row.failure or Failure("", "")
-                    message = f"{failure.message} (row {row.row} of {encode(step.child, 'batch')})"
-                    raise self._final(
-                        TaskFailed(row.id, row.state, failure.kind, message, failure.traceback), step.name
-                    )
-                results.append(msgspec.json.decode(row.result))
+        for row in await self._rows(step):
+            if row.state != "succeeded":
+                raise self._final(_row_error(step, row, row.failure or Failure("", "")), step.name)
+            results.append(msgspec.json.decode(row.result))
         return results
+
+    async def _rows(self, step: StepRecord) -> list[RowResult]:
+        rows: list[RowResult] = []
+        while page := await self._connection.ask(BatchResults(step.child, len(rows), _ROWS_PER_PAGE)):
+            rows += page
+        return rows
+
+    def _result_or_error(self, step: StepRecord, row: RowResult, kind: Any) -> Any:
+        """Return a row's result or its error. If the function raises that, a replay runs the failed rows again."""
+        failure = row.failure or Failure("", "")
+        is_capped = step.error is not None and step.error.kind == MAX_COST_REACHED
+        if row.state == "succeeded":
+            try:
+                return as_type(msgspec.json.decode(row.result), kind)
+            except Exception as error:  # noqa: BLE001  # a user's validator may raise anything
+                failure = Failure("InvalidInput", f"its result does not fit result_type: {error}")
+        elif is_capped and (row.state == "cancelled" or failure.kind == STOPPED):
+            failure = Failure(MAX_COST_REACHED, failure.message)
+        return from_step(_row_error(step, row, failure), Origin(self._ref[0], (step.name,), final=True))
 
     def _as_type(self, name: str, value: Any, kind: Any) -> Any:
         return self._converted(name, "result_type", partial(as_type, value, kind))
@@ -521,6 +545,11 @@ class Journal:
         """
         beside = [active_name for active_name, kind in self._active.items() if final or kind == "step"]
         return Origin(self._ref[0], self._raised.failing([name, *beside]), final)
+
+
+def _row_error(step: StepRecord, row: RowResult, failure: Failure) -> TaskFailed:
+    message = f"{failure.message} (row {row.row} of {encode(step.child, 'batch')})"
+    return TaskFailed(row.id, row.state, failure.kind, message, failure.traceback)
 
 
 def _arguments(arguments: Mapping[str, object] | None, field: str = "arguments") -> bytes:

@@ -1,11 +1,9 @@
 """Stopping a batch: the reason is stored, and the batch is paused or its remaining rows fail."""
 
-from typing import Final
-
 import msgspec
 
 from wsaios.kernel.accounts import LINEAGE
-from wsaios.kernel.batch_definition import STOP, Stop, definition_of, pauses, stop_of
+from wsaios.kernel.batch_definition import STOP, STOPPED, Stop, definition_of, pauses, stop_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.ledger import ById
@@ -14,9 +12,6 @@ from wsaios.kernel.task import Batch, Failure
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import over
-
-STOPPED: Final = "BatchStopped"
-"""The failure kind of the rows that fail without a call because their batch has stopped."""
 
 
 class Stops:
