@@ -1,11 +1,12 @@
 """What holds for every test: no ledger named from outside, and property tests without a time limit of their own."""
 
 import gc
+import os
 import signal
 import socket
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from functools import cache
 from typing import Final
 
@@ -13,8 +14,10 @@ import hypothesis
 import pytest
 
 from tests import posix_only, selection
+from tests.forking import forked
 from tests.servers.postgres import PostgresServer, served
 from tests.servers.rabbitmq import RabbitServer, served_rabbitmq
+from tests.servers.ray import INSIDE
 from wsaios.config import secrets
 from wsaios.kernel.errors import InvalidInput
 
@@ -32,6 +35,10 @@ hypothesis.settings.load_profile("wsaios")
 for _number in (signal.SIGINT, getattr(signal, "SIGHUP", signal.SIGINT)):
     if signal.getsignal(_number) == signal.SIG_IGN:
         signal.signal(_number, signal.SIG_DFL)
+
+# Ray's tests check that no process is left in their namespace.
+if not os.environ.get(INSIDE):
+    forked.enable()
 
 
 @pytest.fixture(autouse=True)
@@ -118,6 +125,12 @@ def pytest_collection_modifyitems(config, items):
 def pytest_configure(config):
     # On Python 3.14, Hypothesis looks for the owner of its own generator, which `gc.freeze` hides.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item):
+    with forked.disabled() if item.get_closest_marker("cold_start") else nullcontext():
+        return (yield)
 
 
 def pytest_itemcollected(item):

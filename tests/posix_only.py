@@ -16,6 +16,7 @@ _NOT_ON_WINDOWS = {
         "acceptance/growth/",
         "acceptance/soak/",
     ),
+    "programs are forked only on Linux": ("forking/",),
     "needs Unix sockets": (
         "unit/system/test_unix_socket.py",
         "integration/dashboard/test_front_ends.py",

@@ -2,12 +2,12 @@
 
 import os
 import signal
-import subprocess
 import sys
 import time
 from contextlib import suppress
 from pathlib import Path
 
+from tests.forking import forked
 from tests.polling import until
 from tests.servers.postgres import tied
 
@@ -24,7 +24,7 @@ class CopyProcess:
         command = [*tied("KILL"), sys.executable, "-m", "wsaios", *map(str, arguments)]
         self._log = Path(folder, f"copy-{time.monotonic_ns()}.log")
         with self._log.open("wb") as log:
-            self.process = subprocess.Popen(
+            self.process = forked.Popen(
                 command, cwd=folder, env=environment, stdout=log, stderr=log, start_new_session=True
             )
         self.pid = self.process.pid

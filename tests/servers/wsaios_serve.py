@@ -3,13 +3,14 @@
 import os
 import re
 import signal
-import subprocess
 import sys
 import time
 from contextlib import suppress
 from pathlib import Path
 
 import httpx
+
+from tests.forking import forked
 
 ADMIN_KEY = "the-admin-key-of-the-tests-0123456789"
 ROOT = Path(__file__).parents[2]
@@ -40,7 +41,7 @@ class Served:
     def __enter__(self):
         self._log = self.folder / f"serve-{time.monotonic_ns()}.log"
         with self._log.open("wb") as log:
-            self.process = subprocess.Popen(self._command, cwd=self.folder, env=self._env, stdout=log, stderr=log)
+            self.process = forked.Popen(self._command, cwd=self.folder, env=self._env, stdout=log, stderr=log)
         try:
             self.url = self._address()
         except BaseException:

@@ -2,11 +2,11 @@
 
 import os
 import re
-import subprocess
 import sys
 import time
 from pathlib import Path
 
+from tests.forking import forked
 from tests.servers.postgres import tied
 
 ROOT = Path(__file__).parents[2]
@@ -22,7 +22,7 @@ class WorkerProcess:
         self._log = Path(folder, f"worker-{time.monotonic_ns()}.log")
         with self._log.open("wb") as log:
             environment = inherited | {"PYTHONPATH": str(ROOT)} | (env or {})
-            self.process = subprocess.Popen(command, cwd=folder, env=environment, stdout=log, stderr=log)
+            self.process = forked.Popen(command, cwd=folder, env=environment, stdout=log, stderr=log)
 
     def __enter__(self):
         return self

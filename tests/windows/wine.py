@@ -10,6 +10,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Condition, Event, Thread
 
+from tests.forking import forked
+
 FOLDER_VARIABLE = "WINE_FOLDER"
 PROGRAMS = Path(__file__).parent / "programs"
 CODE_PAGE = "cp1252"
@@ -88,7 +90,7 @@ class Program:
 def running_program(command, folder, variables):
     """Start a program, and kill it when the block ends."""
     pipe = subprocess.PIPE
-    with subprocess.Popen(command, cwd=folder, env=variables, stdin=pipe, stdout=pipe, stderr=pipe) as process:
+    with forked.Popen(command, cwd=folder, env=variables, stdin=pipe, stdout=pipe, stderr=pipe) as process:
         program = Program(process)
         try:
             yield program

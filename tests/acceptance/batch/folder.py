@@ -12,6 +12,7 @@ from typing import Any
 
 import apsw
 
+from tests.forking import forked
 from tests.posix_only import skip_on_windows
 
 TIMEOUT_S = 60
@@ -119,7 +120,7 @@ class Folder:
 
     def run(self, *arguments: str, **extra: str) -> Done:
         """Run to the end."""
-        done = subprocess.run(
+        done = forked.run(
             self.command(*arguments),
             cwd=self.path,
             env=self.environment(extra),
@@ -200,7 +201,7 @@ def traced(folder: Folder, arguments: Sequence[str], **extra: str) -> Iterator[T
     """Start a command; it is killed when the block is left and it still runs."""
     reading, writing = os.pipe()
     variables, options = _inherited(writing)
-    process = subprocess.Popen(
+    process = forked.Popen(
         folder.command(*arguments),
         cwd=folder.path,
         env=folder.environment(variables | extra),

@@ -101,6 +101,7 @@ def test_a_cap_is_set_during_the_run(folder, service, started, client):
     assert "raise the cap" in run.output
 
 
+@pytest.mark.cold_start
 def test_runs_share_a_models_limit_and_an_abandoned_batch_stays_still(folder, service, started, client):
     skip_on_windows("sends a POSIX signal")
     with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", "--running", "1", rows=4)) as first:

@@ -8,6 +8,7 @@ import pytest
 
 from tests.acceptance.batch.folder import Folder, batch_arguments, traced
 
+pytestmark = pytest.mark.cold_start
 COMMAND = batch_arguments("in.csv", "held:slow", "--id", "name")
 HELD = """
 import os, time

@@ -2,7 +2,6 @@
 
 import os
 import random
-import subprocess
 import sys
 from collections import defaultdict
 from collections.abc import Iterator
@@ -11,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.callbacks.program import TASKS
+from tests.forking import forked
 from tests.integration.callbacks.receiver import SECRET, Delivery, Receiver
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
@@ -38,7 +38,7 @@ class Site:
 
     def live(self, receiver: Receiver, failpoint: str = "", until: int = 0) -> int:
         """Run it to its end or its death, which comes with a call if `until` counts one; returns its exit status."""
-        process = subprocess.Popen(
+        process = forked.Popen(
             [sys.executable, "-m", "tests.acceptance.callbacks.program", self.url, receiver.url],
             env={**os.environ, "WSAIOS_CALLBACK_SECRET": SECRET, "WSAIOS_FAILPOINT": failpoint},
         )

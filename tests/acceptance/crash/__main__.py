@@ -12,6 +12,7 @@ from pathlib import Path
 from tests.acceptance.crash.plan import plan
 from tests.acceptance.crash.rounds import Round, run_rounds
 from tests.acceptance.crash.summary import Summary
+from tests.forking import forked
 from tests.servers.postgres import PostgresServer, missing, served
 
 
@@ -85,4 +86,5 @@ def _progress(summary: Summary, rounds: int, seconds: float) -> None:
 
 
 if __name__ == "__main__":
+    forked.enable()
     sys.exit(main())

@@ -12,12 +12,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Final
 
-from tests.acceptance.crash.fork_server import ROOT, ForkServer, Process
 from tests.acceptance.crash.lines import Lines
 from tests.acceptance.crash.plan import Death, Plan
 from tests.acceptance.crash.verdict import Problem, Verdict, judge
+from tests.forking import forked
 from tests.servers.postgres import PostgresServer
 
+ROOT: Final = Path(__file__).parents[3]
+_WORKER: Final = "tests.acceptance.crash.worker"
 LIMIT_S: Final = 60.0
 BEGUN: Final = b"begun\n"
 
@@ -71,36 +73,26 @@ def run_rounds(
 ) -> Iterator[Round]:
     """Run rounds, each in a folder of its own, `jobs` beside each other (0: one for each processor), in order."""
     workers = jobs or os.cpu_count() or 1
-    nurseries = threading.local()
-    opened: list[ForkServer] = []
-
-    def prepare() -> None:
-        nurseries.own = ForkServer()
-        opened.append(nurseries.own)
 
     def run(plan: Plan) -> Round:
-        return run_round(plan, folder / plan.seed, nurseries.own, sabotage)
+        return run_round(plan, folder / plan.seed, sabotage)
 
     if server is not None:
         for each in plans:
             (folder / each.seed).mkdir(parents=True)
             (folder / each.seed / "ledger").write_text(server.fresh(), "utf-8")
-    try:
-        with ThreadPoolExecutor(workers, initializer=prepare) as pool:
-            yield from pool.map(run, plans)
-    finally:
-        for fork_server in opened:
-            fork_server.close()
+    with ThreadPoolExecutor(workers) as pool:
+        yield from pool.map(run, plans)
 
 
-def run_round(plan: Plan, folder: Path, fork_server: ForkServer, sabotage: str = "") -> Round:
+def run_round(plan: Plan, folder: Path, sabotage: str = "") -> Round:
     """Run and judge one round in a folder that is not there yet, or has nothing but the address of its ledger."""
     began = time.monotonic()
     if [*folder.glob("*")] != [folder / "ledger"]:
         folder.mkdir(parents=True)
     lives = []
     for number, death in enumerate((*plan.deaths, None)):
-        lives.append(_live(plan, folder, number, death, fork_server, sabotage))
+        lives.append(_live(plan, folder, number, death, sabotage))
         if lives[-1].problem:
             break
     reached = folder / "places"
@@ -108,13 +100,13 @@ def run_round(plan: Plan, folder: Path, fork_server: ForkServer, sabotage: str =
     return Round(plan, folder, tuple(lives), judge(folder), time.monotonic() - began, places)
 
 
-def _live(plan: Plan, folder: Path, number: int, death: Death | None, fork_server: ForkServer, sabotage: str) -> Life:
+def _live(plan: Plan, folder: Path, number: int, death: Death | None, sabotage: str) -> Life:
     journal = Lines(folder / "journal")
     output, spoken = os.pipe()
     with os.fdopen(output, "rb") as pipe:
         reader = OutputReader(pipe, journal)
         with (folder / f"errors.{number}").open("wb") as errors:
-            process = _start(plan, folder, number, death, (fork_server, sabotage, spoken, errors.fileno()))
+            process = _start(plan, folder, number, death, sabotage, spoken, errors.fileno())
         os.close(spoken)
         listener = threading.Thread(target=reader.listen)
         listener.start()
@@ -130,22 +122,22 @@ def _live(plan: Plan, folder: Path, number: int, death: Death | None, fork_serve
 
 
 def _start(
-    plan: Plan, folder: Path, number: int, death: Death | None, means: tuple[ForkServer, str, int, int]
-) -> Process:
+    plan: Plan, folder: Path, number: int, death: Death | None, sabotage: str, output: int, errors: int
+) -> subprocess.Popen[bytes]:
     """Fork a worker that is to die; the last one is a new interpreter, as a person would start it."""
-    fork_server, sabotage, output, errors = means
     arguments = [str(folder), str(number), plan.seed]
     if sabotage:
         arguments += ["--sabotage", sabotage]
+    options = {"cwd": ROOT, "env": _environment(folder, death), "stdout": output, "stderr": errors}
     if death is None:
-        command = [sys.executable, "-m", "tests.acceptance.crash.worker", *arguments]
-        return subprocess.Popen(command, cwd=ROOT, env=_environment(folder, death), stdout=output, stderr=errors)
+        return subprocess.Popen([sys.executable, "-m", _WORKER, *arguments], **options)
     arguments += ["--acknowledge", death.acknowledge]
     arguments += ["--dies-at", str(death.submission), "--dies-in", str(death.execution)]
-    return fork_server.bear(arguments, _environment(folder, death), output, errors)
+    command = [sys.executable, "-c", f"from {_WORKER} import main; main()", *arguments]
+    return forked.Popen(command, preload=(_WORKER,), **options)
 
 
-def _wait(process: Process, reader: OutputReader, death: Death | None) -> str:
+def _wait(process: subprocess.Popen[bytes], reader: OutputReader, death: Death | None) -> str:
     """Wait for the end, or bring it about; returns what is wrong when it does not come by itself."""
     try:
         if death is not None and death.kind == "random":

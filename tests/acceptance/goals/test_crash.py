@@ -1,12 +1,12 @@
 """A process that is killed around the commits of its goals: every decision is recorded once and runs once."""
 
 import signal
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.transport.owners import environment
 from wsaios import Client
 
@@ -24,7 +24,7 @@ PLACES = {
 
 def run(url, cycles, failpoint=""):
     given = {**environment(), **({"WSAIOS_FAILPOINT": failpoint} if failpoint else {})}
-    return subprocess.run([sys.executable, PROGRAM, url, str(cycles)], env=given, timeout=120, check=False).returncode
+    return forked.run([sys.executable, PROGRAM, url, str(cycles)], env=given, timeout=120, check=False).returncode
 
 
 @pytest.mark.timeout(300)

@@ -13,6 +13,7 @@ from typing import Any
 import asyncpg
 
 from tests.architecture.modules import ROOT
+from tests.forking import forked
 from tests.polling import eventually
 from tests.servers.postgres import PostgresServer
 
@@ -23,7 +24,7 @@ class Owner:
     """One process; `lines` grows as it speaks."""
 
     def __init__(self, url: str, rows: int = 0, each_s: float = 0.0) -> None:
-        self.process = subprocess.Popen(
+        self.process = forked.Popen(
             [sys.executable, "-m", "tests.acceptance.postgres.worker", url, str(rows), str(each_s)],
             cwd=ROOT,
             env=os.environ | {"PYTHONPATH": os.pathsep.join([str(ROOT / "src"), str(ROOT)])},

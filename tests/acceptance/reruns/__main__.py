@@ -12,6 +12,7 @@ from tempfile import TemporaryDirectory
 from tests.acceptance.reruns.provider import BillingProvider
 from tests.acceptance.reruns.sequence import run_sequence
 from tests.acceptance.reruns.workflow_sequence import run_workflow_sequence
+from tests.forking import forked
 from tests.servers.batch_apis import batch_service
 from tests.servers.postgres import missing, served
 
@@ -31,6 +32,7 @@ def main():
     on_postgres, counts, failed = options.ledger == "postgres", Counter(), []
     if on_postgres and missing():
         return 2
+    forked.enable()
     signal.signal(signal.SIGALRM, _time_out)
     with batch_service(BillingProvider) as provider, served(durable=False) if on_postgres else nullcontext() as server:
         for seed in range(options.first, options.first + options.seeds):

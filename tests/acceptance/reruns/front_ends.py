@@ -6,6 +6,8 @@ A front end returns the rows' results as it shows them to its user, or None if t
 import asyncio
 import json
 import os
+import pickle
+import sys
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import cache, partial
 from pathlib import Path
@@ -16,7 +18,8 @@ from typer.testing import CliRunner
 
 import wsaios
 from tests.acceptance.reruns.command import FUNCTION, reverse
-from tests.servers.wsaios_serve import ADMIN_KEY
+from tests.forking import forked
+from tests.servers.wsaios_serve import ADMIN_KEY, ROOT
 from wsaios import AsyncClient, BatchStopped, Client, Scheduler
 from wsaios.batches.hosts import driver
 from wsaios.cli.application import build_app
@@ -176,10 +179,17 @@ async def _delete_by_rest(batch):
 DELETIONS = {"batch delete": partial(_cli, "delete"), "client": _delete_by_client, "rest": _blocking(_delete_by_rest)}
 
 
-def run_in_child(front_end, command, folder, environment):
-    """Run a command in a new process, whose environment names the failpoint at which it is killed."""
-    os.chdir(folder)
-    os.environ.clear()
-    os.environ.update(environment)
+def run_in_child(front_end, command, failpoint):
+    """Run a command in a new process, which is killed at the failpoint. Return the completed process."""
+    return forked.run(
+        [sys.executable, "-c", f"from {__name__} import run_from_stdin; run_from_stdin()"],
+        preload=(*forked.COMMAND_MODULES, __name__),
+        env=os.environ | {"WSAIOS_FAILPOINT": failpoint, "PYTHONPATH": str(ROOT)},
+        input=pickle.dumps((front_end, command)),
+    )
+
+
+def run_from_stdin():
+    front_end, command = pickle.load(sys.stdin.buffer)
     with short_waits():
         RUNS[front_end](command)

@@ -1,7 +1,6 @@
 """One seeded sequence of runs, changes, edits, caps, kills, deletions and restorations, checked after each step."""
 
 import json
-import os
 import random
 import signal
 from collections import Counter
@@ -21,7 +20,6 @@ from tests.acceptance.reruns.command import (
     with_other_rows,
 )
 from tests.acceptance.reruns.provider import CANDIDATE, PRICES
-from tests.acceptance.reruns.terminals import PROCESSES
 from tests.acceptance.reruns.user_data import Edits, check_erased
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Client
@@ -177,19 +175,15 @@ class Sequence:
         failpoint = f"{point}@{rng.randint(1, _FAILPOINTS[point])}"
         self._note("failpoint", f"{failpoint} in {front_end} {command}")
         self._killed_texts.update(command.texts)
-        arguments = front_end, self._prepared(command), Path.cwd(), os.environ | {"WSAIOS_FAILPOINT": failpoint}
-        others, child = self._provider.connections, PROCESSES.Process(target=front_ends.run_in_child, args=arguments)
-        child.start()
-        try:
-            child.join()
-        finally:
-            child.kill()
-        assert child.exitcode in {0, -signal.SIGKILL}
-        if child.exitcode:
+        prepared = self._prepared(command)
+        others = self._provider.connections
+        child = front_ends.run_in_child(front_end, prepared, failpoint)
+        assert child.returncode in {0, -signal.SIGKILL}
+        if child.returncode:
             self._note("killed")
         self._provider.finish_calls(but=others)
         purchases = self._provider.take_purchases()
-        self._accounts.add_to_bill(purchases, killed=bool(child.exitcode))
+        self._accounts.add_to_bill(purchases, killed=bool(child.returncode))
         self._accounts.check_purchases(purchases, command.possible_calls())
         self._record(command, purchases)
         if rng.random() < 0.4 and front_end == "batch run":

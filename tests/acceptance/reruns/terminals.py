@@ -1,28 +1,23 @@
 """Terminals in one folder, each with its own provider and key, whose commands run in processes of their own."""
 
 import json
-import multiprocessing
 import os
 import signal
+import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import count
 from threading import Event, Lock
 
 from tests.acceptance.model_service import Reply, chat, error, model_service
+from tests.forking import forked
 from tests.polling import until
 from wsaios import Client
-from wsaios.cli import main
 
 RUNNING = 2
 COST = 0.01
 """What one call costs."""
 TIMEOUT_S = 120
-PROCESSES = multiprocessing.get_context("forkserver")
-_PRELOADED = ("wsaios.cli.batch.run", "wsaios.cli.workflow.follow", "wsaios.cli.workflow.repeat", "wsaios.server.run")
-PROCESSES.set_forkserver_preload(
-    ["tests.acceptance.reruns.front_ends", __name__, "wsaios.sdk.map_function", *_PRELOADED]
-)
 _numbers = count()
 
 
@@ -36,26 +31,15 @@ def answer(prompt, model="small"):
     return f"{model} says {prompt}"
 
 
-def _run_in_child(words, folder, environment, output):
-    os.chdir(folder)
-    os.environ.clear()
-    os.environ.update(environment)
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-    for descriptor, suffix in ((1, ".out"), (2, ".err")):
-        os.dup2(os.open(output.with_suffix(suffix), os.O_WRONLY | os.O_APPEND), descriptor)
-    sys.argv = ["wsaios", *words]
-    main()
-
-
 class Started:
     """A running command."""
 
     def __init__(self, words, folder, environment):
         self._output = folder / f"command-{next(_numbers)}"
-        for suffix in (".out", ".err"):
-            self._output.with_suffix(suffix).touch()
-        self.process = PROCESSES.Process(target=_run_in_child, args=(words, folder, environment, self._output))
-        self.process.start()
+        command = [sys.executable, "-m", "wsaios", *words]
+        with self._output.with_suffix(".out").open("ab") as out, self._output.with_suffix(".err").open("ab") as err:
+            streams = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": err}
+            self.process = forked.Popen(command, cwd=folder, env=environment, **streams)
 
     @property
     def out(self):
@@ -71,7 +55,7 @@ class Started:
 
     def wait_for(self, text):
         """Wait until the command has printed this."""
-        until(lambda: text in self.out + self.err or not self.process.is_alive())
+        until(lambda: text in self.out + self.err or self.process.poll() is not None)
         assert text in self.out + self.err, self.out + self.err
 
     def send(self, number):
@@ -79,8 +63,9 @@ class Started:
 
     def end(self, *statuses):
         """Wait for the end, check that the exit status is one of these or else 0, and return the command."""
-        self.process.join(TIMEOUT_S)
-        assert self.process.exitcode in (statuses or (0,)), self.out + self.err
+        with suppress(subprocess.TimeoutExpired):
+            self.process.wait(TIMEOUT_S)
+        assert self.process.returncode in (statuses or (0,)), self.out + self.err
         return self
 
 
@@ -162,4 +147,4 @@ def two_terminals(folder, url=None):
                 terminal.gate.set()
                 for command in terminal.started:
                     command.process.kill()
-                    command.process.join()
+                    command.process.wait()

@@ -170,7 +170,7 @@ def test_a_higher_cap_continues_a_run_on_a_service_that_is_named_by_its_url(left
 
 
 def test_sigterm_records_no_pause(left):
-    assert left.stopped_at_call(1, signal.SIGTERM, *workflow(left, EACH)).process.exitcode == -signal.SIGTERM
+    assert left.stopped_at_call(1, signal.SIGTERM, *workflow(left, EACH)).process.returncode == -signal.SIGTERM
     with left.serving(), left.client() as client:
         assert client.run_end(client.runs()[0].id).state == "succeeded"
     assert sorted(left.bought) == TEXTS

@@ -169,7 +169,7 @@ class WorkflowSequence:
         """Stop a command at one of its first calls. Return whether that has left unfinished work."""
         job.edit()
         command = job.terminal.stopped_at_call(self._rng.randint(1, 3), number, *job.words())
-        if command.process.exitcode == -signal.SIGKILL:
+        if command.process.returncode == -signal.SIGKILL:
             job.may_lose += RUNNING
             self._may_lack += RUNNING
         with job.terminal.client() as client:
@@ -197,7 +197,7 @@ class WorkflowSequence:
         before = len(job.terminal.bought)
         command = job.terminal.start(*job.words(), "--max-cost", str(3 * COST)).end(0, _AT_CAP)
         assert len(job.terminal.bought) - before <= 3 + RUNNING
-        self.counts["stopped at a cap"] += command.process.exitcode == _AT_CAP
+        self.counts["stopped at a cap"] += command.process.returncode == _AT_CAP
         self._check(job)
         self._maybe_edit(job)
         self._note("higher cap", job)

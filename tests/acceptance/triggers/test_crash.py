@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.transport.owners import environment
 from wsaios import Client
 from wsaios.kernel.trigger import TriggerView
@@ -24,7 +25,7 @@ SECOND_US = 1_000_000
 
 def begin(url: str, failpoint: str = "") -> subprocess.Popen[str]:
     given = {**environment(), **({"WSAIOS_FAILPOINT": failpoint} if failpoint else {})}
-    return subprocess.Popen([sys.executable, str(PROGRAM), url], stdout=subprocess.PIPE, text=True, env=given)
+    return forked.Popen([sys.executable, str(PROGRAM), url], stdout=subprocess.PIPE, text=True, env=given)
 
 
 def killed(url: str, failpoint: str) -> None:

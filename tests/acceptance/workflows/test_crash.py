@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.workflows.program import ITEMS, flow
+from tests.forking import forked
 from tests.polling import until
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
@@ -43,7 +44,7 @@ class Site:
     @contextmanager
     def started(self, failpoint: str = "", *more: str) -> Iterator["subprocess.Popen[str]"]:
         """Run the program during the block, and kill it at the end."""
-        with subprocess.Popen(
+        with forked.Popen(
             [sys.executable, "-m", "tests.acceptance.workflows.program", self.url, str(self.journal), *more],
             stdout=subprocess.PIPE,
             text=True,

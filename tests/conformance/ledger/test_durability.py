@@ -12,6 +12,7 @@ import pytest
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner
 from tests.conformance.ledger.victim import age, before, fatal, ledger_at, prune
+from tests.forking import forked
 from tests.posix_only import KILLED
 from tests.servers.postgres import PostgresServer
 from wsaios.kernel.ports.failpoints import CLOSING, FAILPOINTS, OPENING, PRUNING
@@ -85,7 +86,7 @@ def expected(kind: str, new: Callable[[], str]) -> Expected:
 
 
 def _victim(ledger: str, *act: str, **environment: str) -> subprocess.Popen[str]:
-    return subprocess.Popen(
+    return forked.Popen(
         [sys.executable, "-m", "tests.conformance.ledger.victim", ledger, *act],
         cwd=ROOT,
         env=os.environ | {"PYTHONPATH": os.pathsep.join([str(ROOT / "src"), str(ROOT)])} | environment,

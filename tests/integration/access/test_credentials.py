@@ -1,12 +1,12 @@
 import asyncio
 import json
-import subprocess
 import sys
 import time
 
 import pytest
 from typer.testing import CliRunner
 
+from tests.forking import forked
 from tests.integration.access.service import started
 from wsaios.cli.root import app
 from wsaios.kernel.errors import InvalidInput, Unauthenticated
@@ -54,7 +54,7 @@ async def test_a_key_in_constant_use_is_refused_once_it_is_revoked(service):
 async def test_another_process_creates_and_revokes_keys_of_a_running_server(url):
     def command(*words):
         line = [sys.executable, "-m", "wsaios", "key", *words, "--ledger", url]
-        return subprocess.run(line, capture_output=True, text=True, check=True).stdout
+        return forked.run(line, capture_output=True, text=True, check=True).stdout
 
     async with started(url) as service:
         key = (await asyncio.to_thread(command, "create", "--tenant", "a")).strip()

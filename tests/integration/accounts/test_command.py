@@ -1,11 +1,11 @@
 """``workflow run --max-cost``."""
 
 import json
-import subprocess
 import sys
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.accounts.conftest import PRICE, asking
 
 
@@ -13,7 +13,7 @@ from tests.integration.accounts.conftest import PRICE, asking
 def test_the_command_ends_at_the_cap_and_continues_with_a_higher_one(service, url, tmp_path):
     def wsaios(*arguments):
         command = [sys.executable, "-m", "wsaios", "workflow", *arguments, "--ledger", url]
-        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+        return forked.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
 
     price = f"{{ input = {PRICE['input']}, output = 0 }}"
     (tmp_path / "wsaios.toml").write_text(f'[models.chat]\nbase_url = "{service.url}"\nprice = {price}\n')

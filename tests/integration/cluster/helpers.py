@@ -1,12 +1,12 @@
 """A lane on a real Redis server, with workers in processes of their own."""
 
 import shutil
-import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
 
 import wsaios
+from tests.forking import forked
 from tests.polling import eventually
 from tests.servers.wsaios_worker import WorkerProcess
 
@@ -58,4 +58,4 @@ async def joined(scheduler, count=1):
 
 def wsaios_command(cluster, *arguments):
     command = [sys.executable, "-m", "wsaios", *arguments]
-    return subprocess.run(command, cwd=cluster.folder, capture_output=True, text=True, check=False, timeout=100)
+    return forked.run(command, cwd=cluster.folder, capture_output=True, text=True, check=False, timeout=100)

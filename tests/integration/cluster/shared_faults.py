@@ -1,12 +1,12 @@
 """Tests of faults that run on Redis and on RabbitMQ."""
 
 import signal
-import subprocess
 import sys
 
 import pytest
 
 import wsaios
+from tests.forking import forked
 from tests.integration.cluster.helpers import joined
 from tests.polling import eventually
 from tests.servers.postgres import tied
@@ -40,7 +40,7 @@ async def test_a_silent_workers_task_moves_and_finds_its_checkpoint(cluster):
 async def test_a_new_owner_adopts_a_hundred_attempts(cluster, how):
     cluster.worker("--slots", 100)
     program = f"import asyncio, wsaios; asyncio.run(wsaios.Scheduler({cluster.ledger!r}, grace_s=0).run())"
-    with subprocess.Popen([*tied("KILL"), sys.executable, "-c", program], cwd=cluster.folder) as owner:
+    with forked.Popen([*tied("KILL"), sys.executable, "-c", program], cwd=cluster.folder) as owner:
         try:
             await eventually((cluster.folder / "ledger.db").exists)
             async with wsaios.AsyncClient(cluster.ledger) as client:

@@ -5,7 +5,6 @@ import json
 import random
 import shlex
 import signal
-import subprocess
 import sys
 from collections.abc import Callable
 from itertools import count
@@ -21,6 +20,7 @@ from typer.testing import CliRunner
 
 from tests.architecture.modules import ROOT
 from tests.conformance.ledger.ledger_owner import shard, task
+from tests.forking import forked
 from tests.integration.copying.content import FIRST, TABLES, fill, owner_at, raw
 from tests.integration.copying.victim import AT_THE_END, ONCE, REPEATED, NullListener
 from tests.integration.intake.committing import committed
@@ -110,7 +110,7 @@ def test_killed_at_every_place_it_continues_where_it_was(fresh: Fresh, direction
     fill(source, random.Random(2), 120)
     for place in (*ONCE, *REPEATED, "copy.marked", *REPEATED, *AT_THE_END):
         command = [sys.executable, "-m", "tests.integration.copying.victim", source, target, place]
-        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
+        done = forked.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
         assert (place, done.returncode, done.stderr) == (place, -signal.SIGKILL, "")
         if place not in ("open.migrating", "copy.owned", "copy.entered", "copy.finished"):
             with pytest.raises(LedgerUnavailable, match="unfinished copy of"):

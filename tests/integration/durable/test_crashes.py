@@ -1,12 +1,13 @@
 """The process is killed at every step boundary, and after every commit."""
 
 import json
-import subprocess
 import sys
 from collections import defaultdict
 from pathlib import Path
 
 import pytest
+
+from tests.forking import forked
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 RESULT = ["LOOK-UP", "LookupError('decline')", "PLAN", ["ROW"], None, "yes", "PAY"]
@@ -15,7 +16,7 @@ RESULT = ["LOOK-UP", "LookupError('decline')", "PLAN", ["ROW"], None, "yes", "PA
 def crash(url, folder, where):
     """Check that no step ran after it had returned. Return the number of kills, and each order's effects."""
     command = [sys.executable, str(Path(__file__).with_name("crashing.py")), url, where]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    done = forked.run(command, cwd=folder, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     returned, keys, results = set(), defaultdict(list), {}
     for line in (folder / "log").read_text().splitlines():

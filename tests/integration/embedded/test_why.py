@@ -1,6 +1,7 @@
 """What `why` says of calls that rest, of slots that are kept, and of when a task will start."""
 
 import asyncio
+import subprocess
 import sys
 import threading
 import time
@@ -8,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.embedded.conftest import QUICK, Gate, Long, narrow, quick
 from tests.polling import eventually
 from wsaios import LaneSpec, Scheduler
@@ -16,12 +18,9 @@ from wsaios.kernel.errors import TaskFailed
 
 async def command(*arguments: str) -> str:
     """What the command line prints."""
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "wsaios", *arguments, stdout=asyncio.subprocess.PIPE
-    )
-    out, _ = await process.communicate()
-    assert process.returncode == 0
-    return out.decode()
+    line = [sys.executable, "-m", "wsaios", *arguments]
+    done = await asyncio.to_thread(forked.run, line, stdout=subprocess.PIPE, text=True, check=True)
+    return done.stdout
 
 
 async def test_why_shows_a_suspended_call_and_its_queue_position(url: str) -> None:

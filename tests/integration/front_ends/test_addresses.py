@@ -4,7 +4,6 @@ import base64
 import io
 import json
 import os
-import subprocess
 import sys
 import threading
 from collections import Counter
@@ -17,6 +16,7 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import chat
+from tests.forking import forked
 from tests.integration.front_ends.ways import CONFIG
 from tests.servers.seaweedfs import served_s3
 from wsaios.cli.application import build_app
@@ -151,7 +151,7 @@ def test_a_killed_run_resumes(store, provider, capfd, source, tmp_path):
     provider.script = answer
     command = [sys.executable, "-m", "wsaios", "batch", "run", source, *ASK, "--out", "out.jsonl", "--running", "1"]
     (tmp_path / ".temporary").mkdir()
-    with subprocess.Popen(command, env=os.environ | {"TMPDIR": str(tmp_path / ".temporary")}) as first:
+    with forked.Popen(command, env=os.environ | {"TMPDIR": str(tmp_path / ".temporary")}) as first:
         assert reached.wait(60)
         first.kill()
     killed.set()

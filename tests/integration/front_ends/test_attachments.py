@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import subprocess
 import sys
 import uuid
 from contextlib import closing
@@ -13,6 +12,7 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import chat
+from tests.forking import forked
 from tests.integration.front_ends.maps import MAPS
 from tests.integration.front_ends.photos import ASK, data_url, photo, with_image
 from tests.integration.front_ends.ways import CONFIG
@@ -49,7 +49,7 @@ def test_batch_run_sends_a_folder_of_photos(provider):
         Path(name).write_bytes(content)
     Path("in.csv").write_text("\n".join(["photo", *photos]))
     options = ["--model", "chat", "--prompt", "What is it?", "--attach", "photo", "--out", "out.jsonl"]
-    subprocess.run([sys.executable, "-m", "wsaios", "batch", "run", "in.csv", *options], check=True)
+    forked.run([sys.executable, "-m", "wsaios", "batch", "run", "in.csv", *options], check=True)
     assert [json.loads(line)["result"] for line in Path("out.jsonl").read_text().splitlines()] == ["a cat"] * 2
     assert images(provider) == sorted(map(data_url, photos.values()))
 
@@ -75,7 +75,7 @@ def test_batch_run_updates_its_output_after_a_photo_is_edited_or_added(provider)
     def run(column):
         options = ["--model", "chat", "--prompt", "What is it?", "--attach", column, "--out", "out.jsonl"]
         command = [sys.executable, "-m", "wsaios", "batch", "run", "in.csv", *options]
-        return subprocess.run(command, capture_output=True, text=True, check=False)
+        return forked.run(command, capture_output=True, text=True, check=False)
 
     for name in ("a.jpg", "b.jpg", "c.jpg"):
         Path(name).write_bytes(photo())

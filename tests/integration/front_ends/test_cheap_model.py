@@ -4,7 +4,6 @@ import asyncio
 import csv
 import json
 import os
-import subprocess
 import sys
 from itertools import count
 from threading import Event
@@ -13,6 +12,7 @@ import pytest
 
 import wsaios
 from tests.acceptance.two_models import COSTS, answer, asked, number_in
+from tests.forking import forked
 from tests.integration.front_ends.ways import HANDLER, assert_billed_as_recorded, finished, rows_of
 from tests.polling import until
 
@@ -71,7 +71,7 @@ def test_a_run_that_is_killed_while_sampling_draws_the_same_rows(provider, tmp_p
         return answer(request)
 
     provider.script = stall_after_the_pilot
-    with subprocess.Popen([*COMMAND, "--quiet"], cwd=tmp_path, env=os.environ) as process:
+    with forked.Popen([*COMMAND, "--quiet"], cwd=tmp_path, env=os.environ) as process:
         try:
             until(lambda: stalled)
         finally:
@@ -79,7 +79,7 @@ def test_a_run_that_is_killed_while_sampling_draws_the_same_rows(provider, tmp_p
             process.wait()
             killed.set()
     before = len(provider.requests)
-    done = subprocess.run(COMMAND, cwd=tmp_path, capture_output=True, text=True, check=True, timeout=120)
+    done = forked.run(COMMAND, cwd=tmp_path, capture_output=True, text=True, check=True, timeout=120)
 
     big = asked(provider, "big")
     assert set(stalled) <= {number_in(each) for each in provider.requests[before:]}

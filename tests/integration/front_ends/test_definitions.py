@@ -1,12 +1,12 @@
 """A batch's template, schema, parameters and later prompts reach the model from every front end."""
 
 import json
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.front_ends.ways import CONFIG, HANDLER, finished
 from wsaios import Scheduler
 from wsaios.batches.results.export import BatchExport
@@ -118,6 +118,6 @@ def test_batch_run_judges_each_answer_and_exports_without_its_input(provider, tm
 
 
 def wsaios(*arguments):
-    done = subprocess.run([sys.executable, "-m", "wsaios", *arguments], capture_output=True, text=True, check=False)
+    done = forked.run([sys.executable, "-m", "wsaios", *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout

@@ -2,13 +2,13 @@
 
 import asyncio
 import json
-import subprocess
 import sys
 import uuid
 
 import pytest
 
 from tests.acceptance.model_service import chat
+from tests.forking import forked
 from tests.integration.front_ends.photos import ASK, data_url, photo, with_image
 from tests.integration.front_ends.ways import CONFIG, HANDLER, finished, rows_of
 from tests.servers.wsaios_serve import Served
@@ -175,7 +175,7 @@ async def test_deleting_makes_room_in_the_quota_at_once(tmp_path, provider):
 async def test_pruning_completes_a_deletion_that_was_killed(monkeypatch):
     def delete(batch):
         command = [sys.executable, "-m", "wsaios", "batch", "delete", batch.id, "--ledger", LEDGER, "--json"]
-        return subprocess.run(command, capture_output=True, check=False)
+        return forked.run(command, capture_output=True, check=False)
 
     async with Scheduler(LEDGER) as scheduler:
         first, second = await run(scheduler, 2), await run(scheduler, 3)

@@ -2,7 +2,6 @@
 
 import csv
 import json
-import subprocess
 import sys
 from collections import Counter
 from pathlib import Path
@@ -13,6 +12,7 @@ import pytest
 import wsaios
 from tests.acceptance.learned_labels import embedded
 from tests.acceptance.model_service import Reply, chat
+from tests.forking import forked
 from tests.integration.front_ends.ways import CONFIG
 from wsaios.kernel.errors import InvalidInput
 
@@ -52,7 +52,7 @@ def label(rows=ROWS, **options):
 
 
 def command(line, status=0):
-    done = subprocess.run([sys.executable, "-m", "wsaios", *line.split()], capture_output=True, text=True, check=False)
+    done = forked.run([sys.executable, "-m", "wsaios", *line.split()], capture_output=True, text=True, check=False)
     assert done.returncode == status, done.stderr
     return done.stdout or done.stderr
 

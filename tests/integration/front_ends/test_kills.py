@@ -2,13 +2,13 @@
 
 import json
 import os
-import subprocess
 import sys
 from contextlib import contextmanager
 from threading import Event
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.front_ends.ways import CONFIG, HANDLER, RUNNING, rows_of
 from tests.integration.openai_api import batch_helpers
 from tests.polling import until
@@ -70,12 +70,12 @@ def test_a_killed_program_resumes_when_it_is_run_again(folder, provider, program
     command = [sys.executable, *PROGRAMS[program]]
     url = f"sqlite:///{folder}/work.db"
     options = {"cwd": folder, "env": os.environ | {"WSAIOS_LEDGER": url}}
-    with stalling(provider) as wait, subprocess.Popen(command, **options) as process:
+    with stalling(provider) as wait, forked.Popen(command, **options) as process:
         try:
             wait()
         finally:
             process.kill()
-    subprocess.run(command, check=True, **options)
+    forked.run(command, check=True, **options)
     assert [json.loads(line)["result"] for line in (folder / "out.jsonl").read_text().splitlines()] == ANSWERS
     with Client(url) as client:
         assert_only_calls_in_flight_were_repeated(provider, sum(each.tokens for each in client.usage()))

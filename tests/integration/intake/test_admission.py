@@ -9,6 +9,7 @@ import asyncpg
 import pytest
 
 from tests.acceptance.postgres.owners import ask
+from tests.forking import forked
 from tests.integration.transport.owners import Owner, environment
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
@@ -109,7 +110,7 @@ async def test_a_batch_whose_client_dies_is_never_seen_and_goes_after_a_day(
     postgres: PostgresServer, url: str, client: AsyncClient, owner: Owner
 ) -> None:
     await client.flush()
-    dying = subprocess.Popen([sys.executable, "-c", HALF_A_BATCH, url], stdout=subprocess.PIPE, env=environment())
+    dying = forked.Popen([sys.executable, "-c", HALF_A_BATCH, url], stdout=subprocess.PIPE, env=environment())
     assert dying.stdout is not None
     assert dying.stdout.readline() == b"half\n"
     dying.kill()

@@ -12,7 +12,7 @@ from tests.integration.service.helpers import finished, ok, submit
 from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.cold_start]
 CONFIG = """
 [models.m]
 base_url = "{url}"

@@ -2,11 +2,11 @@
 
 import json
 import os
-import subprocess
 import sys
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.openai_api.batch_helpers import client_of, create, jsonl, lines_of, poll, refused
 from tests.integration.openai_api.responses_provider import USAGE, Provider
 from tests.integration.openai_api.responses_requests import ENV, SCHEMA, TOOL, URL, both_ways, respond
@@ -270,7 +270,7 @@ def test_batch_run_takes_a_file_of_responses_requests(tmp_path, provider):
         "--base-url",
         provider.url,
     ]
-    subprocess.run(command, cwd=tmp_path, env=os.environ | ENV, check=True, capture_output=True)
+    forked.run(command, cwd=tmp_path, env=os.environ | ENV, check=True, capture_output=True)
     body = json.loads((tmp_path / "out.jsonl").read_text())["response"]["body"]
     assert body["output"][0]["content"][0]["text"] == "hi"
 

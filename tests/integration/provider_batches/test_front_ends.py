@@ -13,6 +13,7 @@ import pytest
 import wsaios
 from tests.acceptance import two_models
 from tests.acceptance.model_service import error
+from tests.forking import forked
 from tests.integration.provider_batches.helpers import HANDLER, LEDGER, outcome, rows_of
 from tests.polling import until
 from tests.servers.output import has_crash
@@ -122,7 +123,7 @@ async def test_requests_to_the_responses_api_are_refused_before_anything_runs(op
 def test_command_refuses_a_file_of_requests_to_the_responses_api(openai, tmp_path):
     line = {"custom_id": "a", "method": "POST", "url": "/v1/responses", "body": {"model": "chat", "input": "hello"}}
     (tmp_path / "in.jsonl").write_text(json.dumps(line) + "\n")
-    done = subprocess.run([*COMMAND, "--provider-batch"], capture_output=True, text=True, check=False)
+    done = forked.run([*COMMAND, "--provider-batch"], capture_output=True, text=True, check=False)
     assert "--provider-batch: does not apply to requests to /v1/responses" in done.stderr
     assert not (tmp_path / "out.jsonl").exists()
 
@@ -156,18 +157,18 @@ def test_command_is_killed_during_the_creation_and_finishes_when_repeated(openai
             killed.wait()
 
     openai.after, openai.outcomes = hold_answer, ["stall"]
-    with subprocess.Popen(command, stderr=subprocess.DEVNULL) as first:
+    with forked.Popen(command, stderr=subprocess.DEVNULL) as first:
         try:
             assert created.wait(100)
         finally:
             first.kill()
             killed.set()
     (job,) = openai.jobs
-    waiting = subprocess.run(command, capture_output=True, text=True, check=False)
+    waiting = forked.run(command, capture_output=True, text=True, check=False)
     assert waiting.returncode == os.EX_TEMPFAIL, waiting.stderr
     assert f"provider batch {job}: in_progress, 2 of 4 rows done" in waiting.stderr
     openai.finish()
-    summary = json.loads(subprocess.run([*command, "--json"], capture_output=True, check=True).stdout)
+    summary = json.loads(forked.run([*command, "--json"], capture_output=True, check=True).stdout)
     assert [json.loads(line)["result"] for line in (tmp_path / "out.jsonl").read_text().splitlines()] == ANSWERS
     assert (summary["provider_batches"], len(openai.batched), openai.stored) == ([job], 4, set())
     assert summary["usage"]["cost"] == pytest.approx(4 * 0.015 / 2)
@@ -177,7 +178,7 @@ def test_command_is_killed_during_the_creation_and_finishes_when_repeated(openai
 def test_command_that_replaces_a_batch_keeps_the_answers_that_the_provider_has(openai, tmp_path):
     def run(rows, *options):
         (tmp_path / "in.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows_of(rows)))
-        return subprocess.run([*COMMAND, "--provider-batch", *options], capture_output=True, text=True, check=False)
+        return forked.run([*COMMAND, "--provider-batch", *options], capture_output=True, text=True, check=False)
 
     openai.outcomes = ["stall"]
     assert run(3, "--no-wait").returncode == os.EX_TEMPFAIL

@@ -12,7 +12,7 @@ from tests.integration.rpc.helpers import GRPC_APP, Caller, channel_to, pb, refu
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import Served
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.cold_start]
 
 
 def test_a_port_in_use_is_an_error_even_if_its_owner_would_share_it(tmp_path):

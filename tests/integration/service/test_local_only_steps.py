@@ -1,12 +1,12 @@
 """Commands cannot be submitted over the network, and child workflows follow the access rules."""
 
 import json
-import subprocess
 import sys
 import time
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.rpc.helpers import GRPC_APP, Caller, channel_to, refused
 from tests.integration.service.helpers import finished, ok, unique
 from tests.integration.service.single_steps import flow, run
@@ -171,7 +171,7 @@ def test_each_element_has_one_child_however_often_the_scheduler_is_killed(tmp_pa
             server.kill()
     with Served(tmp_path) as server:
         command = [sys.executable, "-m", "wsaios", "workflow", "show", run_id, "--ledger", f"{tmp_path}/wsaios.db"]
-        status = subprocess.run(command, capture_output=True, text=True, check=False)
+        status = forked.run(command, capture_output=True, text=True, check=False)
         assert f"child {children[0]} and 39 more" in status.stdout
         for number, child in enumerate(children):
             ok(server.http.post(f"/runs/{child}/signal", json={"event": "go", "data": number}))

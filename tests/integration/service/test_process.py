@@ -19,7 +19,7 @@ import pytest
 from tests.integration.service.helpers import APP, all_pages, events, finished, ok, problem, submit, workflow
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.cold_start]
 HANDLERS = [word for name in ("add", "gated", "release") for word in ("--handler", f"work:{name}")]
 WORK = "from tests.integration.service.app import add, gated, release\n"
 

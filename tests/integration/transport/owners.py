@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Self
 
 import wsaios
+from tests.forking import forked
 
 PROGRAM = Path(__file__).with_name("program.py")
 SOURCE = Path(wsaios.__file__).parents[1]
@@ -32,7 +33,7 @@ class Owner:
 
     def begin(self) -> Self:
         with self._log.open("ab") if self._log is not None else nullcontext() as log:
-            self._process = subprocess.Popen(
+            self._process = forked.Popen(
                 self._command, stdout=subprocess.PIPE, stderr=log, text=True, env=environment()
             )
         return self

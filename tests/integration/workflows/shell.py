@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from tests.forking import forked
 from tests.polling import until
 
 TOOLS = """
@@ -60,7 +61,7 @@ class Shell:
     def start(self, *arguments: str) -> subprocess.Popen[str]:
         command = [sys.executable, "-m", "wsaios", "workflow", *arguments]
         where, pipe = {**os.environ, "WSAIOS_LEDGER": self.url, "PYTHONIOENCODING": "utf-8"}, subprocess.PIPE
-        return subprocess.Popen(command, cwd=self.folder, env=where, stdout=pipe, stderr=pipe, encoding="utf-8")
+        return forked.Popen(command, cwd=self.folder, env=where, stdout=pipe, stderr=pipe, encoding="utf-8")
 
     def json(self, *arguments: str, status: int = 0) -> Any:
         return json.loads(self(*arguments, "--json", status=status).splitlines()[0])

@@ -2,13 +2,13 @@
 
 import json
 import os
-import subprocess
 import sys
 
 import pytest
 
 from tests.acceptance.docs.documents import DOCS, blocks
 from tests.acceptance.model_service import chat, error
+from tests.forking import forked
 from tests.integration.accounts.conftest import PRICE, scheduler, service, url  # noqa: F401
 from tests.integration.durable.conftest import LIMIT_S
 from tests.polling import eventually
@@ -223,7 +223,7 @@ def test_the_manuals_workflow_extracts_labels_and_reports_under_one_cap(tmp_path
     command = [sys.executable, "-m", "wsaios", "workflow", "run", "complaints.yaml", "--json"]
     command += ["--input-file", "reviews=reviews.csv", "--out", "complaints.xlsx", "--max-cost"]
     paused, done = (
-        subprocess.run(
+        forked.run(
             [*command, cap],
             cwd=tmp_path,
             env=os.environ | service.environment,

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.workflows.conftest import Site
 from tests.integration.workflows.shell import SLOW, Shell
 from wsaios import Client
@@ -93,7 +94,7 @@ def test_a_command_is_the_scheduler_for_clients_and_a_folder_until_it_is_stopped
         "shlex:quote",
     ]
     with (
-        subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as work,
+        forked.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as work,
         Client(shell.url) as client,
     ):
         try:

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import subprocess
 import sys
 from datetime import datetime
 from pathlib import Path
@@ -12,6 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 from tests.acceptance.model_service import KEY, chat, model_service
+from tests.forking import forked
 from tests.integration.front_ends.stored_texts import TAB, letter
 from wsaios import Scheduler
 from wsaios.cli.root import app
@@ -222,7 +222,7 @@ async def test_20_000_rows_of_300_characters_reach_a_running_scheduler_and_come_
         scheduler.add_handler("lengths", lambda rows: [len(row["text"]) for row in rows])
         await scheduler.publish("flow.json")
         command = [sys.executable, "-m", "wsaios", "workflow", "run", "tickets", *READ[1:], "--out", "out.jsonl"]
-        done = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, check=False)
+        done = await asyncio.to_thread(forked.run, command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     rows = rows_in("out.jsonl")
     assert rows == [{"text": text, "length": 301} for text in texts]

@@ -3,7 +3,6 @@
 import http.server
 import json
 import os
-import subprocess
 import sys
 import threading
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.workflows.conftest import Site, states
 from wsaios import Workflow
 from wsaios.bootstrap.http_handler import HttpHandler
@@ -138,7 +138,7 @@ def test_the_command_line_calls_a_local_service_where_its_environment_allows_it(
     call = {"url": f"{service.url}/twice?value=4", "allow_private": True}
     flow = {"name": "local", "steps": [{"id": "ask", "http": call}], "output": "${steps.ask.result.json.twice}"}
     (tmp_path / "flow.json").write_text(json.dumps(flow), encoding="utf-8")
-    done = subprocess.run(
+    done = forked.run(
         [sys.executable, "-m", "wsaios", "workflow", "run", "flow.json", "--json"],
         check=False,
         cwd=tmp_path,

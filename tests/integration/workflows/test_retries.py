@@ -1,11 +1,11 @@
 """A retry keeps finished steps: on a corrected definition, and inside child runs."""
 
 import json
-import subprocess
 import sys
 
 import pytest
 
+from tests.forking import forked
 from wsaios import Scheduler, errors
 
 
@@ -127,7 +127,7 @@ async def test_only_an_expression_makes_a_step_depend_on_a_changed_input(schedul
 def test_the_command_says_which_steps_it_keeps(tmp_path):
     def wsaios(*words):
         command = [sys.executable, "-m", "wsaios", "workflow", *words]
-        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=100, check=False)
+        return forked.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=100, check=False)
 
     def write(text):
         first = {"id": "first", "handler": "jobs:parse", "args": {"text": "1"}}

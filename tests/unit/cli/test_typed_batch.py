@@ -1,10 +1,11 @@
 """`batch run` passes cells as the annotated types, or refuses the file before anything runs."""
 
 import json
-import subprocess
 import sys
 
 import pytest
+
+from tests.forking import forked
 
 pytestmark = pytest.mark.slow
 
@@ -33,7 +34,7 @@ def run(folder, text, *options):
     (folder / "jobs.py").write_text(HANDLERS, encoding="utf-8")
     (folder / "in.csv").write_text(text, encoding="utf-8")
     command = [sys.executable, "-m", "wsaios", "batch", "run", "in.csv", "--out", "out.jsonl", *options]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    return forked.run(command, cwd=folder, capture_output=True, text=True, check=False)
 
 
 def results(folder):
