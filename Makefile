@@ -12,7 +12,9 @@ QUICK_READY := $(VENV)/.quick-ready
 TEST_READY := $(VENV)/.test-ready
 READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
-PARALLEL := --numprocesses auto --dist loadfile --no-loadscope-reorder --durations 10
+# .ci/run sets this to --cpu-times.
+CPU_TIMES ?=
+PARALLEL := --numprocesses auto --dist loadfile --no-loadscope-reorder --durations 10 $(CPU_TIMES)
 PYTEST := $(PY) -m pytest tests $(PARALLEL)
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
 COMPILE := $(PY) -m compileall -q -j 0 src tests benchmarks
@@ -130,18 +132,18 @@ test-slow-main: test-slow-setup test-setup
 
 # RabbitMQ needs a processor of its own. Beside the other slow tests, it takes minutes to start, and stalls.
 test-rabbitmq: test-setup test-slow-setup
-	$(PY) -m pytest tests/conformance/engine tests/integration/cluster -m slow -k rabbitmq
+	$(PY) -m pytest tests/conformance/engine tests/integration/cluster -m slow -k rabbitmq $(CPU_TIMES)
 
-# The OpenAI API again, with the previous major version of the official client.
+# One case of each test of the OpenAI API again, with the previous major version of the official client.
 test-openai-2: test-setup test-slow-setup
-	PYTHONPATH=$(CURDIR)/$(OPENAI_2) $(PY) -m pytest tests/integration/openai_api $(PARALLEL) -m "not slow"
+	PYTHONPATH=$(CURDIR)/$(OPENAI_2) $(PY) -m pytest tests/integration/openai_api $(PARALLEL) -m "not slow" --one-case
 
 # conda-forge's Pythons lack os.pidfd_open and os.memfd_create, which the process lane uses where it can.
 test-system-python: test-setup
 	tools/on_system_python.sh $(VENV) -m pytest tests/integration/processes $(PARALLEL) -m "not slow"
 
 test-all: export WSAIOS_ALL_TESTS = 1
-test-all: test test-integration test-slow ## run all three, with every case on the back ends where they run a sample
+test-all: test test-integration test-slow ## run all three, with every case of the tests that they sample
 
 coverage: test-setup test-slow-setup ## measure the line coverage of the fast and the slow tests together; TESTS=tests/unit for less
 	tools/line_coverage.sh $(PY) $(or $(TESTS),tests) $(PARALLEL) -k "not rabbitmq"

@@ -14,6 +14,7 @@ import hypothesis
 import pytest
 
 from tests import posix_only, selection
+from tests.cpu_times import CpuTimes
 from tests.forking import forked
 from tests.servers.postgres import PostgresServer, served
 from tests.servers.rabbitmq import RabbitServer, served_rabbitmq
@@ -84,6 +85,10 @@ def pytest_addoption(parser):
     )
     parser.addoption("--front-ends", type=int, default=0, help="give each `wsaios serve` this many front ends")
     parser.addoption("--serve-on-postgres", action="store_true", help="make PostgreSQL its default ledger")
+    parser.addoption(
+        "--one-case", action="store_true", help="run one fixed case of each test, unless all are asked for"
+    )
+    parser.addoption("--cpu-times", action="store_true", help="print the CPU time of each folder of tests")
 
 
 def pytest_ignore_collect(collection_path, config):
@@ -112,7 +117,7 @@ def pytest_collection():
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
-    left_out = set() if selection.runs_all() else set(selection.outside_sample(items))
+    left_out = set() if selection.runs_all() else selection.outside_sample(items, one_case=config.getoption("one_case"))
     if suite := config.getoption("suite"):
         left_out.update(item for item in items if selection.suite_of(item) != suite)
     if left_out:
@@ -125,6 +130,8 @@ def pytest_collection_modifyitems(config, items):
 def pytest_configure(config):
     # On Python 3.14, Hypothesis looks for the owner of its own generator, which `gc.freeze` hides.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
+    if config.getoption("cpu_times"):
+        config.pluginmanager.register(CpuTimes())
 
 
 @pytest.hookimpl(wrapper=True)

@@ -4,6 +4,7 @@ import os
 import zlib
 from collections import Counter, defaultdict
 from functools import cache
+from itertools import combinations
 from pathlib import Path
 
 import pytest
@@ -51,19 +52,49 @@ def sampled(back_end, *marks):
     return pytest.param(back_end, marks=[pytest.mark.sampled(back_end), *marks])
 
 
-def outside_sample(items):
+def outside_sample(items, *, one_case=False):
     """Return the cases to leave out. The choice depends only on the ids, and differs between back ends."""
-    cases = defaultdict(list)
+    counted = defaultdict(list)
+    covered = defaultdict(list)
     for item in items:
         test = item.nodeid.partition("[")[0]
         if item.get_closest_marker("exhaustive"):
-            cases[test, None, 0].append(item)
+            counted[test, None, 0].append(item)
+        elif item.get_closest_marker("regression"):
+            continue
+        elif one_case:
+            counted[test, None, 1].append(item)
         elif mark := item.get_closest_marker("sampled"):
-            cases[test, mark.args[0], 1].append(item)
+            counted[test, mark.args[0], 1].append(item)
+        elif mark := item.get_closest_marker("covering"):
+            covered[test, mark.args[0]].append(item)
         elif marked := next(item.iter_markers_with_node("sample"), None):
             node, mark = marked
-            cases[node.nodeid.partition("[")[0], None, mark.args[0]].append(item)
-    return [item for (_, _, n_kept), group in cases.items() for item in sorted(group, key=_rank)[n_kept:]]
+            counted[node.nodeid.partition("[")[0], None, mark.args[0]].append(item)
+    left_out = set()
+    for (_, _, n_kept), cases in counted.items():
+        left_out.update(sorted(cases, key=_rank)[n_kept:])
+    for (_, strength), cases in covered.items():
+        left_out.update(set(cases) - _covering(cases, strength))
+    return left_out
+
+
+def _covering(cases, strength):
+    """Return few cases that have every combination of the values of any `strength` parameters, chosen greedily."""
+    combinations_of = {case: set(combinations(_parameters(case), strength)) for case in sorted(cases, key=_rank)}
+    missing = set().union(*combinations_of.values())
+    assert missing, f"{cases[0].nodeid} has fewer than {strength} parameters"
+    chosen = set()
+    while missing:
+        best = max(combinations_of, key=lambda case: len(combinations_of[case] & missing))
+        chosen.add(best)
+        missing -= combinations_of[best]
+    return chosen
+
+
+def _parameters(case):
+    """Return each parameter's name with the identity of its value, which need not be hashable."""
+    return sorted((name, id(value)) for name, value in case.callspec.params.items())
 
 
 def _rank(item):

@@ -30,7 +30,7 @@ BROKERS = ["celery_on_redis", "celery_on_rabbitmq"]
 # Each name in COPIES is a fixture that returns the URL of a ledger.
 COPIES = ["copies_on_sqlite", "copies_on_postgres"]
 SLOW = [
-    pytest.param("celery_on_redis", marks=pytest.mark.slow),
+    sampled("celery_on_redis", pytest.mark.slow),
     sampled("remote", pytest.mark.slow),
     sampled("celery_on_rabbitmq", pytest.mark.slow),
     *(sampled(name, pytest.mark.slow) for name in COPIES),

@@ -8,10 +8,13 @@ from tests.conformance.ways.app import FAILURE, VALUES
 
 pytestmark = pytest.mark.slow
 TASK_READS = ("waiting", "afterwards", "as_completed", "call")
+# Vectors have their own path on each database, so every way reads one.
+KINDS = [pytest.param(kind, marks=pytest.mark.regression if kind == "embedding" else ()) for kind in VALUES]
 
 
-@pytest.mark.parametrize("kind", VALUES)
+@pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("read", [*TASK_READS, "next_step"])
+@pytest.mark.covering(2)
 def test_a_result_is_read_as_it_was_returned(way, read, kind):
     result = json.loads(way(read, kind))["result"]
     # As text, 1, 1.0 and true differ. As bytes, a large difference is reported quickly.
@@ -19,6 +22,7 @@ def test_a_result_is_read_as_it_was_returned(way, read, kind):
 
 
 @pytest.mark.parametrize("read", TASK_READS)
+@pytest.mark.covering(2)
 def test_a_failure_is_raised_with_all_that_it_says(way, read):
     error = json.loads(way(read, "failure"))
     assert (error["state"], error["kind"], error["message"]) == ("failed", "ValueError", FAILURE)

@@ -25,6 +25,7 @@ def pair(request, tmp_path_factory):
 
 
 @pytest.mark.parametrize("handler", ["hold", "hold_async"])
+@pytest.mark.covering(1)
 def test_every_copy_runs_the_functions(pair, handler):
     gate = f"{handler}.gate"
     tasks = pair.hold(handler, gate, 4)

@@ -416,7 +416,9 @@ class Interpreter:
         await self.scheduler.signal_task(task, event, event)
 
 
-@pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 12))])
+@pytest.mark.parametrize(
+    "seed", [*range(4), *(pytest.param(seed, marks=[pytest.mark.slow, pytest.mark.sample(2)]) for seed in range(4, 12))]
+)
 async def test_generated_functions_do_the_same_with_and_without_restarts(scheduler, seed):
     tree, interpreter, starts = generated(random.Random(seed)), Interpreter(scheduler), Counter()
 

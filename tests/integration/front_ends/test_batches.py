@@ -41,6 +41,7 @@ async def test_a_stop_fails_the_other_rows_without_calls_and_they_can_be_replaye
 
 @pytest.mark.slow
 @pytest.mark.parametrize("reason", ["account", "outage"])
+@pytest.mark.covering(1)
 async def test_a_stop_pauses_the_batch_on_request_until_it_is_resumed(way, provider, reason):
     provider.script = lambda _: STOPS[reason]
     batch = await way.submit(12, on_stop="pause", outage_timeout_s=0.05)

@@ -17,6 +17,7 @@ ADD = [{"actions": ["add"]}]
 @pytest.mark.slow
 @pytest.mark.parametrize("sampler", ["ga", "tpe", "bandit"])
 @pytest.mark.parametrize("cumulative", [True, False])
+@pytest.mark.covering(1)
 async def test_a_parameter_is_learned_whether_cycles_add_to_the_metric_or_set_it(scheduler, sampler, cumulative):
     @scheduler.handler()
     async def write(length):

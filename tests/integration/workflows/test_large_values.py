@@ -19,6 +19,7 @@ async def text_on_loop(length):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lane", ["default", "thread", "process"])
+@pytest.mark.covering(1)
 async def test_a_step_may_return_16_mib_and_another_task_may_not(url, lane):
     flow = Workflow("w", input={"length": {}})
     flow.step("a", handler="text", args={"length": "${input.length}"})

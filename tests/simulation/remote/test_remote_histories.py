@@ -20,6 +20,7 @@ def test_no_seed_breaks_a_check_and_every_fault_happens():
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.sample(2)
 def test_a_seed_runs_the_same_twice(seed):
     assert simulate(seed, 30) == simulate(seed, 30)
 

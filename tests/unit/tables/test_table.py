@@ -243,6 +243,7 @@ def test_deep_nesting_is_refused(name, form, depth):
 @pytest.mark.parametrize(
     "name, form", [("in.csv", "a\n%s\n"), ("in.txt", "%s"), ("in.jsonl", '{"a": "%s"}'), ("in.json", '[{"a": "%s"}]')]
 )
+@pytest.mark.covering(1)
 def test_an_oversized_row_is_refused(name, form, times):
     with pytest.raises(InputError, match="longer than 32 MiB"):
         values(opened(form % ("x" * int(times * MAX_ROW_BYTES)), name))

@@ -1,0 +1,61 @@
+"""The samples that CI runs keep what their marks promise."""
+
+from itertools import combinations, product
+from types import SimpleNamespace
+
+import pytest
+
+from tests.selection import outside_sample
+
+VALUES = {"ledger": ("sqlite", "postgres"), "lane": ("loop", "thread", "process"), "size": (0, 1, 10, 1000)}
+
+
+class Case:
+    """What `outside_sample` reads of a collected test."""
+
+    def __init__(self, values, *marks):
+        self.nodeid = f"test_file.py::test_it[{values}]"
+        self.callspec = SimpleNamespace(params=dict(zip(VALUES, values, strict=True)))
+        self.marks = {mark.name: mark for mark in marks}
+
+    def get_closest_marker(self, name):
+        return self.marks.get(name)
+
+    def iter_markers_with_node(self, name):
+        return iter([(self, self.marks[name])] if name in self.marks else [])
+
+
+def cases_with(*marks):
+    return [Case(values, *marks) for values in product(*VALUES.values())]
+
+
+def kept(cases, **options):
+    left_out = outside_sample(cases, **options)
+    return [case for case in cases if case not in left_out]
+
+
+def combinations_in(cases, strength):
+    return {values for case in cases for values in combinations(case.callspec.params.items(), strength)}
+
+
+@pytest.mark.parametrize("strength, most_cases", [(1, 4), (2, 14)])
+def test_a_covering_sample_has_every_combination_of_so_many_parameters(strength, most_cases):
+    cases = cases_with(pytest.mark.covering(strength))
+    sample = kept(cases)
+    assert combinations_in(sample, strength) == combinations_in(cases, strength)
+    assert len(sample) <= most_cases
+    assert set(kept(cases[::-1])) == set(sample)
+
+
+@pytest.mark.parametrize("mark", [pytest.mark.covering(1), pytest.mark.sample(2), pytest.mark.sampled("postgres")])
+def test_no_sample_leaves_out_a_regression(mark):
+    cases = cases_with(mark)
+    regression = outside_sample(cases).pop()
+    regression.marks["regression"] = pytest.mark.regression
+    assert regression in kept(cases)
+
+
+def test_a_test_without_marks_is_sampled_only_on_request():
+    cases = cases_with()
+    assert kept(cases) == cases
+    assert len(kept(cases, one_case=True)) == 1
