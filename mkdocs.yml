@@ -34,6 +34,7 @@ not_in_nav: |
   /docs/README.md
   /docs/adr/0*.md
   /benchmarks/*.md
+  /tests/README.md
 
 validation:
   omitted_files: warn
