@@ -6,13 +6,10 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
+from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput
+from wsaios.server.app import Server
 from wsaios.server.http import HttpListener, Tls
-
-
-async def app(scope, receive, send):
-    await send({"type": "http.response.start", "status": 204})
-    await send({"type": "http.response.body"})
 
 
 def issue(path, password):
@@ -29,20 +26,22 @@ def issue(path, password):
     return context
 
 
-async def test_the_password_is_asked_once_and_opens_renewed_keys(tmp_path, monkeypatch):
+@pytest.mark.parametrize("front_ends", [0, 1])
+async def test_the_password_is_asked_once_and_opens_renewed_keys(tmp_path, monkeypatch, front_ends):
     async def status(trusted):
         async with httpx.AsyncClient(verify=trusted, trust_env=False, timeout=60) as client:
-            return (await client.get(listener.address)).status_code
+            return (await client.get(f"{listener.address}/healthz")).status_code
 
     path, prompts = tmp_path / "both.pem", []
     monkeypatch.setattr("getpass.getpass", lambda prompt: prompts.append(prompt) or "sesame")
     first = issue(path, b"sesame")
-    listener = HttpListener(SimpleNamespace(app=app), "127.0.0.1", 0, Tls(str(path)))
+    server = Server(Scheduler(f"sqlite:///{tmp_path}/work.db"))
+    listener = HttpListener(server, "127.0.0.1", 0, Tls(str(path)), front_ends=front_ends)
     async with listener.listening():
-        assert await status(first) == 204
+        assert await status(first) == 200
         issue(path, b"another")
-        assert await status(first) == 204
-        assert await status(issue(path, b"sesame")) == 204
+        assert await status(first) == 200
+        assert await status(issue(path, b"sesame")) == 200
     listener.close()
     assert len(prompts) == 1
 
@@ -54,4 +53,4 @@ def test_without_a_password_the_error_says_that_the_key_is_encrypted(tmp_path, m
     monkeypatch.setattr("getpass.getpass", no_input)
     issue(tmp_path / "both.pem", b"sesame")
     with pytest.raises(InvalidInput, match="the key is encrypted"):
-        HttpListener(SimpleNamespace(app=app), "127.0.0.1", 0, Tls(str(tmp_path / "both.pem")))
+        HttpListener(SimpleNamespace(app=None), "127.0.0.1", 0, Tls(str(tmp_path / "both.pem")))

@@ -1,8 +1,11 @@
 """`wsaios serve --front-ends 2`: its limits, its processes and its shutdown."""
 
+import json
+import re
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from http.client import HTTPResponse
 
 import httpx
 import psutil
@@ -23,6 +26,15 @@ request_limit = "6/h"
 
 [access.quotas.bounded]
 waiting = 5
+
+[access.quotas.single]
+request_limit = "1/h"
+
+[access.quotas.full]
+waiting = 1
+
+[access.quotas.low]
+max_priority = 3
 """
 FORKING = """
 import os, time
@@ -78,6 +90,24 @@ def head(method, path, *headers, key=ADMIN_KEY):
     return "\r\n".join(lines).encode()
 
 
+def post_task(server, body, *headers, key=ADMIN_KEY, in_one_write=True):
+    """Return the status, headers and body of the answer. A front end checks a body that arrives in one write."""
+    data = body if isinstance(body, bytes) else json.dumps(body).encode()
+    with connect(server) as connection:
+        if in_one_write:
+            connection.sendall(head("POST", "/tasks", f"Content-Length: {len(data)}", *headers, key=key) + data)
+        else:
+            connection.sendall(
+                head("POST", "/tasks", f"Content-Length: {len(data)}", "Expect: 100-continue", *headers, key=key)
+            )
+            if connection.recv(12, socket.MSG_PEEK) == b"HTTP/1.1 100":
+                connection.sendall(data)
+        with HTTPResponse(connection) as response:
+            response.begin()
+            headers = [header for header in response.getheaders() if header[0] != "date"]
+            return response.status, headers, response.read().decode()
+
+
 def refuses_connections(server):
     try:
         connect(server).close()
@@ -109,6 +139,48 @@ def test_a_quota_holds_for_all_front_ends_together(server):
     with ThreadPoolExecutor(2) as pool:
         answers = pool.map(lambda client: [client.post("/tasks", json=TASK).status_code for _ in range(6)], clients)
     assert sorted(status for statuses in answers for status in statuses) == [201] * 5 + [429] * 7
+
+
+@pytest.mark.parametrize(
+    "tenant, role, body, headers, status",
+    [
+        ("plain", "submitter", TASK, [], 201),
+        ("plain", "submitter", {"handler": "echo", "run_at": "2100-01-01T00:00:00+02:00"}, [], 201),
+        ("plain", "submitter", {"handler": "echo", "run_at": "0001-01-01T00:00:00+10:00"}, [], None),
+        ("plain", "submitter", {"handler": "echo", "then": [{"handler": "echo", "buffer": 10**30}]}, [], 422),
+        ("plain", "submitter", TASK, ["Idempotency-Key: the same"], 201),
+        ("plain", "submitter", TASK | {"idempotency_key": "one"}, ["Idempotency-Key: another"], 422),
+        ("plain", "submitter", {"handler": "add", "arguments": {"a": "one"}}, [], 422),
+        ("plain", "submitter", {"handler": "unknown"}, [], 422),
+        ("plain", "submitter", TASK | {"lane": "unknown"}, [], 422),
+        ("plain", "submitter", TASK | {"depends_on": ["unknown"]}, [], 422),
+        ("plain", "submitter", TASK | {"tenant": "another"}, [], 403),
+        ("plain", "submitter", b"{", [], 400),
+        ("plain", "viewer", TASK, [], 403),
+        ("low", "submitter", TASK | {"priority": 4}, [], 403),
+        ("full", "submitter", TASK, [], 429),
+        ("single", "submitter", TASK, [], 429),
+        (None, None, TASK, [], 401),
+    ],
+)
+def test_a_submission_that_a_front_end_checks_gets_the_answer_of_the_route(server, tenant, role, body, headers, status):
+    key = server.new_key(tenant, role) if tenant else "wrong"
+    if status == 429:
+        assert post_task(server, body, key=key)[0] == 201
+    answers = [post_task(server, body, *headers, key=key, in_one_write=whole) for whole in (True, False)]
+    # Ids and waiting times differ.
+    checked, routed = (re.sub(r"task_\w+|(?<=retry-after', ')\d+|[\d.]+ s\b", "", str(answer)) for answer in answers)
+    assert checked == routed
+    assert status in (None, answers[0][0])
+
+
+def test_a_submission_in_one_write_keeps_its_tenant_its_options_and_its_idempotency_key(server):
+    key = server.new_key("writer", "submitter")
+    body = {"handler": "add", "arguments": {"a": 2**70}, "priority": 7}
+    first, second = (json.loads(post_task(server, body, "Idempotency-Key: k", key=key)[2]) for _ in range(2))
+    assert first == second
+    task = finished(server.client(key), f"/tasks/{first['id']}")
+    assert (task["tenant"], task["priority"], task["result"]) == ("writer", 7, 2**70 + 1)
 
 
 def test_a_revoked_key_is_refused_by_every_front_end(server):
@@ -197,6 +269,24 @@ def test_a_request_that_outlasts_the_drain_gets_an_error_and_a_hung_front_end_is
         assert connection.recv(12) == b"HTTP/1.1 503"
     assert has_ended(working)
     assert has_ended(hung)
+
+
+@pytest.mark.slow
+def test_the_front_ends_of_a_standby_serve_it_before_and_after_its_takeover(tmp_path, url):
+    (tmp_path / "work.py").write_text("async def one():\n    return 1\n")
+    arguments = ("--handler", "work:one", "--ledger", url, "--standby", "--front-ends", 1)
+    with Served(tmp_path, *arguments) as leader, Served(tmp_path, *arguments) as standby:
+        tasks = [post_task(server, {"handler": "work:one"}) for server in (leader, standby)]
+        leader.kill()
+        until(lambda: standby.http.get(f"{standby.url}/readyz").json().get("role"), lambda role: role == "owner")
+        tasks.append(post_task(standby, {"handler": "work:one"}))
+        assert [finished(standby.http, f"/tasks/{json.loads(body)['id']}")["result"] for *_, body in tasks] == [1] * 3
+
+
+@pytest.mark.slow
+def test_a_submission_in_one_write_gets_the_root_path(tmp_path):
+    with Served(tmp_path, *APP, "--front-ends", 1, "--root-path", "/jobs") as server:
+        assert json.loads(post_task(server, TASK)[2])["url"].startswith("/jobs/api/v1/tasks/")
 
 
 def test_front_ends_are_refused_where_they_cannot_work(tmp_path, monkeypatch):

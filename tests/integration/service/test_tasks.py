@@ -146,7 +146,7 @@ def test_progress_and_states_arrive_as_events(http):
 
 def test_the_body_has_every_option_of_submit():
     from wsaios.definitions.calls import ATTEMPT_OPTIONS, CALL_OPTIONS, USAGE_OPTIONS  # noqa: PLC0415  # slow to import
-    from wsaios.server.rest.routes.tasks import NewTask  # noqa: PLC0415  # slow to import
+    from wsaios.server.rest.models import NewTask  # noqa: PLC0415  # slow to import
 
     options = {*ATTEMPT_OPTIONS, *CALL_OPTIONS, *USAGE_OPTIONS, "max_cost"}
     assert set(NewTask.__struct_fields__) == {"handler", "arguments", *options}

@@ -352,7 +352,7 @@ class Dispatcher:
             WsaiosError: the service refused the operation or failed.
         """
         if type(request) is SubmitOne:
-            return self._start_submit(request), _first
+            return self.start_submit(request), _first
         if type(request) is ResultOf:
             return self._service.waits.outcome_future(request.task), _result_of
         return None
@@ -374,9 +374,10 @@ class Dispatcher:
         self._streams.clear()
 
     async def _submit(self, request: SubmitOne) -> int:
-        return (await self._start_submit(request))[0]
+        return (await self.start_submit(request))[0]
 
-    def _start_submit(self, request: SubmitOne) -> "asyncio.Future[list[int]]":
+    def start_submit(self, request: SubmitOne) -> "asyncio.Future[list[int]]":
+        """Start a submit without the cost of a coroutine. The future gets a list with the task's id."""
         sent = ClientToken(request.token, request.again)
         return self._service.submissions.submitted(
             request.handler,

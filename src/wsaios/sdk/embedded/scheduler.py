@@ -232,6 +232,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations, A
             role=self._role,
             reaches_ledger=self._reaches_ledger,
             ask=self._ask,
+            start_submit=self._dispatcher.start_submit,
             metrics=self._enable_metrics,
             wait_stopped=self._wait_stopped,
             set_on_stop=self._runs.add,

@@ -14,7 +14,7 @@ from wsaios.kernel.task import MODEL
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.registry.handler_info import describe
 from wsaios.registry.registry import Registry
-from wsaios.scheduler.api.requests import A, Request
+from wsaios.scheduler.api.requests import A, Request, SubmitOne
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 from wsaios.sdk.embedded.loop_binding import LoopBinding
@@ -46,6 +46,7 @@ class SchedulerView:
         role: Returns its role, or None while it is not running.
         reaches_ledger: Returns False while it is known that the ledger cannot be written.
         ask: Answers a request.
+        start_submit: Starts a submit without a coroutine. Use it only while `change_feed` returns a feed.
         metrics: Starts counting, if that has not begun, and returns its metrics.
         wait_stopped: Waits until it has stopped by itself and will not restart, and returns the cause.
         set_on_stop: Takes an event to set when `Scheduler.stop` is called.
@@ -61,6 +62,7 @@ class SchedulerView:
     role: Callable[[], Role | None]
     reaches_ledger: Callable[[], bool]
     ask: Ask
+    start_submit: Callable[[SubmitOne], asyncio.Future[list[int]]]
     metrics: "Callable[[], Metrics]"
     wait_stopped: Callable[[], Awaitable[BaseException]]
     set_on_stop: Callable[[asyncio.Event], None]

@@ -58,6 +58,10 @@ class Quotas:
         if most is not None and rows > most:
             raise Forbidden(f"the batch has more than {most:,} rows, the most that may wait for the tenant {tenant!r}")
 
+    def is_metered(self, tenant: str) -> bool:
+        """Return whether a tenant has a quota that `charge` applies."""
+        return bool(self._meters_of(tenant))
+
     def reservation(self, tenant: str) -> Reservation:
         """Return an empty reservation, which the caller must accept or release."""
         return Reservation(self._meters_of(tenant))

@@ -28,7 +28,7 @@ async def _serve(setup: Setup) -> None:
     if signals.RELOAD is not None:
         # A service manager may send it to every process, but only the parent has a configuration to reload.
         signals.add_handler(loop, signals.RELOAD, lambda: None)
-    relay = Relay()
+    relay = Relay(submits=setup.submits)
     # The parent ends the requests that outlast the drain, and their errors must still reach the callers.
     drain_s = setup.drain_s + math.ceil(LAST_WRITE_S)
     connections = HttpConnections(relay, setup.tls, drain_s, setup.key_password)

@@ -17,7 +17,10 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class Setup(msgspec.Struct, frozen=True):
-    """What a front end reads from its standard input. `listening` and `link` are the descriptors of its sockets."""
+    """What a front end reads from its standard input. `listening` and `link` are the descriptors of its sockets.
+
+    With `submits`, it checks small submissions itself, and sends them as `Submissions`.
+    """
 
     parent_pid: int
     listening: int
@@ -26,6 +29,7 @@ class Setup(msgspec.Struct, frozen=True):
     key_password: str | None
     drain_s: int
     json_logs: bool
+    submits: bool
 
 
 class _Message(msgspec.Struct, array_like=True, tag=True, gc=False):
@@ -95,8 +99,36 @@ class Abandoned(_Message):
     id: int
 
 
-FromFrontEnd = Ready | Request | Received | Sent
-ToFrontEnd = Receive | ResponseStart | ResponseBody | Abandoned
+class Submission(msgspec.Struct, array_like=True, gc=False):
+    """A ``POST /api/v1/tasks`` whose body is valid. `arguments` is JSON, and `size_bytes` is the size of the body."""
+
+    id: int
+    handler: str
+    arguments: bytes
+    options: dict[str, Any]
+    size_bytes: int
+
+
+class Submissions(_Message):
+    """The submissions that arrived with one credential in one turn of the event loop.
+
+    Each is answered with `Submitted`, or with the response for its error.
+    """
+
+    credential: str | None
+    certificate: str | None
+    items: list[Submission]
+
+
+class Submitted(_Message):
+    """A submission's task is on disk."""
+
+    id: int
+    task: int
+
+
+FromFrontEnd = Ready | Request | Received | Sent | Submissions
+ToFrontEnd = Receive | ResponseStart | ResponseBody | Abandoned | Submitted
 
 
 class Link(asyncio.Protocol):

@@ -15,11 +15,13 @@ from wsaios.server.front_ends.messages import (
     ResponseBody,
     ResponseStart,
     Sent,
+    Submitted,
     ToFrontEnd,
 )
+from wsaios.server.front_ends.submissions import SubmissionBuffer, send_accepted
 from wsaios.server.rest.bodies import HAS_ARRIVED
 
-_ResponsePart = ResponseStart | ResponseBody | Abandoned
+_ResponsePart = ResponseStart | ResponseBody | Abandoned | Submitted
 
 
 class _OpenRequest:
@@ -33,10 +35,11 @@ class _OpenRequest:
 
 
 class Relay:
-    """Passes requests to the parent through `link`, and its responses to the callers."""
+    """Passes requests to the parent through `link`, and its responses to the callers. See `Setup` for `submits`."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, submits: bool) -> None:
         self.link = Link(ToFrontEnd, self._handle)
+        self._submissions = SubmissionBuffer(self.link) if submits else None
         self._loop = asyncio.get_running_loop()
         self._ids = count()
         self._open: dict[int, _OpenRequest] = {}
@@ -52,7 +55,8 @@ class Relay:
         request_id = next(self._ids)
         request = self._open[request_id] = _OpenRequest(receive)
         try:
-            self.link.send(_request_of(request_id, scope, body))
+            if not (body and self._submissions and self._submissions.take(request_id, scope, body)):
+                self.link.send(_request_of(request_id, scope, body))
             await self._respond(request, send)
         finally:
             del self._open[request_id]
@@ -67,6 +71,9 @@ class Relay:
             parts = request.parts
             request.parts = []
             for part in parts:
+                if isinstance(part, Submitted):
+                    await send_accepted(send, part.task)
+                    return
                 if isinstance(part, Abandoned):
                     return
                 if isinstance(part, ResponseStart):

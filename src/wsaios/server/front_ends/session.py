@@ -2,10 +2,12 @@
 
 import asyncio
 import traceback
+from typing import Any
 
 from wsaios.server.app import Server
 from wsaios.server.front_ends.exchange import Exchange, scope_of
-from wsaios.server.front_ends.messages import Abandoned, FromFrontEnd, Link, Received, Request, Sent
+from wsaios.server.front_ends.messages import Abandoned, FromFrontEnd, Link, Received, Request, Sent, Submissions
+from wsaios.server.front_ends.submitter import Submitter
 
 
 class Session:
@@ -18,7 +20,7 @@ class Session:
         ready: Completes when the front end takes connections.
     """
 
-    def __init__(self, server: Server, running: set[asyncio.Task[None]]) -> None:
+    def __init__(self, server: Server, running: set[asyncio.Future[Any]]) -> None:
         self._app = server.app
         self._log = server.gateway.log
         self._running = running
@@ -27,6 +29,7 @@ class Session:
         self.ready: asyncio.Future[None] = self._loop.create_future()
         self.link = Link(FromFrontEnd, self._handle)
         self.link.closed.add_done_callback(self._disconnect_all)
+        self._submitter = Submitter(server, self.link, running)
 
     def _handle(self, message: FromFrontEnd) -> None:
         if isinstance(message, Request):
@@ -34,6 +37,8 @@ class Session:
             task = self._loop.create_task(self._answer(message, exchange))
             self._running.add(task)
             task.add_done_callback(self._running.discard)
+        elif isinstance(message, Submissions):
+            self._submitter.submit(message)
         elif isinstance(message, Received):
             if message.id in self._exchanges:
                 self._exchanges[message.id].on_received(message.event)

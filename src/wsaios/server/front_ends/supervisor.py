@@ -7,7 +7,7 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from typing import IO, Final, NamedTuple, cast
+from typing import IO, Any, Final, NamedTuple, cast
 
 import msgspec
 
@@ -17,6 +17,7 @@ from wsaios.kernel.message import option
 from wsaios.server.app import Server
 from wsaios.server.front_ends.messages import Setup
 from wsaios.server.front_ends.session import Session
+from wsaios.server.front_ends.submitter import may_skip_app
 from wsaios.server.http_connections import LAST_WRITE_S, Tls
 from wsaios.system import processes
 
@@ -51,7 +52,7 @@ class FrontEnds:
         self._key_password = key_password
         self._drain_s = drain_s
         self._front_ends: set[_FrontEnd] = set()
-        self._requests: set[asyncio.Task[None]] = set()
+        self._requests: set[asyncio.Future[Any]] = set()
 
     @asynccontextmanager
     async def serving(self, listening: socket.socket) -> AsyncIterator[None]:
@@ -92,8 +93,6 @@ class FrontEnds:
         with theirs:
             transport, _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: session.link, ours)
             descriptors = listening.fileno(), theirs.fileno()
-            json_logs = StderrLog.redirect is not None
-            setup = Setup(os.getpid(), *descriptors, self._tls, self._key_password, self._drain_s, json_logs)
             try:
                 process = subprocess.Popen(  # noqa: ASYNC220, S603  # this interpreter; it does not wait for the program
                     _COMMAND, stdin=subprocess.PIPE, **processes.detached(*descriptors)
@@ -105,8 +104,20 @@ class FrontEnds:
         self._front_ends.add(front_end)
         # Arguments and variables are visible to other programs, and the setup can hold a password.
         with suppress(BrokenPipeError), cast("IO[bytes]", process.stdin) as pipe:
-            pipe.write(msgspec.msgpack.encode(setup))
+            pipe.write(msgspec.msgpack.encode(self._setup(*descriptors)))
         return front_end
+
+    def _setup(self, listening: int, link: int) -> Setup:
+        return Setup(
+            parent_pid=os.getpid(),
+            listening=listening,
+            link=link,
+            tls=self._tls,
+            key_password=self._key_password,
+            drain_s=self._drain_s,
+            json_logs=StderrLog.redirect is not None,
+            submits=may_skip_app(self._server),
+        )
 
     async def _keep_running(self, front_end: _FrontEnd, listening: socket.socket) -> None:
         while True:
@@ -143,5 +154,5 @@ class FrontEnds:
             async with asyncio.timeout(most_s):
                 for front_end in self._front_ends:
                     await asyncio.wait([front_end.session.link.closed])
-                if self._requests:
+                while self._requests:
                     await asyncio.wait(self._requests)

@@ -92,17 +92,23 @@ class HeldBody:
             message = await request.receive()
             if message["type"] == "http.disconnect":
                 raise ClientDisconnect
-            return self._hold(message["body"])
-        return b"".join([self._hold(chunk) async for chunk in chunks(request, limit_bytes)])
+            body: bytes = message["body"]
+            self.add(len(body))
+            return body
+        parts = []
+        async for chunk in chunks(request, limit_bytes):
+            self.add(len(chunk))
+            parts.append(chunk)
+        return b"".join(parts)
 
-    def _hold(self, chunk: bytes) -> bytes:
+    def add(self, size_bytes: int) -> None:
+        """Count more of the body. Raise a 429 if the tenant's bodies are too large together."""
         held_bytes = self._held[self._tenant]
-        if chunk and held_bytes > self._size_bytes and held_bytes + len(chunk) > TENANT_BYTES:
+        if size_bytes and held_bytes > self._size_bytes and held_bytes + size_bytes > TENANT_BYTES:
             reason = f"a tenant's requests in progress may have at most {TENANT_BYTES >> 20} MiB together"
             raise HTTPException(429, reason, {"Connection": "close", "Retry-After": "1"})
-        self._held[self._tenant] = held_bytes + len(chunk)
-        self._size_bytes += len(chunk)
-        return chunk
+        self._held[self._tenant] = held_bytes + size_bytes
+        self._size_bytes += size_bytes
 
     def hand_over(self) -> "HeldBody":
         """Return an object that counts the body from now on, in place of this one."""

@@ -73,6 +73,17 @@ class TaskOptions(Body, kw_only=True):
         return options
 
 
+class NewTask(TaskOptions, kw_only=True):
+    """A call of a handler. Times are RFC 3339 strings or Unix timestamps."""
+
+    handler: Name
+    arguments: dict[str, Any] = msgspec.field(default_factory=dict)
+    idempotency_key: Name | None = None
+    order_key: Name | None = None
+    max_cost: Annotated[float, msgspec.Meta(ge=0, le=1e9)] | None = None
+    depends_on: Annotated[list[str], msgspec.Meta(max_length=10_000)] | None = None
+
+
 class Accepted(msgspec.Struct):
     """Work that is on disk. `url` is the path that gives its state."""
 

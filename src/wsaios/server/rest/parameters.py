@@ -3,18 +3,19 @@
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from hashlib import sha256
-from typing import Annotated, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final, Generic, TypeVar
 
 import msgspec
 from starlette.exceptions import HTTPException
 
-from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import InvalidInput, RunFailed, TaskFailed
 from wsaios.kernel.ids import Prefix, decode
 from wsaios.kernel.task import NAME_LENGTH
 from wsaios.scheduler.api.requests import Request
-from wsaios.server.rest.headers import header
-from wsaios.server.rest.routing import Call
+from wsaios.server.rest.headers import idempotency_key
+
+if TYPE_CHECKING:  # a front end needs the types below, but no routes
+    from wsaios.server.rest.routing import Call
 
 T = TypeVar("T")
 PAGE_SIZE: Final = 100
@@ -57,7 +58,7 @@ def number_in(field: str, text: str, kind: Prefix) -> int:
         raise InvalidInput(field, str(error)) from error
 
 
-async def wait_for(call: Call, end: Request[Any], seconds: float) -> Any:
+async def wait_for(call: "Call", end: Request[Any], seconds: float) -> Any:
     """Return the answer to a request that waits; None if the work failed or has not finished within `seconds`."""
     answer = None
     if seconds:
@@ -68,23 +69,9 @@ async def wait_for(call: Call, end: Request[Any], seconds: float) -> Any:
     return answer
 
 
-def idempotency_key(call: Call) -> str | None:
-    """Return the header Idempotency-Key. Raise InvalidInput if it is not a valid name."""
-    key = header(call.request.scope, b"idempotency-key")
-    return None if key is None else check_name("Idempotency-Key", key)
-
-
-def keyed(call: Call, options: dict[str, Any]) -> dict[str, Any]:
-    """Add the header Idempotency-Key to the options. Raise InvalidInput if they have a different key."""
-    key = idempotency_key(call)
-    if key is not None and options.setdefault("idempotency_key", key) != key:
-        raise InvalidInput("idempotency_key", "differs from the header Idempotency-Key; give only one of them")
-    return options
-
-
-def token_of(call: Call, *purpose: object) -> str:
+def token_of(call: "Call", *purpose: object) -> str:
     """Return a token that only the same tenant, Idempotency-Key and `purpose` share; empty without that header."""
-    key = idempotency_key(call)
+    key = idempotency_key(call.request.scope)
     if key is None:
         return ""
     return "http:" + sha256(msgspec.json.encode([call.identity.tenant, key, purpose], order="sorted")).hexdigest()

@@ -22,17 +22,17 @@ from starlette.types import Message, Receive, Scope, Send
 
 from wsaios.engines.tenant_threads import in_turn, turn
 from wsaios.kernel.errors import Unacknowledged, WsaiosError
+from wsaios.kernel.ports.log import Log
 from wsaios.server.access.catalog import Violation, refuse
 from wsaios.server.access.guard import Guard
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.gateway import Gateway
-from wsaios.server.rest.headers import header
+from wsaios.server.rest.headers import Credentials, credentials_in
 from wsaios.server.rest.problems import is_private, problem_response
 
 API: Final = "/api/v1"
 F = TypeVar("F", bound=Callable[..., Awaitable[Any]])
-Credentials = tuple[str | None, str | None]
 RenderError = Callable[[Exception], Response]
 _encode: Final = msgspec.json.Encoder().encode
 
@@ -63,7 +63,7 @@ class Call:
 
         Return the monotonic time until which this check holds.
         """
-        credential, certificate = credentials_of(self.request)
+        credential, certificate = credentials_in(self.request.scope)
         await self.gateway.access.authenticate(credential, certificate)
         return self.gateway.access.trusted_until_s(credential)
 
@@ -204,7 +204,7 @@ class Endpoint:
             return message
 
         request = Request(scope, receive_checked)
-        credentials = credentials_of(request)
+        credentials = credentials_in(scope)
         try:
             response = await self._answer(request, credentials)
         except ClientDisconnect:
@@ -215,9 +215,7 @@ class Endpoint:
             repeatable = self.operation.model_request or self.operation.method == "GET"
             response = self._render_error(shutdown_error() if repeatable else Unacknowledged("the server stopped"))
         except Exception as error:  # noqa: BLE001  # every failure gets an answer in the protocol's own form
-            if is_private(error):
-                reason = str(error) if isinstance(error, WsaiosError) else traceback.format_exc()
-                self._gateway.log.error("a request failed", route=self.operation.template, reason=reason)  # noqa: TRY400  # not logging
+            log_failure(self._gateway.log, self.operation.template, error)
             response = self._render_error(error)
             drop_tracebacks(error)
         if self._request_ids:
@@ -264,6 +262,13 @@ class Endpoint:
         return Response(_encode(answer), operation.status, call.headers, "application/json")
 
 
+def log_failure(log: Log, route: str, error: Exception) -> None:
+    """Log an error whose cause the caller is not told."""
+    if is_private(error):
+        reason = str(error) if isinstance(error, WsaiosError) else "".join(traceback.format_exception(error))
+        log.error("a request failed", route=route, reason=reason)
+
+
 def drop_tracebacks(error: BaseException | None) -> None:
     """Free the frames of an error that has been answered, and with them the request's body.
 
@@ -278,15 +283,3 @@ def drop_tracebacks(error: BaseException | None) -> None:
 def shutdown_error() -> HTTPException:
     """Return the error for a request that the server cancelled, because a shutdown could wait no longer."""
     return HTTPException(503, "the server stopped before the answer was complete; try again", {"Retry-After": "1"})
-
-
-def credentials_of(request: Request) -> Credentials:
-    """Return a request's bearer credential, or else the verified client certificate of ASGI's TLS extension."""
-    scheme, _, credential = (header(request.scope, b"authorization") or "").partition(" ")
-    if scheme.lower() == "bearer":
-        return credential.strip(), None
-    tls = (request.scope.get("extensions") or {}).get("tls", {})
-    # Any web page can make a browser present its certificate.
-    if tls.get("client_cert_error") or "origin" in request.headers or "sec-fetch-site" in request.headers:
-        return None, None
-    return None, next(iter(tls.get("client_cert_chain", ())), None)

@@ -11,6 +11,7 @@ from wsaios.inference.formats.batch_lines import standard_url
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput
 from wsaios.kernel.ports.trace_context import current_trace
 from wsaios.server.access.identity import Role
+from wsaios.server.rest.headers import idempotency_key
 from wsaios.server.rest.openai.errors import Refusal
 from wsaios.server.rest.openai.files import ExpiresAfter, file_of
 from wsaios.server.rest.openai.lists import ListPage, check_after, list_page
@@ -18,7 +19,7 @@ from wsaios.server.rest.openai.routing import openai_routes
 from wsaios.server.rest.openai_jobs.file_store import KEPT_S
 from wsaios.server.rest.openai_jobs.ids import BATCH, new_id
 from wsaios.server.rest.openai_jobs.jobs import ENDED, BatchObject, Job
-from wsaios.server.rest.parameters import idempotency_key, token_of
+from wsaios.server.rest.parameters import token_of
 from wsaios.server.rest.routing import Call
 
 routes: Final = openai_routes()
@@ -63,7 +64,7 @@ async def openai_create_batch(call: Call, body: BatchRequest) -> BatchObject:
         if earlier is None:
             return await _create(call, body, token, digest)
     if earlier[1] != digest:
-        raise IdempotencyConflict(idempotency_key(call) or "", earlier[0])
+        raise IdempotencyConflict(idempotency_key(call.request.scope) or "", earlier[0])
     return await openai_get_batch(call, earlier[0])
 
 

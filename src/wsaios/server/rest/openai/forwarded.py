@@ -10,10 +10,11 @@ import msgspec
 from starlette.responses import Response
 
 from wsaios.kernel.errors import TaskFailed
+from wsaios.server.rest.headers import credentials_in
 from wsaios.server.rest.leader_link import CONNECTION_ERRORS
 from wsaios.server.rest.online_calls import OnlineCall
 from wsaios.server.rest.openai.stream_formats import ChatFormat, ResponsesFormat
-from wsaios.server.rest.routing import Call, credentials_of
+from wsaios.server.rest.routing import Call
 
 _REQUEST_HEADERS: Final = ("authorization", "traceparent", "tracestate")
 _RESPONSE_HEADERS: Final = ("content-type", "retry-after", "retry-after-ms", "x-should-retry", "www-authenticate")
@@ -30,7 +31,7 @@ class LeaderRefusal(Exception):
 
 def is_forwardable(call: Call) -> bool:
     """Return whether a streamed call can go to the leader. A client certificate cannot be passed on."""
-    return call.gateway.leader.may_forward(call.request.headers) and credentials_of(call.request)[1] is None
+    return call.gateway.leader.may_forward(call.request.headers) and credentials_in(call.request.scope)[1] is None
 
 
 class ForwardedStream:

@@ -25,8 +25,9 @@ from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.batch_models import Upload, UploadForm
+from wsaios.server.rest.headers import idempotency_key
 from wsaios.server.rest.models import Accepted, Count, TaskOptions, with_batch_options
-from wsaios.server.rest.parameters import Name, idempotency_key, token_of
+from wsaios.server.rest.parameters import Name, token_of
 from wsaios.server.rest.routing import Call, Routes
 from wsaios.server.rest.row_work import bounded_calls, paced
 from wsaios.tables.formats.mapping import ColumnMapping
@@ -304,7 +305,7 @@ async def _submit(
     batch = await upload_once(call, requests.BatchOpen(handler, options, given.keep, meta, key), _chunks(rows))
     batch_id = encode(batch.id, "batch")
     if batch.meta.get(_DIGEST) != meta.get(_DIGEST):
-        raise IdempotencyConflict(idempotency_key(call) or "", batch_id)
+        raise IdempotencyConflict(idempotency_key(call.request.scope) or "", batch_id)
     if batch.state == BatchState.STAGING:
         raise NotPossible("repeat", batch_id, "still being uploaded", "try again")
     if key:

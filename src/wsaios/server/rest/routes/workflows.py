@@ -17,6 +17,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.expressions import Cel
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies, event_stream
+from wsaios.server.rest.headers import keyed
 from wsaios.server.rest.models import Accepted, Body, Priority, Run, Step, run_of, step_of
 from wsaios.server.rest.parameters import (
     PAGE_SIZE,
@@ -26,7 +27,6 @@ from wsaios.server.rest.parameters import (
     Page,
     PageSize,
     WaitSeconds,
-    keyed,
     number_in,
     number_in_path,
     page,
@@ -129,7 +129,7 @@ async def start_run(call: Call, body: NewRun) -> Accepted:
     content = (
         b"" if body.definition is None else (await _plan(call, msgspec.json.encode(body.definition), "json")).content
     )
-    options = keyed(call, body.given("workflow", "definition", "input"))
+    options = keyed(call.request.scope, body.given("workflow", "definition", "input"))
     request = requests.RunStart(content, msgspec.json.encode(body.input), options, "", name=body.workflow or "")
     run_id = encode(await call.guard.ask(request), "run")
     return Accepted(run_id, call.locate(f"/runs/{run_id}"))
