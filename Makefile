@@ -33,7 +33,7 @@ UNIT_FOLDERS = $(filter-out __pycache__,$(notdir $(patsubst %/,%,$(wildcard test
 export PYTHON
 
 .PHONY: help quick setup demo demo-cluster demo-load demo-serve test test-slow test-all test-install test-outside test-windows test-setup lint lint-js types arch pins reference generated proto check format
-.PHONY: test-integration test-slow-setup test-downloads test-slow-main test-rabbitmq test-openai-2 test-system-python
+.PHONY: test-integration test-slow-setup test-downloads test-slow-main test-rabbitmq test-openai-2 test-front-ends test-system-python
 .PHONY: coverage types-linux types-win32 types-darwin
 .PHONY: crash reruns chaos simulate bench soak growth docs site clean FORCE
 
@@ -125,7 +125,7 @@ test-downloads: test-slow-setup
 	-$(PY) -m tests.outside --install
 	-tools/wine.sh $(CURDIR)/$(PY) $(WINE)
 
-test-slow: test-slow-main test-rabbitmq test-openai-2 ## run the slow tests: crash rounds, real timeouts and server outages
+test-slow: test-slow-main test-rabbitmq test-openai-2 test-front-ends ## run the slow tests: crash rounds, real timeouts and server outages
 
 test-slow-main: test-slow-setup test-setup
 	$(PYTEST) -m slow -k "not rabbitmq"
@@ -137,6 +137,13 @@ test-rabbitmq: test-setup test-slow-setup
 # One case of each test of the OpenAI API again, with the previous major version of the official client.
 test-openai-2: test-setup test-slow-setup
 	PYTHONPATH=$(CURDIR)/$(OPENAI_2) $(PY) -m pytest tests/integration/openai_api $(PARALLEL) -m "not slow" --one-case
+
+# A sample of the service's tests again, through front ends on each database. `make test-all` runs all of them.
+FRONT_END_SAMPLE = $(addprefix tests/integration/,service/test_tasks.py service/test_batches.py openai_api/test_online.py) -m "not slow"
+FRONT_END_TESTS = $(if $(WSAIOS_ALL_TESTS),$(addprefix tests/integration/,service openai_api http_client dashboard),$(FRONT_END_SAMPLE))
+test-front-ends: test-setup
+	$(PY) -m pytest $(FRONT_END_TESTS) $(PARALLEL) --front-ends 2
+	$(PY) -m pytest $(FRONT_END_TESTS) $(PARALLEL) --front-ends 2 --serve-on-postgres
 
 # conda-forge's Pythons lack os.pidfd_open and os.memfd_create, which the process lane uses where it can.
 test-system-python: test-setup

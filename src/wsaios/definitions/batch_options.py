@@ -1,4 +1,4 @@
-"""The options of a batch as a whole. Each is declared here once, and every front end takes its rules from here."""
+"""The options of a batch as a whole. Each is declared here once, and every interface takes its rules from here."""
 
 from collections.abc import Callable, Mapping
 from functools import cache

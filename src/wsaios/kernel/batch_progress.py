@@ -1,4 +1,4 @@
-"""What a front end learns about a batch that it runs to its end: ``batch run`` and `map`."""
+"""What an interface learns about a batch that it runs to its end: ``batch run`` and `map`."""
 
 from typing import Any
 

@@ -78,7 +78,7 @@ class WsaiosError(Exception):
         return tuple(dict.fromkeys(part[0] for part in self._parts if not isinstance(part, str)))
 
     def spelled(self, spelling: Spelling) -> str:
-        """Return the message with its options as another front end spells them, such as the command line."""
+        """Return the message with its options as another interface spells them, such as the command line."""
         return spell_parts(self._parts, spelling) if self._parts else str(self)
 
     def __reduce__(self) -> tuple[object, ...]:

@@ -1,4 +1,4 @@
-"""Messages that name options, which each front end spells in its own way.
+"""Messages that name options, which each interface spells in its own way.
 
 Python code knows an option as ``max_cost``, and the command line has a flag for it. A message therefore keeps the
 options that it names as data. Build one with ``+``, because an f-string gives plain text in Python's spelling::
@@ -26,7 +26,7 @@ class Option(NamedTuple):
 
 
 Spelling = Callable[[Option], str]
-"""Returns an option as the users of one front end write it."""
+"""Returns an option as the users of one interface write it."""
 
 
 def python_spelling(named: Option) -> str:

@@ -3,6 +3,7 @@
 import json
 import re
 import socket
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from http.client import HTTPResponse
@@ -15,6 +16,7 @@ from typer.testing import CliRunner
 from tests.integration.service.helpers import APP, finished, ok, problem, submit, unique
 from tests.polling import until
 from tests.servers.output import has_crash
+from tests.servers.processes import has_ended
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios.cli.application import build_app
 from wsaios.system import features
@@ -114,13 +116,6 @@ def refuses_connections(server):
     except ConnectionError:
         return True
     return False
-
-
-def has_ended(process):
-    try:
-        return process.status() == psutil.STATUS_ZOMBIE
-    except psutil.NoSuchProcess:
-        return True
 
 
 @pytest.mark.parametrize("order", [[0, 1] * 3, [0] * 6], ids=["spread", "one connection"])
@@ -287,6 +282,18 @@ def test_the_front_ends_of_a_standby_serve_it_before_and_after_its_takeover(tmp_
 def test_a_submission_in_one_write_gets_the_root_path(tmp_path):
     with Served(tmp_path, *APP, "--front-ends", 1, "--root-path", "/jobs") as server:
         assert json.loads(post_task(server, TASK)[2])["url"].startswith("/jobs/api/v1/tasks/")
+
+
+def test_submissions_skip_the_app_unless_opentelemetry_would_record_them(tmp_path, monkeypatch):
+    from wsaios import Scheduler  # noqa: PLC0415  # slow to import
+    from wsaios.server.app import Server  # noqa: PLC0415  # slow to import
+    from wsaios.server.front_ends.submitter import may_skip_app  # noqa: PLC0415  # slow to import
+
+    server = Server(Scheduler(f"sqlite:///{tmp_path}/work.db"))
+    monkeypatch.delitem(sys.modules, "opentelemetry.sdk", raising=False)
+    assert may_skip_app(server)
+    monkeypatch.setitem(sys.modules, "opentelemetry.sdk", None)
+    assert not may_skip_app(server)
 
 
 def test_front_ends_are_refused_where_they_cannot_work(tmp_path, monkeypatch):

@@ -1,4 +1,4 @@
-"""Estimate what a batch would send to its model, and what that would cost. Every front end shows this estimate."""
+"""Estimate what a batch would send to its model, and what that would cost. Every interface shows this estimate."""
 
 import asyncio
 import time

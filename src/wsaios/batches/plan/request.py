@@ -206,7 +206,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 
 
 def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
-    """Return the request that a front end's options describe. None counts as not given.
+    """Return the request that an interface's options describe. None counts as not given.
 
     They are the request's fields, those of `TableOptions`, ``prompt_file`` and ``labels_file``. ``schema`` may be the
     name of a file, and ``labels`` a text with commas between them. Files are relative to `folder`. ``examples`` is

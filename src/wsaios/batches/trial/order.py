@@ -1,6 +1,6 @@
 """The random order in which samples take the rows of an input.
 
-A row's place depends only on its number. Every front end therefore draws the same rows, whatever the prompt is, and
+A row's place depends only on its number. Every interface therefore draws the same rows, whatever the prompt is, and
 rows that are appended do not reorder the others. If the order changed, a repeated trial would pay for other rows.
 """
 

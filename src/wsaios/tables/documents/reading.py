@@ -44,7 +44,7 @@ def read_file(path: Path, options: ReadingOptions) -> Document:
 
 
 def both_spellings(named: Option) -> str:
-    """Return an option for a failure, which is stored and then shown by every front end."""
+    """Return an option for a failure, which is stored and then shown by every interface."""
     flag = "--" + named.name.replace("_", "-")
     if named.value is None:
         return flag
