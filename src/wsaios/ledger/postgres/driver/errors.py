@@ -76,6 +76,7 @@ _TRANSLATIONS: Final[tuple[Translation, ...]] = (
 )
 _BY_PHRASE: Final = {
     "unsupported startup parameter": "the connection pooler rejects an option; remove options=… from the URL",
+    "autovacuum_vacuum_insert_scale_factor": "the server is too old; a ledger needs PostgreSQL 13 or later",
     "rejected SSL upgrade": (
         "the server has no TLS, which the URL demands; turn it on, or remove sslmode and channel_binding from the URL"
     ),
