@@ -90,3 +90,16 @@ def test_a_workflow_keeps_its_serial_numbers_until_reread(command, provider):
         assert "2 rows of a.xlsx, whose dates were read as numbers" in command(*words)
     command(*words, "--reread")
     assert provider.prompts == DATES + NUMBERS
+
+
+@pytest.mark.parametrize("workflow_is_first", [False, True])
+def test_a_batch_and_a_workflow_keep_each_others_serial_numbers(command, provider, workflow_is_first):
+    step = {"id": "ask", "model": "chat", "foreach": "input.rows", "prompt": "{when}", "reuse": True}
+    write({"flow.json": json.dumps({"name": "flow", "input": {"rows": {"type": "array"}}, "steps": [step]})})
+    workflow = ("workflow", "run", "flow.json", "--input-file", "rows=a.xlsx")
+    batch = ("batch", "run", "a.xlsx", "--model", "chat", "--prompt", "{when}", "--out", "out.jsonl")
+    first, second = (workflow, batch) if workflow_is_first else (batch, workflow)
+    with reading_numbers():
+        command(*first)
+    assert "whose dates were read as numbers" in command(*second)
+    assert provider.prompts == NUMBERS

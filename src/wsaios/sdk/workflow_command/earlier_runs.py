@@ -1,5 +1,6 @@
 """Find the earlier runs of a ``workflow run`` command, and check that this process can continue a stored run."""
 
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
@@ -7,21 +8,23 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.batches.costs.earlier_texts.history import sealed_batches
 from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.workflow.definition import Step, handlers_of
 from wsaios.definitions.workflow.inputs import bind_input
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.registry import is_served
-from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable, UnknownRun
+from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable, MissingExtra, UnknownRun
 from wsaios.kernel.ids import decode
 from wsaios.kernel.stored_text import StoredText
 from wsaios.kernel.task import DEFAULT_TENANT, MODEL
-from wsaios.kernel.views import RunView
+from wsaios.kernel.views import BatchView, RunView
 from wsaios.scheduler.api.requests import ListRuns, RunStepItems, StoredTextsOf
 from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
 from wsaios.sdk.workflow_command.host import WorkflowHost
 from wsaios.sdk.workflow_command.input_documents import FileInput, Rows
+from wsaios.sdk.workflow_command.step_answers import StepAnswers, reusing_steps
 from wsaios.sdk.workflow_command.step_sources import StepSources
 
 _MAX_UNFINISHED: Final = 1000
@@ -31,6 +34,7 @@ _MAX_SEARCHED: Final = 1000
 _PAGE_ITEMS: Final = 1000
 _QUESTION_OPTIONS: Final = asking_except("params")
 """The options that say what a step asks. With other parameters, it is still the same question."""
+_INPUT_NAME: Final = re.compile(r"\binput\.(\w+)")
 _FAILED: Final = frozenset({"failed", "lost", "expired"})
 
 
@@ -71,6 +75,7 @@ class EarlierRuns:
         self._differences: dict[str, dict[FileInput[Any], Mapping[int, Any]]] = {}
         self._host = host
         self._of = of
+        self._name = of.name if isinstance(of, WorkflowPlan) else of
         self._given = given
         self._tenant = tenant
         self._plans: dict[str, WorkflowPlan] = {of.version: of} if isinstance(of, WorkflowPlan) else {}
@@ -126,16 +131,32 @@ class EarlierRuns:
         if not of_any_run and not reusable.runs:
             return
         for file in files:
-            file.use(await self._answered_texts(file, of_any_run, dict.fromkeys(reusable.runs, of_reused_runs)))
+            undecided = set(file.numbers)
+            own_runs = self._newest((), _MAX_SEARCHED, with_input=False)
+            by_run = dict.fromkeys(reusable.runs, of_reused_runs)
+            kept = await self._answered_texts(file, undecided, own_runs, of_any_run, by_run)
+            if undecided and of_any_run:
+                if steps := await self._steps_with_known_requests(file):
+                    kept = await self._with_texts_of_batches(file, undecided, steps, kept)
+                else:
+                    kept |= await self._answered_texts(file, undecided, self._renamed_runs(), of_any_run, {})
+            file.use(kept)
 
     async def _answered_texts(
-        self, file: FileInput[Any], of_any_run: list[object], by_run: Mapping[str, list[object]]
+        self,
+        file: FileInput[Any],
+        undecided: set[int],
+        runs: AsyncIterator[RunView],
+        of_any_run: list[object],
+        by_run: Mapping[str, list[object]],
     ) -> dict[int, Any]:
-        """Return a file's newest earlier texts with an answer to a run's questions, which default to `of_any_run`."""
-        undecided = set(file.numbers)
+        """Return a file's newest earlier texts with an answer to a run's questions, which default to `of_any_run`.
+
+        The rows that have an answer, to today's text or to an earlier one, are removed from `undecided`.
+        """
         kept: dict[int, Any] = {}
         compared = 0
-        async for listed in self._newest((), _MAX_SEARCHED, with_input=False):
+        async for listed in runs:
             questions = by_run.get(listed.id, of_any_run)
             steps = (await self._plan(listed.version)).definition.steps
             asks_same = any(_question(step) in questions for step in steps)
@@ -143,7 +164,8 @@ class EarlierRuns:
                 continue
             with suppress(UnknownRun):  # it has just been pruned
                 view = await self._host.run_status(listed.id)
-                if rows := await self._answered_rows(view, file, questions):
+                is_comparable = view.workflow == self._name or await self._has_same_settings(view, questions)
+                if is_comparable and (rows := await self._answered_rows(view, file, questions)):
                     texts = await file.texts_in(view, rows, undecided, self._ask_for_texts)
                     undecided.difference_update(texts)
                     kept |= {number: text for number, text in texts.items() if text is not None}
@@ -151,6 +173,71 @@ class EarlierRuns:
             if not undecided or compared == file.max_compared_runs:
                 break
         return kept
+
+    async def _renamed_runs(self) -> AsyncIterator[RunView]:
+        """Yield the runs of the workflows that have the same steps under another name, newest first."""
+        own_steps = [(await self._plan(version)).definition.steps for version in await self._versions()]
+        async for view in self._newest((), _MAX_SEARCHED, with_input=False, of_any_workflow=True):
+            with suppress(InvalidInput, Forbidden):  # its definition cannot be read
+                if view.workflow != self._name and (await self._plan(view.version)).definition.steps in own_steps:
+                    yield view
+
+    async def _has_same_settings(self, view: RunView, questions: list[object]) -> bool:
+        """Return whether a run has the command's values in those inputs, other than files, that the questions name."""
+        names = set(_INPUT_NAME.findall(repr(questions))) - {file.name for file in self._files}
+        with suppress(InvalidInput):
+            for version in await self._versions():
+                values = bind_input((await self._plan(version)).definition, self._given)
+                if all(view.input.get(name) == values.get(name) for name in names):
+                    return True
+        return False
+
+    async def _steps_with_known_requests(self, file: FileInput[Any]) -> list[StepAnswers]:
+        definitions = [(await self._plan(version)).definition for version in await self._versions()]
+        steps = (
+            StepAnswers(self._host, definition, step, self._given, self._tenant)
+            for definition in definitions
+            for step in reusing_steps(definition, file.name)
+        )
+        try:
+            return [step for step in steps if step.is_known]
+        except MissingExtra:  # only the scheduler that gets a published workflow needs to compile its expressions
+            return []
+
+    async def _with_texts_of_batches(
+        self, file: FileInput[Any], undecided: set[int], steps: Sequence[StepAnswers], kept: dict[int, Any]
+    ) -> dict[int, Any]:
+        """Add the newest earlier texts with which a step takes the answer of a batch, or of another workflow."""
+
+        async def answered(texts: Mapping[int, Any]) -> set[int]:
+            rows = file.numbered(file.rows_with(texts) or [])
+            return {number for step in steps for number in await step.answered(file.name, rows)}
+
+        if not (batches := await self._batches_of_other_work(steps)):
+            return kept
+        undecided -= await answered(kept)
+        if not undecided:
+            return kept
+        async for texts in file.candidates(batches, undecided, self._host.ask, self._ask_for_texts):
+            if texts:
+                numbers = texts.keys() & await answered({**kept, **texts})
+                kept = kept | {number: texts[number] for number in numbers}
+                undecided -= numbers
+            if not undecided:
+                break
+        return kept
+
+    async def _batches_of_other_work(self, steps: Sequence[StepAnswers]) -> list[BatchView]:
+        """Return the tenant's batches that may have made the requests of these steps, newest first."""
+        try:
+            batches = [batch async for batch in sealed_batches(self._host.ask, tenant=self._tenant_to_list)]
+        except LedgerUnavailable as error:
+            if not error.unmade:
+                raise
+            return []
+        own_prefix = f"{self._name}/"
+        of_others = (batch for batch in batches if not str(batch.meta.get("name")).startswith(own_prefix))
+        return [batch for batch in of_others if any(step.may_share_with(batch) for step in steps)]
 
     async def _questions(self) -> tuple[list[object], list[object]]:
         """Return the questions whose answers a new run takes from any run, and from those that it reuses.
@@ -250,11 +337,14 @@ class EarlierRuns:
                 return True
         return False
 
-    async def _newest(self, states: tuple[str, ...], most: int, *, with_input: bool = True) -> AsyncIterator[RunView]:
+    async def _newest(
+        self, states: tuple[str, ...], most: int, *, with_input: bool = True, of_any_workflow: bool = False
+    ) -> AsyncIterator[RunView]:
         """Yield runs that no other work has started. The first pages are small, because a run's input may be large."""
         before = 0
         size = 1
-        while most > 0 and (page := await self._page(states, before, size, with_input=with_input)):
+        name = "" if of_any_workflow else self._name
+        while most > 0 and (page := await self._page(name, states, before, size, with_input=with_input)):
             for view in page:
                 if view.parent is None:
                     yield view
@@ -262,17 +352,21 @@ class EarlierRuns:
             most -= len(page)
             size = min(2 * size, _MAX_PAGE)
 
-    async def _page(self, states: tuple[str, ...], before: int, size: int, *, with_input: bool) -> list[RunView]:
-        name = self._of.name if isinstance(self._of, WorkflowPlan) else self._of
-        tenant = DEFAULT_TENANT if self._tenant is None else self._tenant
+    @property
+    def _tenant_to_list(self) -> str:
+        return DEFAULT_TENANT if self._tenant is None else self._tenant
+
+    async def _page(
+        self, name: str, states: tuple[str, ...], before: int, size: int, *, with_input: bool
+    ) -> list[RunView]:
         try:
-            return await self._host.ask(ListRuns(list(states), before, size, tenant, name, with_input))
+            return await self._host.ask(ListRuns(list(states), before, size, self._tenant_to_list, name, with_input))
         except Forbidden:
             if self._tenant is not None:
                 raise
             # On a service, the key has a tenant of its own.
             self._tenant = ""
-            return await self._page(states, before, size, with_input=with_input)
+            return await self._page(name, states, before, size, with_input=with_input)
         except LedgerUnavailable as error:
             if not error.unmade:
                 raise

@@ -29,7 +29,7 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Scope
-from wsaios.kernel.task import CALLBACK_HANDLER
+from wsaios.kernel.task import CALLBACK_HANDLER, HandlerSpec
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder
 from wsaios.scheduler.api.requests import (
@@ -51,7 +51,7 @@ from wsaios.sdk.identifiers import Handle, number_of
 from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.remote.owner_lookup import refuse_other_provider
-from wsaios.sdk.workflow_command.needs import calls_model, nested_needs, workflow_needs
+from wsaios.sdk.workflow_command.needs import calls_model, model_spec, nested_needs, workflow_needs
 from wsaios.sdk.workflow_command.scheduler import CommandScheduler
 from wsaios.sdk.workflow_command.step_sources import StepSources, functions_of
 from wsaios.sdk.workflow_command.stored_plans import plans_of_children
@@ -155,6 +155,10 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
     def own(self) -> CommandScheduler | None:
         """The scheduler, if it runs in this process."""
         return self._host if isinstance(self._host, CommandScheduler) else None
+
+    def model_spec(self, handler: str) -> HandlerSpec | None:
+        """Describe a model's handler with this command's settings; None if they do not tell."""
+        return model_spec(handler, read_config(self._command.config, self._command.origin))
 
     async def is_followed(self, run_id: str) -> bool:
         """Return whether another command follows a run, which then goes on without this one."""

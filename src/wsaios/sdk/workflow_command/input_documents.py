@@ -2,15 +2,25 @@
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Mapping
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from functools import cached_property
 from typing import Any, ClassVar, Generic
 
-from wsaios.batches.costs.earlier_texts.files import OLD_READERS, FileTexts
-from wsaios.batches.costs.earlier_texts.history import Text
-from wsaios.batches.plan.stored_texts import AskForTexts, key_of_input, stored_documents
+from wsaios.batches.costs.earlier_texts.files import (
+    OLD_READERS_OF_RUNS,
+    FileTexts,
+    NumberedDocuments,
+    is_of_documents,
+    old_readers_of,
+)
+from wsaios.batches.costs.earlier_texts.history import MAX_SEARCHED_BATCHES, Text
+from wsaios.batches.costs.earlier_texts.workflow_steps import StepTexts, is_of_step
+from wsaios.batches.plan.planner import READERS
+from wsaios.batches.plan.stored_texts import AskForTexts
+from wsaios.batches.results.reader import Ask
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.views import RunView
+from wsaios.kernel.views import BatchView, RunView
 from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable
 from wsaios.tables.files.spool import SpooledDocument
 from wsaios.tables.formats.header import folded
@@ -50,6 +60,16 @@ class FileInput(ABC, Generic[Text]):
         self, view: RunView, rows: Rows, numbers: Collection[int], ask: AskForTexts
     ) -> Mapping[int, Text | None]:
         """Return the texts that some `rows` of a run have for the same bytes, with None for today's."""
+
+    @abstractmethod
+    def candidates(
+        self, batches: Sequence[BatchView], undecided: set[int], ask: Ask, ask_for_texts: AskForTexts
+    ) -> AsyncIterator[Mapping[int, Text]]:
+        """Yield the earlier texts that these batches may have, in their order. The caller shrinks `undecided`."""
+
+    @abstractmethod
+    def numbered(self, rows: Rows) -> dict[int, dict[str, Any]]:
+        """Return the rows of the input's value by their numbers."""
 
     async def may_be_in(self, run: str, numbers: Collection[int], ask: AskForTexts) -> bool:  # noqa: ARG002
         """Return whether the run with this id may have a text for one of these rows."""
@@ -110,15 +130,30 @@ class DocumentInput(FileInput[SpooledDocument]):
 
     async def may_be_in(self, run: str, numbers: Collection[int], ask: AskForTexts) -> bool:
         """Return whether a run has a text for one of these files, or has stored no digests that could tell."""
-        if not await self._has_digests(run, ask):
+        files = FileTexts(self.table, ask)
+        if not await files.has_digests(run, [self.name]):
             return True
-        async for _, document in FileTexts(self.table, ask).given_to(run, numbers):
+        async for _, document in files.given_to(run, numbers):
             if document.text:
                 return True
         return False
 
-    async def _has_digests(self, run: str, ask: AskForTexts) -> bool:
-        return bool([mark async for mark in stored_documents(ask, [key_of_input(run, self.name)])])
+    async def candidates(
+        self, batches: Sequence[BatchView], undecided: set[int], ask: Ask, ask_for_texts: AskForTexts
+    ) -> AsyncIterator[dict[int, SpooledDocument]]:
+        """Yield the earlier texts that these batches may have for the same bytes, under any name."""
+        files = FileTexts(self.table, ask_for_texts)
+        async for source in _sources_in(batches, files, undecided, ask):
+            texts = {}
+            async for number, document in files.untried(source):
+                if not document.failure and (text := files.unless_current(number, document)) is not None:
+                    texts[number] = text
+            yield texts
+
+    def numbered(self, rows: Rows) -> dict[int, dict[str, Any]]:
+        """Return the rows of the input's value by their numbers. It lacks the files that could not be read."""
+        by_path = {self.table.path(number): number for number in range(1, len(self.table.texts.names) + 1)}
+        return {by_path[path]: row for row in rows if (path := _cell(row, PATH_COLUMN)) in by_path}
 
     async def _find(
         self, view: RunView, numbers: Collection[int], is_in_run: Callable[[int, str], bool], ask: AskForTexts
@@ -132,9 +167,8 @@ class DocumentInput(FileInput[SpooledDocument]):
             return texts
         files = FileTexts(self.table, ask)
         sources = [files.given_to(view.id, undecided)]
-        if not await self._has_digests(view.id, ask):  # such a run does not tell which release has started it
-            readers = (*OLD_READERS["0.7.0"], *OLD_READERS["0.6.0"])
-            sources += (files.parsed_by(reader, undecided) for reader in readers)
+        if not await files.has_digests(view.id, [self.name]):
+            sources += (files.parsed_by(reader, undecided) for reader in OLD_READERS_OF_RUNS)
         for source in sources:
             async for number, document in source:
                 if is_in_run(number, document.text):
@@ -179,9 +213,47 @@ class DateInput(FileInput[Cells]):
         numbered = zip(self.numbers, stored, strict=True)
         return {number: differing.get(number) for number, row in numbered if id(row) in chosen and number in numbers}
 
+    async def candidates(
+        self,
+        batches: Sequence[BatchView],  # noqa: ARG002
+        undecided: set[int],
+        ask: Ask,  # noqa: ARG002
+        ask_for_texts: AskForTexts,  # noqa: ARG002
+    ) -> AsyncIterator[dict[int, Cells]]:
+        """Yield the serial numbers, which are the same for every batch."""
+        dates = await asyncio.to_thread(lambda: self._dates)
+        yield {number: dates[number] for number in undecided & dates.keys()}
+
+    def numbered(self, rows: Rows) -> dict[int, dict[str, Any]]:
+        """Return the rows of the input's value by their numbers."""
+        return dict(zip(self.numbers, rows, strict=False))
+
     @cached_property
     def _dates(self) -> dict[int, Cells]:
         return self.table.serial_dates()
+
+
+async def _sources_in(
+    batches: Sequence[BatchView], files: FileTexts, numbers: set[int], ask: Ask
+) -> AsyncIterator[NumberedDocuments]:
+    """Yield the sources of the texts that these batches may have. Each reads `numbers` only when it is used."""
+    steps = StepTexts(files, ask)
+    searched = Counter[object]()
+    for batch in batches:
+        if is_of_step(batch):
+            async for source in steps.sources(batch, numbers):
+                yield source
+        elif is_of_documents(batch):
+            readers = batch.meta.get(READERS)
+            version = (readers, old_readers_of(batch))
+            searched[version] += 1
+            if searched[version] <= MAX_SEARCHED_BATCHES:
+                yield files.given_to(batch.id, numbers)
+            if searched[version] == 1:
+                if readers:
+                    yield files.stored_by(readers, numbers)
+                for reader in old_readers_of(batch):
+                    yield files.parsed_by(reader, numbers)
 
 
 def _cell(row: Mapping[str, Any], column: str) -> str:

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from secrets import token_hex
 
@@ -24,7 +25,8 @@ from wsaios.config.lanes import local_lanes
 from wsaios.definitions.workflow.definition import handlers_of
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.inference.serving.identity import source_revision
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.task import MODEL, HandlerSpec
 from wsaios.registry.registry import Registry
 from wsaios.sdk.plugin_handlers import plugin_handlers
 from wsaios.sdk.workflow_command.run_imports import ImportedVariables
@@ -56,7 +58,7 @@ def workflow_needs(
     salt = token_hex(16)
     steps = [step for plan in plans for step in plan.steps]
     names = dict.fromkeys(name for step in steps for name in handlers_of(step))
-    registry = Registry(config, lanes_of(Settings(local_lanes(config.lanes, ()))), StderrLog())
+    registry = _registry_of(config)
     from_plugins = plugin_handlers(config).models
     handlers = []
     for name in filter(registry.runs_locally, names):
@@ -85,6 +87,22 @@ def nested_needs(plans: Sequence[WorkflowPlan], config: Config, origin: Path) ->
     files = list(map(os.fsencode, StepSources(origin).files(functions_of(plans))))
     variables = VariableNeed(variable_digests(salt), files, is_strict=True, added=[])
     return Needs(salt, [], plugins_of(config), variables=variables, nested_workflow=plans[0].name)
+
+
+def model_spec(name: str, config: Config) -> HandlerSpec | None:
+    """Describe a model's handler as a command would register it; None if only a plugin or another process can.
+
+    It is None for a function too, which is not imported for this.
+    """
+    if not name.startswith(MODEL):
+        return None
+    registry = _registry_of(config)
+    model = name.removeprefix(MODEL)
+    with suppress(WsaiosError):
+        if model in config.models:
+            registry.add_model(model, config.models[model])
+        registry.require([name])
+    return registry.specs.get(name)
 
 
 def calls_model(plans: Iterable[WorkflowPlan]) -> bool:
@@ -169,6 +187,10 @@ class WorkflowHandlers:
             )
             self._revisions[name] = "unknown" if is_stale else revision
         return self._revisions[name]
+
+
+def _registry_of(config: Config) -> Registry:
+    return Registry(config, lanes_of(Settings(local_lanes(config.lanes, ()))), StderrLog())
 
 
 def _code_revision(registry: Registry, name: str) -> str | None:

@@ -8,6 +8,7 @@ from itertools import combinations, islice
 from typing import Final
 
 from wsaios.batches.costs.earlier_texts.history import Candidates, columns_in, rows_of
+from wsaios.batches.costs.earlier_texts.workflow_steps import is_of_step
 from wsaios.batches.plan.planner import EARLIER_TEXTS, LOCAL_DATES, BatchPlan
 from wsaios.batches.results.reader import Ask
 from wsaios.batches.trial.trial import SAMPLE
@@ -69,9 +70,9 @@ class DateHistory(_CellHistory):
     """The `History` of a workbook whose dates release 0.6.0 read as numbers."""
 
     async def candidates(self, batches: Sequence[BatchView], undecided: set[int]) -> AsyncIterator[Candidates[Cells]]:
-        """Yield the numbers, if a batch of the same bytes may have them."""
+        """Yield the numbers, if a batch of the same bytes or of a workflow's step may have them."""
         of_workbook = [batch for batch in batches if batch.meta.get("digest") == self._plan.checked.digest]
-        if not any(map(self._may_differ, of_workbook)):
+        if not any(map(self._may_differ, of_workbook)) and not any(map(is_of_step, batches)):
             return
         if self._plan.reuses:
             earlier = await asyncio.to_thread(lambda: self._earlier)
@@ -98,7 +99,8 @@ class FloatHistory(_CellHistory):
         meta = self._plan.meta()
         # A further model that has not had these rows must be sent the floats.
         further = [name for name in ("then_prompts", "cheap") if name in meta]
-        if not any(all(batch.meta.get(name) == meta[name] for name in further) for batch in batches):
+        of_commands = (batch for batch in batches if not is_of_step(batch))
+        if not any(all(batch.meta.get(name) == meta[name] for name in further) for batch in of_commands):
             return
         earlier = await asyncio.to_thread(lambda: self._earlier)
         names = list(dict.fromkeys(name for cells in earlier.values() for name in cells))

@@ -8,8 +8,9 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.batches.costs.changes import ROW_CONTENT, differences
-from wsaios.batches.costs.earlier_texts.files import OLD_READERS, FileTexts, NumberedDocuments, OldReader
-from wsaios.batches.costs.earlier_texts.history import Candidates, columns_in, rows_of
+from wsaios.batches.costs.earlier_texts.files import FileTexts, NumberedDocuments, is_of_documents, old_readers_of
+from wsaios.batches.costs.earlier_texts.history import MAX_SEARCHED_BATCHES, Candidates, columns_in, rows_of
+from wsaios.batches.costs.earlier_texts.workflow_steps import StepTexts, is_of_step
 from wsaios.batches.plan.planner import EARLIER_TEXTS, READERS, TEXTS, BatchPlan
 from wsaios.batches.plan.stored_texts import UNKNOWN_TEXT
 from wsaios.batches.results.reader import Ask
@@ -18,11 +19,9 @@ from wsaios.kernel.ids import decode
 from wsaios.kernel.views import PARTIAL_TEXT, BatchView, RowResult
 from wsaios.scheduler.api.requests import ArgumentsOf
 from wsaios.tables.documents.document import Document
-from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN, DocumentTable
+from wsaios.tables.files.documents import TEXT_COLUMN, DocumentTable
 from wsaios.tables.files.spool import SpooledDocument
 
-_BATCHES_PER_VERSION: Final = 100
-"""How many batches are searched for each version of the readers, beside the texts stored under that version."""
 _UNREADABLE: Final = Document(failure="the file could not be read when the batch started")
 
 
@@ -66,11 +65,16 @@ class DocumentHistory:
         """Yield the texts that these batches may have, newest first."""
         if not self._table.texts.digests:
             return
-        tried: set[tuple[int, int]] = set()
+        files = FileTexts(self._table, self._ask)
+        steps = StepTexts(files, self._ask)
         for batch, is_newest in self._searched(batches):
+            if is_of_step(batch):
+                async for source in steps.sources(batch, undecided):
+                    yield Candidates(await self._compared(files.untried(source)))
+                continue
             is_certain = self._is_certain(batch)
             stored = self._files.given_to(batch.id, undecided)
-            yield Candidates(await self._compared(stored if is_certain else _untried(stored, tried)), is_certain)
+            yield Candidates(await self._compared(stored if is_certain else files.untried(stored)), is_certain)
             if is_certain and EARLIER_TEXTS not in batch.meta:
                 hashes = {hash(columns_in(row).get(TEXT_COLUMN)) async for row in rows_of(self._ask, batch)}
                 for source in (self._todays(undecided), *self._sources(batch, undecided)):
@@ -81,18 +85,23 @@ class DocumentHistory:
                     yield Candidates(await self._compared(source))
 
     def _searched(self, batches: Sequence[BatchView]) -> Iterator[tuple[BatchView, bool]]:
-        """Yield the batches to search, and whether each is the newest of its version of the readers."""
-        of_documents = [batch for batch in batches if TEXTS in batch.meta or batch.meta.get("id") == PATH_COLUMN]
+        """Yield the batches to search, and whether each is the newest of its version of the readers.
+
+        Those of workflow steps come last. A batch keeps the text that it had, whatever a workflow has paid for since.
+        """
+        of_documents = [batch for batch in batches if is_of_documents(batch) and not is_of_step(batch)]
         has_older = not all(map(self._is_current, of_documents))
         counts = Counter[object]()
         for batch in of_documents:
-            version = (batch.meta.get(READERS), _old_readers(batch))
+            version = (batch.meta.get(READERS), old_readers_of(batch))
             # The same readers give another text only after a library has failed, so one of their batches is enough.
             if counts[version] and self._is_current(batch) and not (has_older and self._is_certain(batch)):
                 continue
             counts[version] += 1
-            if counts[version] <= _BATCHES_PER_VERSION:
+            if counts[version] <= MAX_SEARCHED_BATCHES:
                 yield batch, counts[version] == 1
+        if self._table.needs_text:
+            yield from ((batch, False) for batch in batches if is_of_step(batch))
 
     def _is_current(self, batch: BatchView) -> bool:
         return batch.meta.get(EARLIER_TEXTS) == 0 and batch.meta.get(READERS) == self._meta.get(READERS)
@@ -109,7 +118,7 @@ class DocumentHistory:
             yield self._files.stored_by(readers, numbers)
         if EARLIER_TEXTS not in batch.meta:
             yield self._in_unchanged_folder(batch, numbers)
-        for reader in _old_readers(batch):
+        for reader in old_readers_of(batch):
             yield self._files.parsed_by(reader, numbers)
 
     async def _todays(self, numbers: set[int]) -> NumberedDocuments:
@@ -185,21 +194,3 @@ class DocumentHistory:
             async for number, document in documents
             if not document.failure or (document.is_scan and self._table.attaches_files)
         }
-
-
-async def _untried(documents: NumberedDocuments, tried: set[tuple[int, int]]) -> NumberedDocuments:
-    """Yield each text of a row only once, because looking up its answer takes a pass through all rows."""
-    async for number, document in documents:
-        key = (number, hash((document.text, document.is_scan)))
-        if key not in tried:
-            tried.add(key)
-            yield number, document
-
-
-def _old_readers(batch: BatchView) -> tuple[OldReader, ...]:
-    """Return the readers of the release that submitted a batch, unless that release stores the digests of files."""
-    if EARLIER_TEXTS in batch.meta:
-        return ()
-    if READERS in batch.meta:
-        return OLD_READERS["0.7.0"]
-    return OLD_READERS["0.6.0" if TEXTS in batch.meta else "0.5.0"]

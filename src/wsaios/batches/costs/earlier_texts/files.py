@@ -6,11 +6,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
 
-from wsaios.batches.plan.stored_texts import AskForTexts, key_in_work, stored_documents
+from wsaios.batches.plan.planner import EARLIER_TEXTS, READERS, TEXTS
+from wsaios.batches.plan.stored_texts import AskForTexts, key_in_work, key_of_input, stored_documents
 from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.views import BatchView
 from wsaios.tables.documents.document import Document, Release
 from wsaios.tables.documents.reading import HTML_SUFFIXES, PARSED_SUFFIXES, suffix_of
-from wsaios.tables.files.documents import DocumentTable
+from wsaios.tables.files.documents import PATH_COLUMN, DocumentTable
 from wsaios.tables.files.spool import SpooledDocument
 
 NumberedDocuments = AsyncIterator[tuple[int, Document]]
@@ -30,6 +32,8 @@ OLD_READERS: Final[dict[Release, tuple[OldReader, ...]]] = {
     "0.5.0": (OldReader("0.5.0"),),
 }
 """The readers, other than today's, whose texts each release sent. Release 0.7.0 kept some of its predecessors'."""
+OLD_READERS_OF_RUNS: Final = (*OLD_READERS["0.7.0"], *OLD_READERS["0.6.0"])
+"""The readers to try for a run without digests, which does not tell which release has started it."""
 
 
 class FileTexts:
@@ -38,10 +42,16 @@ class FileTexts:
     def __init__(self, table: DocumentTable, ask: AskForTexts) -> None:
         self._table = table
         self._ask = ask
+        self._tried: set[tuple[int, int]] = set()
 
     def given_to(self, work: str, numbers: Iterable[int]) -> NumberedDocuments:
         """Yield the texts that the batch or run with this id has stored with the digests of their files."""
         return self._stored(numbers, partial(key_in_work, work, self._table))
+
+    async def has_digests(self, run: str, input_names: Iterable[str]) -> bool:
+        """Return whether the run with this id has stored the digests of the files of one of these inputs."""
+        keys = [key_of_input(run, name) for name in input_names]
+        return bool([mark async for mark in stored_documents(self._ask, keys)])
 
     def stored_by(self, readers: str, numbers: Iterable[int]) -> NumberedDocuments:
         """Yield the texts that the ledger has from this version of the readers."""
@@ -55,6 +65,14 @@ class FileTexts:
         for index in indexes:
             with suppress(MissingExtra):
                 yield index + 1, texts.get(index)
+
+    async def untried(self, documents: NumberedDocuments) -> NumberedDocuments:
+        """Yield each text of a row only once, because looking up its answer takes a pass through all rows."""
+        async for number, document in documents:
+            key = (number, hash((document.text, document.is_scan)))
+            if key not in self._tried:
+                self._tried.add(key)
+                yield number, document
 
     def unless_current(self, number: int, document: Document) -> SpooledDocument | None:
         """Return an earlier document in the form that the table takes, or None if today's sends the same."""
@@ -70,3 +88,17 @@ class FileTexts:
 
     def _tracked(self, numbers: Iterable[int]) -> list[int]:
         return sorted(number for number in numbers if number - 1 in self._table.texts.digests)
+
+
+def is_of_documents(batch: BatchView) -> bool:
+    """Return whether a command has made the rows of a batch from documents."""
+    return TEXTS in batch.meta or batch.meta.get("id") == PATH_COLUMN
+
+
+def old_readers_of(batch: BatchView) -> tuple[OldReader, ...]:
+    """Return the readers of the release that submitted a batch, unless that release stores the digests of files."""
+    if EARLIER_TEXTS in batch.meta:
+        return ()
+    if READERS in batch.meta:
+        return OLD_READERS["0.7.0"]
+    return OLD_READERS["0.6.0" if TEXTS in batch.meta else "0.5.0"]

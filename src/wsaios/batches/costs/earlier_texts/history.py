@@ -14,6 +14,8 @@ from wsaios.tables.formats.header import folded
 
 Text = TypeVar("Text")
 """What a row was given: a document, or some cells."""
+MAX_SEARCHED_BATCHES: Final = 100
+"""How many batches are searched for each version of the readers, and for each step of a workflow."""
 _PAGE_ROWS: Final = 1000
 _PAGE_BATCHES: Final = 200
 
@@ -41,11 +43,11 @@ class History(Protocol[Text]):
         """Yield the texts that these batches may have, newest first. The caller removes rows from `undecided`."""
 
 
-async def sealed_batches(ask: Ask, handler: str = "") -> AsyncIterator[BatchView]:
-    """Yield the accepted batches of one handler or of all, newest first."""
+async def sealed_batches(ask: Ask, handler: str = "", *, tenant: str = "") -> AsyncIterator[BatchView]:
+    """Yield the accepted batches of one handler and tenant, or of all, newest first."""
     before = 0
     for _ in range(MAX_BATCHES // _PAGE_BATCHES):
-        page = await ask(ListBatches(_PAGE_BATCHES, before, handler=handler, states=["sealed"]))
+        page = await ask(ListBatches(_PAGE_BATCHES, before, tenant, handler, states=["sealed"]))
         for batch in page:
             yield batch
         if len(page) < _PAGE_BATCHES:

@@ -15,6 +15,7 @@ from wsaios.batches.costs.earlier_texts.cells import DateHistory, FloatHistory
 from wsaios.batches.costs.earlier_texts.documents import DocumentHistory
 from wsaios.batches.costs.earlier_texts.history import History, rows_of, sealed_batches
 from wsaios.batches.costs.earlier_texts.notes import kept_note, paths_of, reread_note
+from wsaios.batches.costs.earlier_texts.workflow_steps import is_of_step, may_ask_the_same
 from wsaios.batches.plan.identity import SHARED_KEY
 from wsaios.batches.plan.planner import LOCAL_DATES, BatchPlan
 from wsaios.batches.plan.stored_texts import UNKNOWN_TEXT
@@ -155,11 +156,18 @@ class EarlierTexts:
         return numbers
 
     async def _related_batches(self) -> list[BatchView]:
-        """Return the batches of the plan's function, or those with its prompt template, newest first."""
+        """Return the batches of the plan's function, or those that may have its prompt, newest first."""
         if self._plan.request.model is None:
             return [batch async for batch in sealed_batches(self._ask, self._plan.request.callee)]
         template = self._plan.meta().get("template")
-        return [batch async for batch in sealed_batches(self._ask) if batch.meta.get("template") == template]
+        batches = sealed_batches(self._ask)
+        return [batch async for batch in batches if self._is_related(batch, template)]
+
+    def _is_related(self, batch: BatchView, template: object) -> bool:
+        if not is_of_step(batch):
+            return batch.meta.get("template") == template
+        request = self._plan.request
+        return may_ask_the_same(batch, request.callee, [request.prompt or "", *filter(None, [request.system])])
 
     async def _succeeded(self, batch: BatchView) -> set[int]:
         rows = rows_of(self._ask, batch, with_columns=False)

@@ -1,0 +1,93 @@
+"""The texts that the batches of workflow steps were given."""
+
+from collections import Counter
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from wsaios.batches.costs.earlier_texts.files import OLD_READERS_OF_RUNS, FileTexts, NumberedDocuments
+from wsaios.batches.costs.earlier_texts.history import MAX_SEARCHED_BATCHES, columns_in
+from wsaios.batches.results.reader import Ask
+from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.errors import UnknownBatch, UnknownRun
+from wsaios.kernel.ids import decode
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.views import BatchView
+from wsaios.scheduler.api.requests import BatchRowsOf, RunStatus
+from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN
+from wsaios.tables.formats.header import folded
+
+_DOCUMENT_COLUMNS: Final = frozenset({PATH_COLUMN, TEXT_COLUMN})
+
+
+class _Inputs(NamedTuple):
+    """The names of a run's inputs that are lists, and whether one of them has documents."""
+
+    lists: list[str]
+    has_documents: bool
+
+
+class StepTexts:
+    """Finds the texts that steps may have had for the files of one table. The caller checks which have an answer."""
+
+    def __init__(self, files: FileTexts, ask: Ask) -> None:
+        self._files = files
+        self._ask = ask
+        self._inputs: dict[str, _Inputs] = {}
+        self._searched = Counter[str]()
+        self._has_parsed = False
+
+    async def sources(self, batch: BatchView, numbers: Collection[int]) -> AsyncIterator[NumberedDocuments]:
+        """Yield the sources of the texts in the run of a step's batch, cheapest first."""
+        step = str(batch.meta.get("name"))
+        self._searched[step] += 1
+        if batch.parent is None or self._searched[step] > MAX_SEARCHED_BATCHES:
+            return
+        with suppress(UnknownRun, UnknownBatch):  # it has been pruned
+            # An input may be large, so only that of a step's newest run is read.
+            if step not in self._inputs:
+                self._inputs[step] = _inputs_in((await self._ask(RunStatus(decode(batch.parent, "run")))).input)
+            inputs = self._inputs[step]
+            if not inputs.has_documents and not await self._has_document_rows(batch):
+                return
+            yield self._files.given_to(batch.parent, numbers)
+            if not self._has_parsed and not await self._files.has_digests(batch.parent, inputs.lists):
+                self._has_parsed = True
+                for reader in OLD_READERS_OF_RUNS:
+                    yield self._files.parsed_by(reader, numbers)
+
+    async def _has_document_rows(self, batch: BatchView) -> bool:
+        if not batch.stores_columns:
+            return False
+        rows = await self._ask(BatchRowsOf(decode(batch.id, "batch"), 0, 1, arguments=True))
+        return any(_is_document(columns_in(row)) for row in rows)
+
+
+def is_of_step(batch: BatchView) -> bool:
+    """Return whether a batch is that of a workflow's step."""
+    return batch.parent is not None and kind_of(batch.parent) == "run"
+
+
+def may_ask_the_same(batch: BatchView, handler: str, prompts: Iterable[str]) -> bool:
+    """Return whether a batch may have made the requests of a model that has this template and system text.
+
+    A list of batches has only the start of a template or system text, so this compares them up to a placeholder.
+    """
+    if batch.prompt_start is None:
+        return batch.handler == handler
+    theirs = _literal_start(batch.prompt_start)
+    starts = map(_literal_start, prompts)
+    return batch.handler.startswith(MODEL) and any(own.startswith(theirs) or theirs.startswith(own) for own in starts)
+
+
+def _literal_start(template: str) -> str:
+    return " ".join(template.partition("{")[0].rstrip("$…").split())
+
+
+def _inputs_in(values: Mapping[str, object]) -> _Inputs:
+    lists = {name: value for name, value in values.items() if isinstance(value, list)}
+    return _Inputs(list(lists), has_documents=any(rows and _is_document(rows[0]) for rows in lists.values()))
+
+
+def _is_document(row: object) -> bool:
+    return isinstance(row, dict) and _DOCUMENT_COLUMNS.issubset(map(folded, row))
