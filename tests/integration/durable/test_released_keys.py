@@ -51,10 +51,16 @@ async def test_the_work_that_a_task_starts_takes_its_key_in_silence(scheduler, c
 
 
 @pytest.mark.parametrize(
-    "has_result, other_key, count", [(True, "chat", 1), (False, "chat", 0), (True, "another chat", 0)]
+    "has_result, options, count",
+    [
+        (True, KEY, 1),
+        (False, KEY, 0),
+        (True, {"concurrency_key": "another chat"}, 0),
+        (True, KEY | {"order_key": "chat"}, 0),
+    ],
 )
 async def test_a_key_that_is_taken_during_a_backoff_is_logged_only_after_stored_steps(
-    scheduler, capfd, has_result, other_key, count
+    scheduler, capfd, has_result, options, count
 ):
     def write():
         raise ConnectionError("the database is away")
@@ -66,8 +72,8 @@ async def test_a_key_that_is_taken_during_a_backoff_is_logged_only_after_stored_
         await context.step("write", write)
 
     scheduler.add_handler("other", lambda: None)
-    await in_state(await scheduler.submit("reply", **KEY), "retrying")
-    await (await scheduler.submit("other", concurrency_key=other_key)).result(LIMIT_S)
+    await in_state(await scheduler.submit("reply", **options), "retrying")
+    await (await scheduler.submit("other", **KEY)).result(LIMIT_S)
     warnings = warnings_in(capfd)
     assert len(warnings) == count
     assert all("waits for a retry" in line and "order_key" in line for line in warnings)

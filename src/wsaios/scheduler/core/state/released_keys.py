@@ -42,12 +42,16 @@ class ReleasedKeys:
         self._warned: set[str] = set()
 
     def add(self, task: Task, reservation: Reservation, cause: Release) -> None:
-        """Record that a task waits without its key, unless its handler's `keep_slot` shows that this is known."""
+        """Record that a task waits without its key, unless its options show that this is no surprise."""
         shard = reservation.shard
         spec = self._table.executor.handlers.get(shard.handler)
         if spec is None or shard.handler in self._warned:
             return
-        if spec.keep_slot is None or (spec.keep_slot and cause is not Release.MODEL):
+        if cause is Release.MODEL:
+            is_expected = spec.keep_slot is not None
+        else:
+            is_expected = spec.keep_slot is False or task.body.turn is not None
+        if not is_expected:
             self._keys[task.id] = shard.concurrency_key
             self._waiting.setdefault(shard.concurrency_key, {})[task.id] = _Released(reservation, cause)
 
