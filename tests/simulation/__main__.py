@@ -9,7 +9,7 @@ from functools import partial
 from multiprocessing import get_context
 from types import ModuleType
 
-from tests.simulation import holds, run, trees
+from tests.simulation import events, holds, run, trees
 from tests.simulation.remote import history
 from tests.simulation.run import Result
 
@@ -26,6 +26,7 @@ def main() -> int:
     parser.add_argument("--remote", action="store_true", help="the seeds of a remote lane, with workers and leaders")
     parser.add_argument("--holds", action="store_true", help="the seeds of batches with outages, caps and quotas")
     parser.add_argument("--trees", action="store_true", help="the seeds of work that starts other work, under caps")
+    parser.add_argument("--events", action="store_true", help="the seeds of durable functions that cancel their waits")
     asked = parser.parse_args()
     family = history if asked.remote else run
     turns = family.TURNS if asked.steps is None else asked.steps
@@ -33,21 +34,21 @@ def main() -> int:
     first = 1 if asked.seed is None else asked.seed
     seeds = range(first, first + (1 if alone else asked.seeds))
     if asked.trees:
-        return _run_trees(seeds)
+        return _run_counted(trees, "--trees", seeds, "every total equals its bill")
+    if asked.events:
+        return _run_counted(events, "--events", seeds, "every event was read once or logged")
     return _run_holds(seeds) if asked.holds else _run(family, seeds, turns, asked.jobs)
 
 
-def _run_trees(seeds: range) -> int:
+def _run_counted(family: ModuleType, flag: str, seeds: range, verdict: str) -> int:
     met: Counter[str] = Counter()
     for seed in seeds:
         try:
-            met += trees.run(seed)
+            met += family.run(seed)
         except AssertionError as error:
-            error.add_note(f"to run it again: python -m tests.simulation --trees --seed {seed}")
+            error.add_note(f"to run it again: python -m tests.simulation {flag} --seed {seed}")
             raise
-    print(
-        f"{len(seeds)} seeds: every total equals its bill;", ", ".join(f"{n} {what}" for what, n in sorted(met.items()))
-    )
+    print(f"{len(seeds)} seeds: {verdict};", ", ".join(f"{n} {what}" for what, n in sorted(met.items())))
     return 0
 
 

@@ -65,11 +65,11 @@ class Rig:
         self.works.clear()
         self.told.clear()
 
-    def rebuild(self) -> None:
+    def rebuild(self, failed: Iterable[Effects] = (), reports: Iterable[Report] = ()) -> None:
         """The core is thrown away by a living owner; the next step begins with what the ledger says."""
         old, opening = self.core, self.ledger.reopen(self.now_us)
         self.core = assemble(opening, Ordering(), Random(1), specs=self.specs, died=False)
-        self.core.inherit(old)
+        self.core.inherit(old, failed, reports=reports)
 
     def step(self, *events: Event) -> Effects:
         """These events, and whatever the ledger answers to them; the effects of the last step."""

@@ -370,7 +370,9 @@ class Context:
     ) -> Any:
         """Wait until `Task.signal` sends this task the event, and return its data, converted to `result_type`.
 
-        An event that was sent before this call is received too. The wait is recorded as a step with the event's name.
+        An event that was sent before this call is received too, and so is one that a cancelled wait had taken. The wait
+        is recorded as a step with the event's name.
+
         `show` is a JSON value of at most 16,000 bytes that is displayed to the person who should send the event, such
         as the text to approve.
 
