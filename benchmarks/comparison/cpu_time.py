@@ -18,8 +18,13 @@ def tree_cpu_s(*roots: int) -> float:
     return sum(used[pid][1] for pid in _tree(used, roots))
 
 
+def process_cpu_s(pid: int) -> float:
+    """Return the CPU time of a process, without that of its running children."""
+    return _all()[pid][1]
+
+
 def tree(root: int) -> list[int]:
-    """Return the ids of a process and all its descendants."""
+    """Return the ids of a process and all its descendants, each after its parent."""
     return _tree(_all(), [root])
 
 

@@ -20,12 +20,12 @@ from benchmarks.harness.figures import MS, Values
 from benchmarks.harness.loops import run
 from benchmarks.harness.machine import ROOT
 from benchmarks.harness.processes import Job
-from benchmarks.measures.service import served
+from benchmarks.measures.service import http_request, served, submitter_key
 
 _CALLERS: Final = 64
 _ROUNDS: Final = 4
 _CALLS_PER_TIMED: Final = 40
-_BODY: Final = json.dumps({"model": "m", "messages": [{"role": "user", "content": "The tea was great"}]})
+CHAT: Final = json.dumps({"model": "m", "messages": [{"role": "user", "content": "The tea was great"}]})
 _LENGTH: Final = re.compile(rb"content-length: (\d+)", re.IGNORECASE)
 
 
@@ -40,9 +40,7 @@ def measure(job: Job) -> Values:
         config.write_text(f'[models.m]\nbase_url = "{url}"\nrunning = {2 * _CALLERS}\n')
         others = set(tree(os.getpid()))
         with served(job, "--config", str(config)) as admin:
-            key = admin.post("/api/v1/keys", json={"tenant": "bench", "role": "submitter"}).json()["key"]
-            head = f"Host: localhost\r\nAuthorization: Bearer {key}\r\nContent-Length: {len(_BODY)}"
-            request = f"POST /v1/chat/completions HTTP/1.1\r\n{head}\r\n\r\n{_BODY}".encode()
+            request = http_request("POST /v1/chat/completions", submitter_key(admin), CHAT)
             ports = {"wsaios": admin.base_url.port, "relay": relay_port, "direct": urlsplit(url).port}
             pids = {"wsaios": set(tree(os.getpid())) - others, "relay": {relay_pid}}
             cpu_s, times_s = dict.fromkeys(pids, 0.0), {name: list[float]() for name in ports}

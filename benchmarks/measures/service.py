@@ -18,6 +18,7 @@ from benchmarks.harness.processes import Job
 
 _ADMIN_KEY: Final = "the-admin-key-of-the-benchmark-0123456789"
 HANDLER: Final = "benchmarks.measures.throughput:noop"
+TASK: Final = f'{{"handler": "{HANDLER}", "arguments": {{"i": 1}}}}'
 _ROUNDS: Final = 4
 _LENGTH: Final = re.compile(rb"content-length: (\d+)")
 
@@ -28,17 +29,15 @@ def measure(job: Job) -> Values:
     The tasks run while the requests arrive, and the caller is a submitter of an ordinary tenant.
     """
     with served(job, "--handler", HANDLER) as admin:
-        key = admin.post("/api/v1/keys", json={"tenant": "bench", "role": "submitter"}).json()["key"]
-        body = f'{{"handler": "{HANDLER}", "arguments": {{"i": 1}}}}'
-        head = f"HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {key}\r\n"
-        empty = f"GET /healthz {head}\r\n".encode()
-        post = f"POST /api/v1/tasks {head}Content-Length: {len(body)}\r\n\r\n{body}".encode()
+        key = submitter_key(admin)
+        empty = http_request("GET /healthz", key)
+        post = http_request("POST /api/v1/tasks", key, TASK)
         connections = job.number("connections")
         each = max(1, job.number("n") // _ROUNDS // connections)
         seconds = {empty: 0.0, post: 0.0}
         for number in range(1 + _ROUNDS):
             for request, status in ((empty, b"200"), (post, b"201")):
-                taken_s = run(_load(admin.base_url.port or 0, request, status, connections, each), "uvloop")
+                taken_s = run(load(admin.base_url.port or 0, request, status, connections, each), "uvloop")
                 seconds[request] += taken_s if number else 0.0
         overview = admin.get("/api/v1/overview").json()
     stored, sent = sum(overview["live"].values()) + sum(overview["ended"].values()), connections * each
@@ -65,6 +64,17 @@ def served(job: Job, *arguments: str, launcher: Sequence[str] = (sys.executable,
             server.terminate()
 
 
+def submitter_key(admin: httpx.Client) -> str:
+    """Create and return the key of a submitter of an ordinary tenant."""
+    return str(admin.post("/api/v1/keys", json={"tenant": "bench", "role": "submitter"}).json()["key"])
+
+
+def http_request(route: str, key: str, body: str = "") -> bytes:
+    """Return the bytes of a request for a `route` such as ``GET /healthz``."""
+    length = f"Content-Length: {len(body)}\r\n" if body else ""
+    return f"{route} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {key}\r\n{length}\r\n{body}".encode()
+
+
 async def read_answer(reader: asyncio.StreamReader, status: bytes) -> bytes:
     """Read one HTTP response, check its status, and return its body."""
     head = await reader.readuntil(b"\r\n\r\n")
@@ -74,7 +84,7 @@ async def read_answer(reader: asyncio.StreamReader, status: bytes) -> bytes:
     return await reader.readexactly(int(length[1]))
 
 
-async def _load(port: int, request: bytes, status: bytes, connections: int, each: int) -> float:
+async def load(port: int, request: bytes, status: bytes, connections: int, each: int) -> float:
     """Return the seconds that `each` requests on every connection take. An HTTP library would be the bottleneck."""
 
     async def send(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -13,9 +13,9 @@ from benchmarks.harness.figures import Values
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import Job
 from benchmarks.measures.gateway import bare_relay
-from benchmarks.measures.service import served
+from benchmarks.measures.service import http_request, served, submitter_key
 
-_TOKEN_MS: Final = 20
+TOKEN_MS: Final = 20
 _WARM_UP_TOKENS: Final = 5
 _ROUNDS: Final = 2
 _PROVIDER_KEY: Final = "sk-the-key-of-the-benchmarks-provider"
@@ -38,11 +38,11 @@ def measure(job: Job) -> Values:
     many = job.number("many")
     config = Path(job.folder) / "wsaios.toml"
     os.environ |= ENVIRONMENT
-    with chat_server(_TOKEN_MS) as url, bare_relay(url) as (relay_port, relay_pid):
+    with chat_server(TOKEN_MS) as url, bare_relay(url) as (relay_port, relay_pid):
         config.write_text(f'[models.m]\nbase_url = "{url}"\nrunning = {many}\n')
         others = set(tree(os.getpid()))
         with served(job, "--config", str(config)) as admin:
-            key = admin.post("/api/v1/keys", json={"tenant": "bench", "role": "submitter"}).json()["key"]
+            key = submitter_key(admin)
             targets = {
                 "": _Target(admin.base_url.port or 0, set(tree(os.getpid())) - others),
                 "relay_": _Target(relay_port, {relay_pid}),
@@ -68,8 +68,7 @@ async def stream_all(port: int, key: str, streams: int, tokens: int) -> float:
     """Return the seconds until all streams have ended. Their starts are spread over the time of one token."""
     messages = [{"role": "user", "content": "Tell me a story"}]
     body = json.dumps({"model": "m", "messages": messages, "stream": True, "max_tokens": tokens})
-    head = f"Host: localhost\r\nAuthorization: Bearer {key}\r\nContent-Length: {len(body)}"
-    request = f"POST /v1/chat/completions HTTP/1.1\r\n{head}\r\n\r\n{body}".encode()
+    request = http_request("POST /v1/chat/completions", key, body)
     loop = asyncio.get_running_loop()
 
     async def stream(delay_s: float) -> None:
@@ -82,7 +81,7 @@ async def stream_all(port: int, key: str, streams: int, tokens: int) -> float:
             raise AssertionError(f"expected {tokens} tokens, got {answer[:300]!r} … {answer[-300:]!r}")
 
     begun_s = time.perf_counter()
-    await asyncio.gather(*(stream(number / streams * _TOKEN_MS / 1000) for number in range(streams)))
+    await asyncio.gather(*(stream(number / streams * TOKEN_MS / 1000) for number in range(streams)))
     return time.perf_counter() - begun_s
 
 

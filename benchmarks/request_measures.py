@@ -1,0 +1,58 @@
+"""The measures of what a request costs the service, and of what starting costs a client. See targets.md."""
+
+from typing import Final
+
+from benchmarks.harness.figures import Baseline, Figure, Measure
+
+_CONNECTIONS: Final = 128
+_STREAMS: Final = 50
+_FRONT_ENDS: Final = 1
+"""The figures are measured on two cores, and the leader needs one."""
+
+
+def request_measures(*, quick: bool) -> list[Measure]:
+    """List the measures."""
+    return [
+        _task_cpu(2_048 if quick else 32_768),
+        _front_ends("task", "a task", 2_048 if quick else 32_768, _CONNECTIONS),
+        _front_ends("chat", "a chat", 1_024 if quick else 16_384, _CONNECTIONS),
+        _front_ends("stream", "a streamed token", 2_000 if quick else 60_000, _STREAMS),
+        _start_up(1 if quick else 9),
+    ]
+
+
+def _task_cpu(n: int) -> Measure:
+    label = f"CPU time of a durable POST /tasks, {_CONNECTIONS} connections"
+    figures = (
+        Figure("all_us", label, "µs", Baseline("an empty route", key="baseline_all_us")),
+        Figure("baseline_all_us", "CPU time of GET /healthz", "µs", detail=True),
+    )
+    size: dict[str, int | str] = {"kind": "task", "n": n, "connections": _CONNECTIONS, "front_ends": 0}
+    return Measure("service.task_cpu", "request_cpu", figures, size)
+
+
+def _front_ends(kind: str, subject: str, n: int, connections: int) -> Measure:
+    quantities = [
+        ("leader_us", "the leader's CPU time", "µs"),
+        ("all_us", "CPU time of all processes", "µs"),
+        ("projected_per_s", "rate projected from the leader's CPU time", "/s"),
+    ]
+    if kind != "stream":  # the model's server sets the rate of tokens
+        quantities.append(("per_s", "measured rate", "/s"))
+    figures = []
+    for key, label, unit in quantities:
+        baseline = Baseline("one process", key=f"baseline_{key}")
+        figures.append(Figure(key, f"{subject}, with a front end: {label}", unit, baseline))
+        figures.append(Figure(baseline.key, f"{subject}, in one process: {label}", unit, detail=True))
+    size: dict[str, int | str] = {"kind": kind, "n": n, "connections": connections, "front_ends": _FRONT_ENDS}
+    return Measure(f"service.front_ends.{kind}", "request_cpu", tuple(figures), size)
+
+
+def _start_up(n: int) -> Measure:
+    baseline = Baseline("importing asyncio", key="asyncio_ms")
+    figures = (
+        Figure("client_ms", "CPU time of starting Python and creating a Client", "ms", baseline),
+        Figure("offline_ms", "the same, with a submission while no scheduler runs", "ms", baseline),
+        Figure("asyncio_ms", "CPU time of starting Python and importing asyncio", "ms", detail=True),
+    )
+    return Measure("client.start_up", "start_up", figures, {"n": n}, durable=False)

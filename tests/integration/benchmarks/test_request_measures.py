@@ -1,0 +1,16 @@
+"""The measures of requests and of a client's start run real processes, and report the figures that they declare."""
+
+import pytest
+
+from benchmarks.harness.processes import Job, run_in_subprocess
+from benchmarks.request_measures import request_measures
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("measure", request_measures(quick=True), ids=lambda measure: measure.name)
+def test_every_figure_is_measured(tmp_path, measure):
+    job = Job(measure.module, str(tmp_path), measure.size, str(tmp_path / "result.json"), probe_disk=False)
+    values = run_in_subprocess(job, timeout_s=110).values
+    assert all(values[figure.key][0] > 0 for figure in measure.figures)
