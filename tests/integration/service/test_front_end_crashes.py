@@ -28,6 +28,8 @@ def send(http, number):
     """Submit the task of a number, and return its id. Even numbers have an idempotency key."""
     headers = {} if number % 2 else {"Idempotency-Key": str(number)}
     response = http.post("/tasks", json={"handler": "add", "arguments": {"a": number, "b": 0}}, headers=headers)
+    if response.status_code == 503:
+        raise httpx.TransportError(f"the outcome is unknown: {response.text}")
     assert response.is_success, response.text
     return response.json()["id"]
 
