@@ -11,12 +11,16 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.order_keys import KEPT_TURNS
+from wsaios.kernel.ports.ledger import FactsOf
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.kernel.views import Status
+from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.embedded.temporary import on_temporary_ledger
 from wsaios.sdk.remote.blocking import LoopThread
 from wsaios.sdk.remote.client import Client
-from wsaios.sdk.remote.redirection import clients_redirected
+from wsaios.sdk.remote.redirection import clients_redirected, ledger_in_use
 
 __all__ = ["AppClient", "FakeModel", "run_app"]
 
@@ -67,12 +71,25 @@ class AppClient(Client):
             TimeoutError: `timeout_s` passed. The message says what one of the remaining tasks waits for.
         """
         deadline_s = time.monotonic() + timeout_s
-        while active := self.tasks(_ACTIVE_STATES, limit=1):
+        while active := self._active_tasks():
             if time.monotonic() >= deadline_s:
                 task = active[0]
                 reason = f"{task.id} of {task.handler} is {task.state}: {self.why(task.id).detail}"
                 raise TimeoutError(f"tasks have not finished within {timeout_s:g} s; {reason}")
             time.sleep(_POLL_S)
+
+    def _active_tasks(self) -> list[Status]:
+        """Return a task that is active, or a pending one if an order key may be passing to its next task."""
+        ended = self.overview().ended
+        with reading_of(ledger_in_use(self._inner.url)) as reads:
+            is_turn_kept = bool(reads.asked(FactsOf(KEPT_TURNS)).facts)
+        # The next task of a key becomes ready one commit after the turn was released.
+        self.flush()
+        if active := self.tasks(_ACTIVE_STATES, limit=1):
+            return active
+        if is_turn_kept or self.overview().ended != ended:
+            return self.tasks(["pending", *_ACTIVE_STATES], limit=1)
+        return []
 
 
 @contextmanager

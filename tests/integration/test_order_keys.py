@@ -6,10 +6,20 @@ import threading
 import pytest
 
 from tests.polling import TIMEOUT_S, eventually
-from wsaios import AsyncClient, Context, Scheduler
+from wsaios import AsyncClient, Client, Context, Scheduler
 from wsaios.kernel.errors import InvalidDefinition, InvalidInput, TaskFailed
 from wsaios.scheduler.core.durable import functions as core_functions
 from wsaios.sdk.admin import health
+
+
+def submit_with_own_client(url):
+    with Client(url) as client:
+        client.submit("note", {"name": "subtask"}, order_key="chat")
+
+
+async def submit_with_own_async_client(url):
+    async with AsyncClient(url) as client:
+        await client.submit("note", {"name": "subtask"}, order_key="chat")
 
 
 class App:
@@ -164,6 +174,21 @@ async def test_work_with_the_key_of_its_submitter_is_refused(app, handler, argum
     with pytest.raises(TaskFailed, match=f"{task.id} holds 'default' until it ends"):
         await task.result()
     assert not app.log
+
+
+@pytest.mark.parametrize(
+    "function, lane",
+    [
+        (submit_with_own_async_client, "default"),
+        (submit_with_own_client, "thread"),
+        pytest.param(submit_with_own_client, "process", marks=pytest.mark.slow),
+    ],
+)
+async def test_a_handlers_own_client_refuses_its_key_too(app, function, lane):
+    app.scheduler.add_handler("with_client", function, lane=lane, max_attempts=1)
+    task = await app.scheduler.submit("with_client", {"url": app.scheduler.url}, order_key="chat")
+    with pytest.raises(TaskFailed, match=f"{task.id} holds 'chat' until it ends"):
+        await task.result()
 
 
 async def test_a_task_may_submit_work_with_another_key_or_for_another_tenant(app):

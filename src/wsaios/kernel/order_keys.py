@@ -5,11 +5,16 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ids import encode
+
 QUEUES: Final = "order.queues"
 """The record collection with an entry for each task in a queue, under `Turn.entry_key`. `FirstInQueues` reads it.
 
 An entry's value is the task's id as text. The id is negated if the task has finished but still keeps the turn.
 """
+KEPT_TURNS: Final = "order.kept"
+"""The fact component with the turns that finished tasks still keep, by the id of the task."""
 WAITING_FOR_TURN: Final = "waiting for its turn under its order key"
 
 
@@ -29,6 +34,12 @@ class Turn(msgspec.Struct, array_like=True, gc=False):
     def entry_key(self, queue: str) -> str:
         """Return the key of the task's entry, given the name of its queue."""
         return f"{queue}/{self.position}"
+
+
+def own_key_error(task_id: int, key: str) -> InvalidInput:
+    """Return the error for work that would wait for the end of the task that starts it."""
+    held = f"{encode(task_id)} holds {key!r} until it ends"
+    return InvalidInput("order_key", f"{held}, so the work that it starts needs another key, or none")
 
 
 def queue_name(tenant: str, key: str) -> str:

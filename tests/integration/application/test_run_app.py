@@ -122,3 +122,17 @@ def test_mistakes_are_refused_before_anything_runs(app):
         pass
     with run_app(app), pytest.raises(NotPossible, match="running"), run_app(app):
         pass
+
+
+def test_wait_until_idle_waits_for_all_tasks_of_an_order_key():
+    scheduler = wsaios.Scheduler()
+
+    @scheduler.handler()
+    async def reply(context: wsaios.Context):
+        await context.sleep("rest", 0.001)
+
+    with run_app(scheduler) as client:
+        for _ in range(10):
+            client.with_options(order_key="chat").enqueue(reply)
+        client.wait_until_idle(timeout_s=100)
+        assert client.overview().ended == {"succeeded": 10}

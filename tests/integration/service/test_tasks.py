@@ -41,6 +41,18 @@ def test_a_wait_that_runs_out_gives_the_current_state(http):
     problem(http.post(f"{path}/pause"), 409)
 
 
+def test_a_task_waits_for_the_one_before_it_with_its_order_key(http):
+    first = submit(http, "echo", order_key="chat", run_at="2999-01-01T00:00:00Z")
+    second = submit(http, "echo", order_key="chat")
+    why = ok(http.get(f"/tasks/{second}/why"))
+    assert (why["cause"], why["task_ahead"], why["ahead"]) == ("order_key", first, 1)
+    ok(http.post(f"/tasks/{first}/cancel"))
+    assert finished(http, f"/tasks/{second}")["state"] == "succeeded"
+    refused = http.post("/batches", json={"handler": "echo", "rows": [{}], "order_key": "chat"})
+    assert refused.is_client_error
+    assert "order_key" in refused.text
+
+
 def test_pipelines_dependencies_and_models_work(http):
     first = submit(http, "echo", {"a": 4}, then=["add"])
     second = submit(http, "model/upper", {"prompt": "hi"}, depends_on=[first])

@@ -30,7 +30,7 @@ class Attempt(msgspec.Struct, gc=False):
     `last` says that the task has no attempt after this one. It is not set for the rows of a batch.
     `has_fields` says that its batch's schema was made from `fields`, which the payload does not show.
     `is_step` says that it belongs to a workflow's step and calls no model, so that it may return a larger result.
-    `hints` are those of `Body`.
+    `hints` are those of `Body`, and `order_key` is the task's, if it has one.
     """
 
     task: int
@@ -50,6 +50,7 @@ class Attempt(msgspec.Struct, gc=False):
     has_fields: bool = False
     is_step: bool = False
     hints: bytes = b""
+    order_key: str = ""
 
 
 class Work(msgspec.Struct, gc=False):

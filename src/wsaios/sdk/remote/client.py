@@ -54,6 +54,7 @@ from wsaios.sdk.remote.blocking import (
 from wsaios.sdk.remote.blocking_operations import BlockingOperations
 from wsaios.sdk.remote.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.remote.handler_waits import outside_quota
+from wsaios.sdk.remote.own_order_key import refuse_own_order_key
 from wsaios.sdk.remote.redirection import ledger_in_use
 from wsaios.sdk.remote.typed_calls import AsyncCalls, BlockingCalls
 from wsaios.sdk.triggers import Triggers
@@ -200,6 +201,7 @@ class AsyncClient(Operations, AsyncCalls):
         """
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
         defaults = options.pop(HANDLER_DEFAULTS, None)
+        refuse_own_order_key(options, defaults)
         name = check_name("handler", handler)
         hints = encode_hints(arguments)
         request = requests.SubmitOne(name, data, plain(options), self._token(), defaults=defaults, hints=hints)

@@ -21,6 +21,7 @@ from wsaios.ledger.statements import POSTGRES_WITH_ORDER_KEYS, migrations, oldes
 from wsaios.scheduler.service.submit import Limits
 from wsaios.sdk.remote.commit_hook import on_commit
 from wsaios.sdk.remote.orm_connections import driver_connection, is_async_wrapper
+from wsaios.sdk.remote.own_order_key import refuse_own_order_key
 from wsaios.sdk.remote.redirection import redirected_intake
 from wsaios.transport.encoding import plain
 
@@ -133,6 +134,7 @@ async def _submit(
     data = calls.encode(arguments, None, keyed="idempotency_key" in options)
     if callable(handler):
         warn_of_changes(called, arguments)
+    refuse_own_order_key(options, called.defaults)
     left = intake_task(calls, called.name, data, plain(options), called.defaults or None)
     task = left.task
     task.hints = encode_hints(arguments)

@@ -208,6 +208,7 @@ class Worker:
                 attempt.cleans,
                 is_step=attempt.is_step,
                 hints=attempt.hints,
+                order_key=attempt.order_key,
             )
             for attempt in run.attempts
         ]

@@ -1,6 +1,6 @@
 """The queues of order keys. They are in the ledger, so a task that waits for its turn takes no memory.
 
-Each commit that changes a queue also asks for its first task, which then gets the turn; see docs/adr/0072.
+Each commit that changes a queue also asks for its first task, which then gets the turn; see docs/adr/0073.
 """
 
 from collections.abc import Iterable, Mapping
@@ -10,7 +10,7 @@ import msgspec
 
 from wsaios.kernel.accounts import Lineage
 from wsaios.kernel.ids import encode
-from wsaios.kernel.order_keys import QUEUES, queue_in, queue_name
+from wsaios.kernel.order_keys import KEPT_TURNS, QUEUES, queue_in, queue_name
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Body, Task
@@ -20,8 +20,6 @@ from wsaios.scheduler.core.state.working_set import WorkingSet
 
 _CHANGED: Final = ("order", "changed")
 """The key of the fact with the queues that the last commit changed. A new owner asks for their first tasks again."""
-_KEPT: Final = "order.kept"
-"""The fact component with each `KeptTurn`, by the id of its task."""
 
 
 class KeptTurn(msgspec.Struct):
@@ -41,7 +39,7 @@ class KeptTurn(msgspec.Struct):
 
 def calls_that_keep_turns(facts: Iterable[tuple[str, str, Any]]) -> set[Ref]:
     """Return the attempts of finished tasks that kept a turn under the previous owner."""
-    turns = (msgspec.convert(value, KeptTurn) for component, _, value in facts if component == _KEPT)
+    turns = (msgspec.convert(value, KeptTurn) for component, _, value in facts if component == KEPT_TURNS)
     return {ref for kept in turns for ref in kept.calls}
 
 
@@ -60,7 +58,7 @@ class OrderQueues:
         for component, key, value in facts:
             if (component, key) == _CHANGED:
                 self._changed.update(value)
-            elif component == _KEPT:
+            elif component == KEPT_TURNS:
                 self._kept[int(key)] = msgspec.convert(value, KeptTurn)
         # The tasks whose kept turns have a fact, and those whose facts the commit under construction must write.
         self._stored = set(self._kept)
@@ -157,13 +155,13 @@ class OrderQueues:
         self._unstored.discard(task_id)
         if task_id in self._stored:
             self._stored.remove(task_id)
-            self._table.commit.facts.append((_KEPT, str(task_id), None))
+            self._table.commit.facts.append((KEPT_TURNS, str(task_id), None))
 
     def _store_kept_turns(self, calls: Mapping[int, list[Ref]]) -> None:
         for task_id in sorted(self._unstored):
             kept = self._kept[task_id]
             kept.calls = calls.get(task_id, kept.calls)
-            self._table.commit.facts.append((_KEPT, str(task_id), msgspec.to_builtins(kept)))
+            self._table.commit.facts.append((KEPT_TURNS, str(task_id), msgspec.to_builtins(kept)))
             self._write(kept.entry_key, -task_id)
         self._stored |= self._unstored
         self._unstored.clear()

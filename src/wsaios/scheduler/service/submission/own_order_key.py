@@ -3,8 +3,7 @@
 from collections.abc import Callable, Iterable
 
 from wsaios.kernel.durable import parent_of
-from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ids import encode
+from wsaios.kernel.order_keys import own_key_error
 from wsaios.kernel.task import Body, Shard
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
@@ -24,8 +23,7 @@ class OwnOrderKeys:
             while task_id and (task := await self._task(task_id)) is not None:
                 body, shard = task
                 if body.turn is not None and body.turn.key == key and shard.tenant == tenant:
-                    held = f"{encode(task_id)} holds {key!r} until it ends"
-                    raise InvalidInput("order_key", f"{held}, so the work that it starts needs another key, or none")
+                    raise own_key_error(task_id, key)
                 task_id = await self._caller_of(body, shard)
 
     async def _task(self, task_id: int) -> tuple[Body, Shard] | None:
