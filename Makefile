@@ -229,6 +229,7 @@ simulate: $(READY) ## run SEEDS seeded histories with faults through the schedul
 	$(PY) -m tests.simulation --holds --seeds $$((($(SEEDS) + 3) / 4))
 	$(PY) -m tests.simulation --trees --seeds $$((($(SEEDS) + 9) / 10))
 	$(PY) -m tests.simulation --events --seeds $$((($(SEEDS) + 9) / 10))
+	$(PY) -m tests.simulation --order-keys --seeds $$((($(SEEDS) + 3) / 4))
 
 bench: $(READY) ## measure speed against peers and baselines, RUNS times; ONLY=headline, peers, designs or names to select
 	$(PY) benchmarks/run.py --runs $(RUNS) $(addprefix --only ,$(ONLY))

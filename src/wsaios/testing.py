@@ -80,6 +80,8 @@ class AppClient(Client):
 
     def _active_tasks(self) -> list[Status]:
         """Return a task that is active, or a pending one if an order key may be passing to its next task."""
+        if active := self.tasks(_ACTIVE_STATES, limit=1):
+            return active
         ended = self.overview().ended
         with reading_of(ledger_in_use(self._inner.url)) as reads:
             is_turn_kept = bool(reads.asked(FactsOf(KEPT_TURNS)).facts)
