@@ -15,7 +15,7 @@ from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS, check_params, 
 from wsaios.definitions.template import Template, path_from, template_of, value_of
 from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition, apply_options
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL, LANGUAGE_MODEL, ModelKind, stored_kind
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL, LANGUAGE_MODEL, ModelKind
 from wsaios.kernel.task import MODEL, HandlerSpec, kind_of
 from wsaios.kernel.views import PARTIAL_TEXT
 
@@ -73,7 +73,7 @@ def render_row(
     Raises:
         InvalidInput: the row lacks a value that the template needs, or the definition cannot apply to it.
     """
-    kind = kind_of(spec) or stored_kind(embeds=definition.embeds)
+    kind = kind_of(spec) or (EMBEDDING_MODEL if definition.embeds else LANGUAGE_MODEL)
     if definition.prompt is not None and ARGUMENTS not in row:
         return row_arguments(definition, template_arguments(template_of(definition.prompt), kind, row))
     if (reason := why_unreadable(row)) is not None:

@@ -55,8 +55,3 @@ EMBEDDING_MODEL: Final = ModelKind(
     refused_options=("system", "fields", "schema", "attach", "multi_label"),
 )
 KIND_OF_API: Final = {api: kind for kind in (LANGUAGE_MODEL, EMBEDDING_MODEL) for api in kind.apis}
-
-
-def stored_kind(*, embeds: bool) -> ModelKind:
-    """Return the kind for which the stored field ``embeds`` stands."""
-    return EMBEDDING_MODEL if embeds else LANGUAGE_MODEL

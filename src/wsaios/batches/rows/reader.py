@@ -11,6 +11,7 @@ from wsaios.batches.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.batches.rows.typed_cells import TypedCells
 from wsaios.definitions.rendering import RESULT, row_arguments, stage_columns
 from wsaios.definitions.template import is_blank, path_from, template_of, value_of
+from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.blobs import Blob, resolved_size, too_large
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -22,6 +23,7 @@ from wsaios.tables.formats.rows import Findings, Kind, Row
 
 MAX_ROWS: Final = 1_000_000_000
 _MAX_NOTED: Final = 100
+_encode: Final = msgspec.json.Encoder().encode
 
 
 class RowAttachments(Protocol):
@@ -130,11 +132,13 @@ def text_column(wanted: Sequence[str], id_column: str | None) -> str:
     return names[0] if names else "prompt"
 
 
-def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | None = None) -> Iterator[InputEntry]:
+def entries(
+    rows: Iterable[Row], selection: RowSelection, findings: Findings | None = None, *, only_own: bool = False
+) -> Iterator[InputEntry]:
     """Yield an entry for each row up to the limit. Ids are not checked for duplicates.
 
     Without a mapping, columns that the handler does not take are left out and noted in `findings`. For a model, the
-    notes say which columns are sent.
+    notes say which columns are sent. `only_own` is for rows that have passed `check`, and leaves `arguments` empty.
 
     Raises:
         InputError: a column or id is missing, the arguments do not match the handler, or they are too large.
@@ -143,12 +147,12 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
     id_column = selection.id_column
     if selection.mapping.pairs:
         _check_arguments(selection.mapping, selection)
-    encode = msgspec.json.Encoder().encode_into
-    payload = bytearray()
     left_out = {id_column}
     placeholders = stage_columns(selection.then_prompts.values())
     attachments = selection.attachments
     definition = None if selection.prompts is None else selection.prompts.definition
+    # A document that is too large passes `check` as a failed row, so its request is needed again.
+    builds = not only_own or selection.kind == "documents"
     for row in islice(rows, selection.limit):
         identity = row.number if id_column is None else row_id(row, id_column, source=source)
         columns = row.values
@@ -160,9 +164,7 @@ def entries(rows: Iterable[Row], selection: RowSelection, findings: Findings | N
                 if attachments is not None:
                     own = attachments.attach(row, own, findings, with_names=selection.kind != "documents")
                     columns = attachments.without_content(columns)
-                arguments = own if definition is None else row_arguments(definition, own)
-                encode(arguments, payload)
-                _check_size(payload, row, selection)
+                arguments = _checked_arguments(own, definition, row, selection) if builds else {}
             except InputError as error:
                 if selection.kind != "documents":
                     raise
@@ -249,14 +251,20 @@ def _note_blank(row: Row, arguments: dict[str, Any], prompts: Prompts | None, fi
         findings.prompt_warnings[row.number] = warning
 
 
-def _check_size(payload: bytearray, row: Row, selection: RowSelection) -> None:
+def _checked_arguments(
+    own: dict[str, Any], definition: BatchDefinition | None, row: Row, selection: RowSelection
+) -> dict[str, Any]:
+    """Return the arguments of a row's call. Raises `InputError` if they are too large."""
+    arguments = own if definition is None else row_arguments(definition, own)
+    payload = _encode(arguments)
     if selection.model_bytes is not None:
-        size_bytes = len(payload) if selection.attachments is None else resolved_size(bytes(payload))
+        size_bytes = len(payload) if selection.attachments is None else resolved_size(payload)
         if size_bytes > selection.model_bytes:
             raise InputError(selection.source, row.place, too_large(size_bytes, selection.model_bytes))
     elif len(payload) > MAX_PAYLOAD_BYTES:
         reason = f"the arguments are {len(payload):,} bytes as JSON; the limit is {MAX_PAYLOAD_BYTES:,}"
         raise InputError(selection.source, row.place, reason)
+    return arguments
 
 
 def _check_placeholders(placeholders: list[str], row: Row, source: str) -> None:
