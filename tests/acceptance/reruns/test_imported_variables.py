@@ -93,7 +93,7 @@ def test_a_killed_runs_child_imports_its_module_only_when_the_run_is_continued(t
     with terminal.client() as client:
         until(lambda: client.runs(workflow="child"))
         killed.process.kill()
-        killed.process.join()
+        killed.process.wait()
         assert seen_by(run(terminal, call("plain_jobs"), ECHO)) == (",,", ",,")
         owner = start_waiting(terminal, ECHO)
         continued = terminal.start("workflow", "run", parent, "--json")
