@@ -62,7 +62,8 @@ def _add_undeclared(kind: Any, records: list[Any], traits: set[Hashable]) -> Non
     for name, attribute in kind.__private_attributes__.items():
         for record in records:
             part = record.__pydantic_private__.get(name)
-            traits.add((kind, name, type(part), _is_default(part, attribute.default)))
+            part_kind: type = type(part)
+            traits.add((kind, name, part_kind, _is_default(part, attribute.default)))
 
 
 def _is_default(value: Any, default: object) -> bool:
