@@ -12,14 +12,16 @@ pytestmark = pytest.mark.slow
 READS = "import os\ndef read():\n    return [os.environ.get(name, '') for name in ('PGDATABASE', 'STAGE', 'REGION')]\n"
 CHANGES = "import os\nos.environ.update(PGDATABASE='live', STAGE='live')\nos.environ.pop('REGION', None)\n"
 ADDS = "import os\nos.environ['STAGE'] = 'live'\n"
+ADDS_KEY = "import os\nos.environ['CRM_API_KEY'] = 'key'\n"
 JOBS = "import {}, reader\ndef read():\n    return reader.read()\n"
 ECHO = {"id": "echo", "command": ["sh", "-c", 'printf %s "$PGDATABASE,$STAGE,$REGION"']}
+HOLD = {"id": "hold", "command": ["sh", "-c", "touch busy; until [ -e go ]; do sleep 0.1; done"]}
 
 
 @pytest.fixture
 def terminal(tmp_path, request):
     (tmp_path / "reader.py").write_text(READS)
-    for module, source in (("changes", CHANGES), ("adds", ADDS), ("plain", "")):
+    for module, source in (("changes", CHANGES), ("adds", ADDS), ("adds_key", ADDS_KEY), ("plain", "")):
         (tmp_path / f"{module}.py").write_text(source)
         (tmp_path / f"{module}_jobs.py").write_text(JOBS.format(module))
     on_postgres = getattr(request, "param", "") == "postgres"
@@ -110,9 +112,31 @@ def test_a_waiting_run_gives_up_the_ledger_for_an_added_variable_that_the_other_
     assert seen_by(approve(terminal, waiting)) == expected[first]
 
 
+@pytest.mark.parametrize(
+    "first, second, variables, name",
+    [
+        ("adds_key_jobs", "plain_jobs", {}, "CRM_API_KEY"),
+        ("adds_jobs", "reader", {}, "STAGE"),
+        ("reader", "adds_jobs", {}, "STAGE"),
+        ("reader", "adds_jobs", {"TEAM": "sales"}, "STAGE"),
+    ],
+)
+def test_an_approved_run_goes_on_beside_a_busy_one_despite_an_added_variable(terminal, first, second, variables, name):
+    waiting = start_waiting(terminal, call(first))
+    busy = having(terminal, **variables).start("workflow", "run", define(terminal, "night", call(second), HOLD))
+    try:
+        until((terminal.folder / "busy").exists)
+        with terminal.client() as client:
+            client.signal("approval")
+            until(lambda: client.runs(["succeeded"], workflow="release"))
+    finally:
+        (terminal.folder / "go").touch()
+    warnings = [line for line in (waiting.end().err + busy.end().err).splitlines() if "use another ledger" in line]
+    assert any(name in line for line in warnings)
+
+
 def test_a_run_joins_a_busy_one_with_a_warning_about_the_variable_that_its_module_has_added(terminal):
-    hold = {"id": "hold", "command": ["sh", "-c", "touch busy; until [ -e go ]; do sleep 0.1; done"]}
-    busy = terminal.start("workflow", "run", define(terminal, "night", call("adds_jobs"), hold))
+    busy = terminal.start("workflow", "run", define(terminal, "night", call("adds_jobs"), HOLD))
     try:
         until((terminal.folder / "busy").exists)
         assert "its environment differs in STAGE;" in run(terminal, call("reader")).err

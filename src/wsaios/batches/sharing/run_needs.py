@@ -43,6 +43,20 @@ class HandlerNeed(msgspec.Struct, frozen=True):
     batch_size: int
 
 
+class ReturningRun(msgspec.Struct, frozen=True):
+    """A run whose command has given up the ledger.
+
+    Attributes:
+        run: Its number.
+        functions: The functions that it and its child workflows may call.
+        imported: The names of the variables that imports have added in its command's process.
+    """
+
+    run: int
+    functions: list[str]
+    imported: list[str]
+
+
 class VariableNeed(msgspec.Struct, frozen=True):
     """The environment variables that a workflow's Python steps expect.
 
@@ -70,6 +84,7 @@ class Needs(msgspec.Struct, frozen=True):
         is_trial: Whether it runs only a sample, which goes ahead of other rows.
         variables: Set for a workflow with Python steps.
         nested_workflow: The workflow's name, if a step has started the command. It then runs despite a refusal.
+        returning: Set if the command has given up the ledger.
     """
 
     salt: str
@@ -80,10 +95,13 @@ class Needs(msgspec.Struct, frozen=True):
     is_trial: bool = False
     variables: VariableNeed | None = None
     nested_workflow: str = ""
+    returning: ReturningRun | None = None
 
     def strict(self) -> "Needs":
-        """Return these needs with `VariableNeed.is_strict`."""
-        return self if self.variables is None else replace(self, variables=replace(self.variables, is_strict=True))
+        """Return these needs with `VariableNeed.is_strict`, and without the exceptions for a `returning` run."""
+        if self.variables is None:
+            return self
+        return replace(self, variables=replace(self.variables, is_strict=True), returning=None)
 
     def exact(self) -> "Needs":
         """Return `strict` needs in which the variables that code has added count too."""
@@ -140,7 +158,12 @@ def plugins_of(config: Config) -> list[str]:
 
 def environment() -> list[tuple[str, str]]:
     """Return the variables whose names suggest a key or a server. Any function or program may use them."""
-    return sorted((name, value) for name, value in os.environ.items() if _ACCESS_VARIABLE.fullmatch(name.upper()))
+    return sorted((name, value) for name, value in os.environ.items() if is_access_variable(name))
+
+
+def is_access_variable(name: str) -> bool:
+    """Return whether a variable's name suggests a key or a server."""
+    return bool(_ACCESS_VARIABLE.fullmatch(name.upper()))
 
 
 def salted(aspects: Mapping[str, object], salt: str) -> dict[str, str]:

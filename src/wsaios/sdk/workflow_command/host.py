@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.batches.sharing.ledger_sharing import LedgerSharing, Reached, is_batch_command, is_other_workflow_command
 from wsaios.batches.sharing.parents import is_parent
 from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING
-from wsaios.batches.sharing.run_needs import Needs
+from wsaios.batches.sharing.run_needs import Needs, ReturningRun
 from wsaios.bootstrap.settings import Settings, callback_keys
 from wsaios.config.file import read_config
 from wsaios.definitions.workflow.plan import WorkflowPlan
@@ -428,7 +429,11 @@ class WorkflowHost(LedgerSharing[Reached], Operations):
                 has_callback=command.has_callback,
                 children=children,
             )
-        return self._described.exact() if self._has_given_up else self._described
+        if not self._has_given_up or self._scheduler is None:
+            return self._described
+        imports = self._scheduler.variables
+        returning = ReturningRun(self._followed, sorted(imports.own_functions), sorted(imports.added))
+        return replace(self._described.exact(), returning=returning)
 
     async def _open(self, holder: Holder | None) -> Reached:
         command = self._command

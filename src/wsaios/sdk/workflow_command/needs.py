@@ -6,9 +6,12 @@ from contextlib import suppress
 from pathlib import Path
 from secrets import token_hex
 
+from msgspec.structs import replace
+
 from wsaios.batches.sharing.run_needs import (
     HandlerNeed,
     Needs,
+    ReturningRun,
     VariableNeed,
     environment,
     need_of,
@@ -35,6 +38,7 @@ from wsaios.sdk.workflow_command.variables import (
     added_variables,
     conflicting_variables,
     named_variables,
+    selects_service,
     variable_digests,
 )
 
@@ -115,6 +119,9 @@ class WorkflowHandlers:
 
     It takes no settings from them, because queued work might then go to their servers. `only_waits` returns whether
     the scheduler would give up the ledger to a command that cannot join.
+
+    Attributes:
+        blocked_runs: The runs that have a ready task, and whose commands have asked for the ledger while it was in use.
     """
 
     def __init__(
@@ -133,6 +140,7 @@ class WorkflowHandlers:
         self._given_variables = given_variables
         self._revisions: dict[str, str | None] = {}
         self.specs = registry.specs
+        self.blocked_runs: set[int] = set()
 
     def note_imported(self) -> None:
         """Record the source of the functions that have been imported, before their files can be edited."""
@@ -140,29 +148,61 @@ class WorkflowHandlers:
             self._revision(name)
 
     def refusal(self, needs: Needs) -> str:
-        """Return why no handler of this process can serve a command, or else an empty text."""
+        """Return why no handler of this process can serve a command, or else an empty text.
+
+        It imports the functions of one of the `blocked_runs`, if that is all that keeps the run from going on here.
+        """
         if needs.plugins != plugins_of(self._config):
             return "it has other plugins"
-        own = _setup_of(self._config, self._origin, needs.salt)
-        differing = [aspect for aspect, digest in needs.setup.items() if own.get(aspect) != digest]
-        if differing:
+        tolerated: set[str] = set()
+        if needs.returning is not None and needs.returning.run in self.blocked_runs:
+            tolerated = self._unblock(needs, needs.returning)
+        if differing := self._differing_aspects(needs):
             return f"it differs in its {' and '.join(differing)}"
-        names = [] if needs.variables is None else self._conflicts(needs.variables, needs.salt)
+        conflicts = [] if needs.variables is None else self._conflicts(needs.variables, needs.salt)
+        names = [name for name in conflicts if name not in tolerated]
         return f"its environment differs in {', '.join(names)}" if names else ""
+
+    def _differing_aspects(self, needs: Needs) -> list[str]:
+        own = _setup_of(self._config, self._origin, needs.salt)
+        return [aspect for aspect, digest in needs.setup.items() if own.get(aspect) != digest]
+
+    def _unblock(self, needs: Needs, returning: ReturningRun) -> set[str]:
+        """Import a run's functions if the two commands differ only in variables that their code has added.
+
+        The run would otherwise wait for this one, which may be waiting for its output. Return the names of the
+        variables that only this process has, and that the run must accept.
+        """
+        if needs.variables is None or set(self._differing_aspects(needs)) - {"environment"}:
+            return set()
+        differing = set(conflicting_variables(needs.variables, needs.salt))
+        tolerated: set[str] = set()
+        # Commands that differ in a server, a key or a database would not have shared their other variables.
+        if not any(map(selects_service, differing)):
+            tolerated = set(added_variables(self._given_variables)).difference(needs.variables.digests)
+        missing = set(returning.imported).difference(os.environ)
+        if differing <= tolerated | missing:
+            functions = list(filter(self._registry.runs_locally, returning.functions))
+            with suppress(WsaiosError), self._imported.importing(functions):  # `provide` reports the error
+                self._registry.require(functions)
+            self.note_imported()
+        return tolerated
 
     def _conflicts(self, need: VariableNeed, salt: str) -> list[str]:
         """Return the variables that keep the two commands apart.
 
-        One that an import adds makes no command wait. It counts for a warning, and if the ledger can be given up.
+        One that an import adds makes no command wait. It counts for a warning, and if the ledger can be given up
+        to a command that differs in nothing else, since the run can then join that one when it has to go on.
         """
         added = added_variables(self._given_variables)
         added_by_steps = [name for name in added if name not in self._imported.added]
         if need.is_strict:
             return conflicting_variables(need, salt, added_by_steps)
-        if not self._only_waits():
+        added_there = set(need.added or ()).difference(os.environ)
+        differing = conflicting_variables(replace(need, is_strict=True, added=None), salt)
+        if not self._only_waits() or not (self._imported.added | added_there).issuperset(differing):
             return conflicting_variables(need, salt, added)
         own_files = StepSources(self._origin).files(self._imported.own_functions)
-        added_there = set(need.added or ()).difference(os.environ)
         return sorted({*conflicting_variables(need, salt, added_by_steps), *named_variables(added_there, own_files)})
 
     async def provide(self, need: HandlerNeed, salt: str, in_use: Collection[str]) -> str:  # noqa: ARG002  # it replaces none

@@ -141,6 +141,7 @@ class CommandScheduler(Scheduler):
     async def _follow(self, command: object, request: FollowRun) -> list[str]:
         """Import the functions of a command's run and of the runs below it, and then let their steps start."""
         self._postponed.followed.add(request.run)
+        self._offered.blocked_runs.discard(request.run)
         if self._postponed.versions:
             await self._resolver.resolve(self._postponed.versions)
             self._offered.note_imported()
@@ -157,7 +158,11 @@ class CommandScheduler(Scheduler):
     async def _hand_over(self, request: AskForLedger) -> bool:
         """Give up the ledger if the asking command has something to run, and this scheduler has not."""
         core = self._wiring.loop.core
-        if core is None or not self._only_waits():
+        if core is None:
+            return False
+        if not self._only_waits():
+            if request.returns and await has_ready_task(self._wiring, core, [request.run]):
+                self._offered.blocked_runs.add(request.run)
             return False
         runs = [scope.number for scope in self._commands.followed()]
         if request.run in runs or (request.returns and not await has_ready_task(self._wiring, core, [request.run])):
@@ -167,6 +172,7 @@ class CommandScheduler(Scheduler):
         if await has_ready_task(self._wiring, core, runs) or not self._only_waits():
             return False
         self._own_run = 0
+        self._offered.blocked_runs.clear()
         self._wiring.lifecycle.hold()
         self._give_up()
         return True

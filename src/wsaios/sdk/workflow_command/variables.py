@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from wsaios.batches.sharing.run_needs import VariableNeed, salted
+from wsaios.batches.sharing.run_needs import VariableNeed, is_access_variable, salted
 
 _READ_BY_LIBRARIES: Final = ("PG", "AWS_")
 _NEVER_COMPARED: Final = frozenset({"_", "WSAIOS_PARENTS"})
@@ -40,6 +40,11 @@ def variable_digests(salt: str) -> dict[str, str]:
 def added_variables(given: frozenset[str]) -> list[str]:
     """Return the names that code in this process has added, other than those that may select a database or account."""
     return sorted(name for name in os.environ.keys() - given if not name.startswith(_READ_BY_LIBRARIES))
+
+
+def selects_service(name: str) -> bool:
+    """Return whether a variable may select a server, a key or a database."""
+    return name.startswith(_READ_BY_LIBRARIES) or is_access_variable(name)
 
 
 def conflicting_variables(need: VariableNeed, salt: str, added_here: Sequence[str] = ()) -> list[str]:
