@@ -2,6 +2,7 @@
 
 import json
 import secrets
+import sys
 from pathlib import Path
 
 import pytest
@@ -141,3 +142,55 @@ def test_a_renamed_workflow_keeps_the_texts_of_its_children(command, provider, m
         command("workflow", "run", file, "--input-file", "rows=in", "--input", f"verb={given}")
         upgrade(monkeypatch)
     assert provider.prompts == bought
+
+
+def workflow_with_child(command, name="flow"):
+    """Define a workflow whose child asks about one document, and return the words of its command."""
+    ask = {"id": "ask", "model": "chat", "args": {"prompt": "Read ${input.text}"}}
+    command("workflow", "publish", define("child", [ask], text={"type": "string"}))
+    each = {"id": "each", "workflow": "child", "foreach": "input.rows", "args": {"text": "${item.text}"}}
+    return "workflow", "run", define(name, [each], rows={"type": "array"}), "--input-file", "rows=in"
+
+
+@RELEASES
+def test_a_batch_keeps_the_texts_that_child_workflows_have_paid_for(command, provider, monkeypatch, release):
+    with storing_as(release):
+        command(*workflow_with_child(command))
+    upgrade(monkeypatch, release)
+    assert batch() == ["old a", "old b"]
+    assert provider.prompts == OLD
+
+
+def test_child_workflows_keep_the_texts_that_a_batch_has_paid_for(command, provider, monkeypatch):
+    batch()
+    upgrade(monkeypatch)
+    write_pdfs("c")
+    command(*workflow_with_child(command))
+    assert provider.prompts == ["Read new c", *OLD]
+
+
+def test_a_renamed_workflow_gets_todays_texts_if_its_childs_model_has_changed(command, provider, monkeypatch):
+    command(*workflow_with_child(command, "before"))
+    upgrade(monkeypatch)
+    config = Path("wsaios.toml")
+    config.write_text(config.read_text().replace("[models.chat]", '[models.chat]\nsystem = "Be brief."'))
+    command(*workflow_with_child(command, "after"))
+    assert provider.prompts == NEW + OLD
+
+
+def test_a_step_that_selects_documents_keeps_the_texts_that_a_batch_has_paid_for(command, provider, monkeypatch):
+    batch()
+    upgrade(monkeypatch)
+    write_pdfs("c")
+    command(*workflow("flow", TEMPLATE | {"foreach": "input.rows.filter(row, !row.path.endsWith('a.pdf'))"}))
+    assert provider.prompts == ["Read new c", *OLD]
+
+
+def test_a_renamed_workflow_keeps_the_texts_of_a_step_that_reads_another(command, provider, monkeypatch):
+    verb = {"id": "verb", "command": [sys.executable, "-c", "print(end='Read')"]}
+    prompt = {"prompt": "${steps.verb.result.stdout} ${item.text}"}
+    ask = {"id": "ask", "model": "chat", "foreach": "input.rows", "depends_on": ["verb"], "args": prompt}
+    for name in ("before", "after"):
+        command("workflow", "run", define(name, [verb, ask], rows={"type": "array"}), "--input-file", "rows=in")
+        upgrade(monkeypatch)
+    assert provider.prompts == OLD

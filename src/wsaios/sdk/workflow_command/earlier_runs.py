@@ -10,12 +10,12 @@ from msgspec.structs import replace
 
 from wsaios.batches.costs.earlier_texts.history import sealed_batches
 from wsaios.definitions.batch_options import asking_except
-from wsaios.definitions.workflow.definition import Step, handlers_of
+from wsaios.definitions.workflow.definition import Definition, Step, handlers_of
 from wsaios.definitions.workflow.inputs import bind_input
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.inference.models import resolve
 from wsaios.inference.serving.registry import is_served
-from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable, MissingExtra, UnknownRun
+from wsaios.kernel.errors import Forbidden, InvalidInput, LedgerUnavailable, MissingExtra, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode
 from wsaios.kernel.stored_text import StoredText
 from wsaios.kernel.task import DEFAULT_TENANT, MODEL
@@ -24,7 +24,7 @@ from wsaios.scheduler.api.requests import ListRuns, RunStepItems, StoredTextsOf
 from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
 from wsaios.sdk.workflow_command.host import WorkflowHost
 from wsaios.sdk.workflow_command.input_documents import FileInput, Rows
-from wsaios.sdk.workflow_command.step_answers import StepAnswers, reusing_steps
+from wsaios.sdk.workflow_command.step_answers import ChildStepAnswers, StepAnswers
 from wsaios.sdk.workflow_command.step_sources import StepSources
 
 _MAX_UNFINISHED: Final = 1000
@@ -193,15 +193,31 @@ class EarlierRuns:
         return False
 
     async def _steps_with_known_requests(self, file: FileInput[Any]) -> list[StepAnswers]:
-        definitions = [(await self._plan(version)).definition for version in await self._versions()]
-        steps = (
-            StepAnswers(self._host, definition, step, self._given, self._tenant)
-            for definition in definitions
-            for step in reusing_steps(definition, file.name)
-        )
         try:
-            return [step for step in steps if step.is_known]
+            return [step async for step in self._reusing_steps() if step.is_known(file.name)]
         except MissingExtra:  # only the scheduler that gets a published workflow needs to compile its expressions
+            return []
+
+    async def _reusing_steps(self) -> AsyncIterator[StepAnswers]:
+        """Yield the model steps that take the answers of any batch, with those of the children of `foreach` steps."""
+        host, given, tenant = self._host, self._given, self._tenant
+        for version in await self._versions():
+            definition = (await self._plan(version)).definition
+            for step in _reusing_model_steps(definition):
+                yield StepAnswers(host, definition, step, given, tenant)
+            for caller in (step for step in definition.steps if step.workflow and step.foreach):
+                for child in await self._children_of(caller):
+                    for step in _reusing_model_steps(child):
+                        yield ChildStepAnswers(host, child, step, given, tenant, parent=definition, caller=caller)
+
+    async def _children_of(self, step: Step) -> list[Definition]:
+        """Return the definitions that a step's child runs may get."""
+        try:
+            published = await self._host.published(step.workflow)
+            numbers = published.route if step.version is None else [step.version]
+            versions = [known.version for known in published.versions if known.number in numbers]
+            return [(await self._plan(version)).definition for version in versions]
+        except (UnknownWorkflow, Forbidden, InvalidInput, LedgerUnavailable):  # the run reports that
             return []
 
     async def _with_texts_of_batches(
@@ -411,6 +427,10 @@ class EarlierRuns:
         if version not in self._plans:
             self._plans[version] = plan_of(await self._host.run_definition(version))
         return self._plans[version]
+
+
+def _reusing_model_steps(definition: Definition) -> list[Step]:
+    return [step for step in definition.steps if step.model and asks_for_reuse(definition, step)]
 
 
 def _question(step: Step) -> object:

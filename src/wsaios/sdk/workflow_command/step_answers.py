@@ -1,10 +1,12 @@
 """Find out, before a run starts, which rows of an input a step with ``reuse`` would not pay for."""
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cache
 from typing import Any
+
+import msgspec
 
 from wsaios.batches.costs.earlier_texts.workflow_steps import may_ask_the_same
 from wsaios.definitions.rendering import render_row
@@ -18,17 +20,18 @@ from wsaios.kernel.stage import Stage
 from wsaios.kernel.task import NewTask
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api.requests import AnsweredRequests
-from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
 from wsaios.scheduler.expressions import Cel
-from wsaios.scheduler.service.reuse.forecast import numbered_requests
+from wsaios.scheduler.service.reuse.forecast import NumberedRequest, numbered_requests
 from wsaios.sdk.workflow_command.host import WorkflowHost
 
 NumberedRows = Mapping[int, dict[str, Any]]
 """The rows of an input, by their numbers in its table."""
+_Context = dict[str, Any]
+"""What the expressions of a step can read."""
 
 
 class StepAnswers:
-    """Builds the requests of a model step whose `foreach` is an input, and looks up their answers.
+    """Builds the requests of a model step whose `foreach` has the rows of an input, and looks up their answers.
 
     `given` has the values of all inputs. Without a `tenant`, the answers are those of the caller's.
     """
@@ -45,10 +48,9 @@ class StepAnswers:
         self._given = given
         self._tenant = tenant or ""
 
-    @property
-    def is_known(self) -> bool:
-        """Whether the requests can be built now, because they use the result of no other step."""
-        return not self._prepared.argument_reads
+    def is_known(self, input_name: str) -> bool:
+        """Return whether the step asks about the rows of this input, and needs the result of no other step for that."""
+        return not self._prepared.argument_reads and _takes_rows(self._definition, self._step, self._given, input_name)
 
     def may_share_with(self, batch: BatchView) -> bool:
         """Return whether a batch may have made the same requests."""
@@ -64,11 +66,14 @@ class StepAnswers:
         fingerprints = await self._fingerprints()
         answered: set[int] = set()
         with suppress(WrongVersion):  # the scheduler is of an earlier release, and cannot tell
-            for part in numbered_requests(arguments.values()):
+            for part in self._numbered(arguments.values()):
                 in_part = [next(numbers) for _ in part]
                 request = AnsweredRequests(self._handler, part, at_provider, "", self._tenant, fingerprints)
                 answered.update(in_part[position] for position in await self._host.ask(request))
         return answered
+
+    def _numbered(self, arguments: Iterable[Mapping[str, object]]) -> Iterator[list[NumberedRequest]]:
+        return numbered_requests(arguments)
 
     async def _fingerprints(self) -> tuple[str, ...]:
         """Identify the command's own model, unless a running scheduler declares the one that will be called."""
@@ -79,20 +84,19 @@ class StepAnswers:
 
     def _arguments(self, input_name: str, rows: NumberedRows) -> Iterator[tuple[int, Mapping[str, object]]]:
         """Yield each row's number and the arguments of its call. The run reports what is invalid."""
-        try:
-            values = bind_input(self._definition, {**self._given, input_name: list(rows.values())})
-            shared: dict[str, Any] = {"input": values, "steps": {}, "run": {}, SHARED_VALUES: {}}
+        with suppress(InvalidInput, ExpressionFailed):
+            shared = _context(self._definition, {**self._given, input_name: list(rows.values())})
             batch = self._batch_definition(shared)
-        except (InvalidInput, ExpressionFailed):
-            return
-        spec = self._spec_of(self._handler)
-        row_of = self._prepared.arguments if self._prepared.batch is None else self._prepared.row
-        for index, (number, item) in enumerate(rows.items()):
-            with suppress(InvalidInput, ExpressionFailed):
-                row = row_of({**shared, "item": item, "index": index}, None)
-                yield number, render_row(batch, row, self._handler, spec) if batch.renders else row
+            for number, context in _elements(self._prepared, shared, input_name, rows):
+                with suppress(InvalidInput, ExpressionFailed):
+                    yield number, self._rendered(batch, context)
 
-    def _batch_definition(self, context: dict[str, Any]) -> BatchDefinition:
+    def _rendered(self, batch: BatchDefinition, context: _Context) -> Mapping[str, object]:
+        row_of = self._prepared.arguments if self._prepared.batch is None else self._prepared.row
+        row = row_of(context, None)
+        return render_row(batch, row, self._handler, self._spec_of(self._handler)) if batch.renders else row
+
+    def _batch_definition(self, context: _Context) -> BatchDefinition:
         if self._prepared.batch is None:
             return BatchDefinition()
         template = NewTask(self._handler, b"{}", 0)
@@ -100,7 +104,70 @@ class StepAnswers:
         return self._prepared.batch.draft(template, {}, context, self._spec_of, None).definition
 
 
-def reusing_steps(definition: Definition, input_name: str) -> list[Step]:
-    """Return the model steps that ask about each row of an input, and take the answers of any batch."""
-    over_rows = (step for step in definition.steps if step.model and step.foreach == f"input.{input_name}")
-    return [step for step in over_rows if asks_for_reuse(definition, step)]
+class ChildStepAnswers(StepAnswers):
+    """The same for a single call in the workflow `child`, which the step `caller` of `parent` starts for each row."""
+
+    def __init__(
+        self,
+        host: WorkflowHost,
+        child: Definition,
+        step: Step,
+        given: Mapping[str, object],
+        tenant: str | None,
+        *,
+        parent: Definition,
+        caller: Step,
+    ) -> None:
+        super().__init__(host, child, step, given, tenant)
+        self._parent = parent
+        self._caller = PreparedStep(caller, Cel())
+
+    def is_known(self, input_name: str) -> bool:
+        """Return whether each row of this input gets one call, which needs the result of no other step."""
+        if self._step.foreach or self._prepared.argument_reads or self._caller.argument_reads:
+            return False
+        return _takes_rows(self._parent, self._caller.step, self._given, input_name)
+
+    def _numbered(self, arguments: Iterable[Mapping[str, object]]) -> Iterator[list[NumberedRequest]]:
+        # Each child has a batch of its own, so equal rows all take the first answer.
+        return ([(request, 0) for request, _ in part] for part in numbered_requests(arguments))
+
+    def _arguments(self, input_name: str, rows: NumberedRows) -> Iterator[tuple[int, Mapping[str, object]]]:
+        with suppress(InvalidInput, ExpressionFailed):
+            shared = _context(self._parent, {**self._given, input_name: list(rows.values())})
+            for number, context in _elements(self._caller, shared, input_name, rows):
+                with suppress(InvalidInput, ExpressionFailed):
+                    of_child = _context(self._definition, self._caller.arguments(context)["values"])
+                    yield number, self._rendered(self._batch_definition(of_child), of_child)
+
+
+def _context(definition: Definition, given: Mapping[str, object]) -> _Context:
+    """Return what expressions can read before any step has run."""
+    return {"input": bind_input(definition, given), "steps": {}, "run": {}, SHARED_VALUES: {}}
+
+
+def _takes_rows(definition: Definition, step: Step, given: Mapping[str, object], input_name: str) -> bool:
+    """Return whether a step's `foreach` has the rows of an input, or a selection of them."""
+    if step.foreach == f"input.{input_name}":
+        return True
+    with suppress(InvalidInput, ExpressionFailed):
+        context = _context(definition, given)
+        items = PreparedStep(step, Cel()).items(context) or []
+        return bool(items) and set(map(_encoded, context["input"][input_name])).issuperset(map(_encoded, items))
+    return False
+
+
+def _elements(
+    step: PreparedStep, shared: _Context, input_name: str, rows: NumberedRows
+) -> Iterator[tuple[int, _Context]]:
+    """Yield the number and the context of each row that a step's `foreach` selects."""
+    selected = list(zip(rows, shared["input"][input_name], strict=True))
+    if step.step.foreach != f"input.{input_name}":
+        items = set(map(_encoded, step.items(shared) or []))
+        selected = [(number, row) for number, row in selected if _encoded(row) in items]
+    for index, (number, row) in enumerate(selected):
+        yield number, {**shared, "item": row, "index": index}
+
+
+def _encoded(row: object) -> bytes:
+    return msgspec.json.encode(row, order="sorted")

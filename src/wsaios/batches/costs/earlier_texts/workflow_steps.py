@@ -9,11 +9,11 @@ from wsaios.batches.costs.earlier_texts.files import OLD_READERS_OF_RUNS, FileTe
 from wsaios.batches.costs.earlier_texts.history import MAX_SEARCHED_BATCHES, columns_in
 from wsaios.batches.results.reader import Ask
 from wsaios.kernel.accounts import kind_of
-from wsaios.kernel.errors import UnknownBatch, UnknownRun
+from wsaios.kernel.errors import UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.ids import decode
 from wsaios.kernel.task import MODEL
 from wsaios.kernel.views import BatchView
-from wsaios.scheduler.api.requests import BatchRowsOf, RunStatus
+from wsaios.scheduler.api.requests import BatchRowsOf, RunStatus, StatusOf
 from wsaios.tables.files.documents import PATH_COLUMN, TEXT_COLUMN
 from wsaios.tables.formats.header import folded
 
@@ -35,6 +35,7 @@ class StepTexts:
         self._ask = ask
         self._inputs: dict[str, _Inputs] = {}
         self._searched = Counter[str]()
+        self._searched_runs: set[str] = set()
         self._has_parsed = False
 
     async def sources(self, batch: BatchView, numbers: Collection[int]) -> AsyncIterator[NumberedDocuments]:
@@ -44,17 +45,28 @@ class StepTexts:
         if batch.parent is None or self._searched[step] > MAX_SEARCHED_BATCHES:
             return
         with suppress(UnknownRun, UnknownBatch):  # it has been pruned
+            run = await self._outermost_run(batch.parent)
+            if run in self._searched_runs:
+                return
             # An input may be large, so only that of a step's newest run is read.
             if step not in self._inputs:
-                self._inputs[step] = _inputs_in((await self._ask(RunStatus(decode(batch.parent, "run")))).input)
+                self._inputs[step] = _inputs_in((await self._ask(RunStatus(decode(run, "run")))).input)
             inputs = self._inputs[step]
             if not inputs.has_documents and not await self._has_document_rows(batch):
                 return
-            yield self._files.given_to(batch.parent, numbers)
-            if not self._has_parsed and not await self._files.has_digests(batch.parent, inputs.lists):
+            self._searched_runs.add(run)
+            yield self._files.given_to(run, numbers)
+            if not self._has_parsed and not await self._files.has_digests(run, inputs.lists):
                 self._has_parsed = True
                 for reader in OLD_READERS_OF_RUNS:
                     yield self._files.parsed_by(reader, numbers)
+
+    async def _outermost_run(self, run: str) -> str:
+        """Return the run that has read the files. A child run has the number of the task of its parent's step."""
+        with suppress(UnknownTask):  # it is no child
+            while (parent := (await self._ask(StatusOf(decode(run, "run")))).parent) and kind_of(parent) == "run":
+                run = parent
+        return run
 
     async def _has_document_rows(self, batch: BatchView) -> bool:
         if not batch.stores_columns:
