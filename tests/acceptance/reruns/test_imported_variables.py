@@ -160,6 +160,18 @@ def test_a_run_with_python_steps_is_warned_of_the_variables_that_a_joined_one_ad
     assert "variables='STAGE'" in approve(terminal, waiting).err
 
 
+def test_a_joined_run_is_warned_of_the_variables_that_a_later_one_adds(terminal):
+    owner = start_waiting(terminal, ECHO)
+    later = call("plain_jobs") | {"wait_for": {"event": "later"}}
+    earlier = terminal.start("workflow", "run", define(terminal, "earlier", later))
+    with terminal.client() as client:
+        until(lambda: client.runs(workflow="earlier"))
+        assert "warning" not in run(terminal, call("adds_jobs")).err
+        client.signal("later")
+    assert "variables='STAGE'" in earlier.end().err
+    approve(terminal, owner)
+
+
 def test_a_queued_run_keeps_the_variables_of_its_module_and_the_command_is_warned(terminal):
     terminal.run("workflow", "run", define(terminal, "queued", call("changes_jobs"), ECHO), "--detach")
     waiting = start_waiting(having(terminal, REGION="north"), call("plain_jobs"))

@@ -37,6 +37,10 @@ _NESTED_RUN: Final = (
     "a step has started a `workflow run` whose Python steps get this process's variables; "
     "if they need their own, give it another ledger"
 )
+_CHANGED_BY_JOINED_RUN: Final = (
+    "importing a function of a later command has changed environment variables, and this command's steps get them too; "
+    "if they depend on that, use another ledger"
+)
 
 
 class OwnerHandlers(Protocol):
@@ -76,7 +80,7 @@ class JoinedRuns:
         self._with_python_steps: set[object] = set()
         self._initial_variables = dict(os.environ)
         self._unread_warnings: dict[object, deque[tuple[str, str]]] = {}
-        """By joined command, the run's id and the line of each warning about any run."""
+        """By joined command, the run's id and the line of each warning about any run. An empty id means all runs."""
         wiring.log.on_warning = self._keep_warning
 
     async def join(self, run: object, needs: Needs) -> str:
@@ -89,12 +93,14 @@ class JoinedRuns:
         async with self._joining:
             for need in needs.handlers:
                 in_use = {name for names in self._handlers.values() for name in names}
+                variables = os.environ.copy()
                 try:
                     reason = await self._owner_handlers.provide(need, needs.salt, in_use)
                 except ModelUnavailable as error:
                     reason = f"it lacks a key or another setting of the environment ({error})"
                 except WsaiosError as error:
                     reason = f"it cannot run {need.name} ({error})"
+                self._warn_of_changes(variables, need.name)
                 if reason:
                     return reason
             self._handlers[run] = [need.name for need in needs.handlers]
@@ -102,6 +108,13 @@ class JoinedRuns:
             if needs.variables is not None:
                 self._with_python_steps.add(run)
         return ""
+
+    def _warn_of_changes(self, before: dict[str, str], function: str) -> None:
+        """Name the variables that an import has changed to the joined commands whose Python steps share them."""
+        if changed := _differing_names(before, os.environ.copy()):
+            fields = {"variables": ", ".join(sorted(changed)), "function": function}
+            for run in self._with_python_steps:
+                self._unread_warnings[run].append(("", log_line("warning", _CHANGED_BY_JOINED_RUN, fields)))
 
     def has_joined(self, run: object) -> bool:
         """Return whether a command has joined, and has not left."""
@@ -112,7 +125,7 @@ class JoinedRuns:
         lines = []
         while unread := self._unread_warnings.get(run):
             name, line = unread.popleft()
-            run_id = decode(name, "run")
+            run_id = decode(name, "run") if name else request.run
             if run_id == request.run or request.run in await self._wiring.service.workflows.runs_above(run_id):
                 lines.append(line)
         return lines
