@@ -13,7 +13,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.order_keys import KEPT_TURNS, QUEUES, queue_in, queue_name
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Task
+from wsaios.kernel.task import Body, Flag, Task
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.lineages import Lineages
 from wsaios.scheduler.core.state.working_set import WorkingSet
@@ -98,10 +98,11 @@ class OrderQueues:
             return
         has_open_steps = body.durable is not None and body.durable.has_waited
         previous_state, _, previous_fence, _ = body.history[-2]
-        # A client that cancels a task while no scheduler runs does not know whether a worker still has the call.
+        # A client that cancels a task while no scheduler runs does not know whether a worker still has a call of it.
         was_interrupted = task.state == State.CANCELLED and previous_state == State.RUNNING
+        may_have_call = was_interrupted or body.flags & Flag.OUTLIVED
         # `settle` releases the turn in this same commit if no call is left, so the fact is rarely stored.
-        if has_open_steps or was_interrupted or self._lineages.outliving:
+        if has_open_steps or may_have_call or self._lineages.outliving:
             calls = [(task.id, previous_fence)] if was_interrupted else []
             self._kept[task.id] = KeptTurn(entry_key, has_open_steps, calls)
             self._unstored.add(task.id)

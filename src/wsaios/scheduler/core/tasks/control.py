@@ -28,6 +28,7 @@ from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, finished
+from wsaios.scheduler.core.tasks.dependencies import Dependencies
 from wsaios.scheduler.core.tasks.stages import DROPPED
 
 _CHUNK: Final = 1000
@@ -74,9 +75,10 @@ class TaskControl:
     the later request wins, even if the earlier one is still in progress.
     """
 
-    def __init__(self, table: TaskTable, facts: Iterable[tuple[str, str, Any]]) -> None:
+    def __init__(self, table: TaskTable, dependencies: Dependencies, facts: Iterable[tuple[str, str, Any]]) -> None:
         """Load the sweeps that the previous owner left unfinished from `facts`."""
         self._table = table
+        self._dependencies = dependencies
         self._sweeps: dict[str, Sweep] = {}
         self._by_scope: dict[str, list[Sweep]] | None = None
         # `_emptied` holds the shards that are not refilled because a cancel is in progress. `_changed` is set when a
@@ -271,7 +273,7 @@ class TaskControl:
         if tasks:
             self._act_on_task(event, tasks[0])
         elif answer.outcomes and event.verb == "replay":
-            if self._missing(answer.outcomes):
+            if self._missing(answer.outcomes) or self._dependencies.delays_replay(answer.outcomes[0]):
                 self._table.ask(ById((event.scope.number,)), partial(self.found, event))
             else:
                 self._replay_one(event, answer.outcomes[0])
@@ -486,7 +488,7 @@ class TaskControl:
         sweep.met += 1
 
     def _replay_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
-        if self._missing(answer.outcomes):
+        if self._missing(answer.outcomes) or any(map(self._dependencies.delays_replay, answer.outcomes)):
             self._next(sweep)
             return
         for outcome in answer.outcomes:
