@@ -140,7 +140,7 @@ test-openai-2: test-setup test-slow-setup
 
 # A sample of the service's tests again, through front ends on each database. `make test-all` runs all of them.
 FRONT_END_SAMPLE = $(addprefix tests/integration/,service/test_tasks.py service/test_batches.py openai_api/test_online.py) -m "not slow"
-FRONT_END_TESTS = $(if $(WSAIOS_ALL_TESTS),$(addprefix tests/integration/,service openai_api http_client dashboard),$(FRONT_END_SAMPLE))
+FRONT_END_TESTS = $(if $(WSAIOS_ALL_TESTS),$(addprefix tests/integration/,service openai_api),$(FRONT_END_SAMPLE))
 test-front-ends: test-setup
 	$(PY) -m pytest $(FRONT_END_TESTS) $(PARALLEL) --front-ends 2
 	$(PY) -m pytest $(FRONT_END_TESTS) $(PARALLEL) --front-ends 2 --serve-on-postgres

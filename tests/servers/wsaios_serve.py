@@ -14,6 +14,8 @@ from tests.forking import forked
 
 ADMIN_KEY = "the-admin-key-of-the-tests-0123456789"
 ROOT = Path(__file__).parents[2]
+ON_SQLITE = ("--ledger", "sqlite:///wsaios.db")
+"""The arguments of a server whose test reads the ledger's file."""
 _START_S = 90
 
 
@@ -31,8 +33,10 @@ class Served:
         self.folder = Path(folder)
         if self.front_ends:
             arguments = ("--front-ends", self.front_ends, *arguments)
-        if Served.ledger_of_folder is not None:
-            env = {"WSAIOS_LEDGER": Served.ledger_of_folder(self.folder)} | (env or {})
+        self.default_ledger = f"sqlite:///{self.folder}/wsaios.db"
+        if Served.ledger_of_folder is not None and ON_SQLITE[1] not in arguments:
+            self.default_ledger = Served.ledger_of_folder(self.folder)
+            env = {"WSAIOS_LEDGER": self.default_ledger} | (env or {})
         self._command = [sys.executable, "-m", "wsaios", "serve", "--port", "0", *map(str, arguments)]
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("WSAIOS_")}
         self._env = inherited | {"PYTHONPATH": str(ROOT)} | ({"WSAIOS_API_KEY": key} if key else {}) | (env or {})

@@ -21,7 +21,7 @@ from tests.integration.openai_api.batch_helpers import (
 from tests.integration.service.helpers import ok
 from tests.polling import until
 from tests.servers.output import has_crash
-from tests.servers.wsaios_serve import Served
+from tests.servers.wsaios_serve import ON_SQLITE, Served
 from wsaios import Client, Scheduler, Settings
 
 pytestmark = pytest.mark.slow
@@ -35,6 +35,11 @@ def serving(folder, *arguments, **env):
     """Yield a server and a client. Errors of the connection pass, if the server is meant to crash."""
     import openai  # noqa: PLC0415  # slow to import
 
+    if "CRASH_AT" in env:
+        # A resumed batch would reach its crash while front ends still start, before the server has said its address.
+        arguments = (*arguments, "--front-ends", 0)
+    if "--ledger" not in arguments:
+        arguments = (*arguments, *ON_SQLITE)
     with Served(folder, *APP, *arguments, env=env) as server, client_of(server, max_retries=0) as client:
         with suppress(*[openai.APIConnectionError] if "CRASH_AT" in env else []):
             yield server, client

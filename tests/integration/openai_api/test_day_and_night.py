@@ -16,7 +16,7 @@ from tests.integration.openai_api.batch_helpers import CHAT, answers, chat, clie
 from tests.integration.openai_api.chat_requests import ENV
 from tests.integration.openai_api.online_provider import USAGE
 from tests.polling import until
-from tests.servers.wsaios_serve import Served
+from tests.servers.wsaios_serve import ON_SQLITE, Served
 
 EMBEDDINGS = "/v1/embeddings"
 SLOTS = {CHAT: 4, EMBEDDINGS: 2}
@@ -185,8 +185,8 @@ def test_a_day_and_a_night(tmp_path, seed):
             stack.callback(server.shutdown)
         (tmp_path / "wsaios.toml").write_text(CONFIG.format(*(server.url for server in servers)))
         pass_minutes(tmp_path, 0)
-        first = stack.enter_context(Served(tmp_path, *CLOCK, env=ENV))
-        second = stack.enter_context(Served(tmp_path, *CLOCK, "--standby", env=ENV))
+        first = stack.enter_context(Served(tmp_path, *ON_SQLITE, *CLOCK, env=ENV))
+        second = stack.enter_context(Served(tmp_path, *ON_SQLITE, *CLOCK, "--standby", env=ENV))
         stack.callback(night.set)
         keys = [first.new_key(tenant, "submitter") for tenant in ("sales", "support")]
         callers = [service.client(key, base_url=service.url) for service in (first, second) for key in keys]
@@ -202,7 +202,7 @@ def test_a_day_and_a_night(tmp_path, seed):
         # After a change of leader, a batch takes every slot that it can get.
         pass_minutes(tmp_path, 6 * 60)
         lose_the_leader_in_mid_stream(first, second, callers[-1])
-        third = stack.enter_context(Served(tmp_path, *CLOCK, "--standby", env=ENV))
+        third = stack.enter_context(Served(tmp_path, *ON_SQLITE, *CLOCK, "--standby", env=ENV))
         callers = [service.client(key, base_url=service.url) for service in (second, third) for key in keys]
         batch = create(sales, [chat(row, f"row {row}", model="chat") for row in range(ROWS)])
         load = {"slots": 4, "busy": 3, "waiting": ROWS - 3}

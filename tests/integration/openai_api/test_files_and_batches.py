@@ -364,7 +364,7 @@ def test_no_credential_can_take_a_lock_of_the_servers(server, tenant, role):
 def test_a_batch_waits_for_the_servers_lock_but_not_for_a_tenants_lock_of_the_same_name(server):
     tenant = unique()
     key = server.new_key(tenant, "submitter")
-    local, admin = Client(f"sqlite:///{server.folder}/wsaios.db"), Client(server.url, api_key=ADMIN_KEY)
+    local, admin = Client(server.default_ledger), Client(server.url, api_key=ADMIN_KEY)
     with client_of(server, key) as client, local, admin:
         batch, gate = blocked(server, client)
         with admin.lock(batch.id), admin.lock(batch.id, tenant=tenant):

@@ -17,7 +17,7 @@ from tests.integration.openai_api.online_provider import EXTRAS, TOOL_CALL, USAG
 from tests.integration.service.helpers import ok, unique
 from tests.polling import until
 from tests.servers.output import has_crash
-from tests.servers.wsaios_serve import ADMIN_KEY, Served
+from tests.servers.wsaios_serve import ADMIN_KEY, ON_SQLITE, Served
 
 # Recent clients mark the completions API as deprecated.
 pytestmark = pytest.mark.filterwarnings("ignore:deprecated:DeprecationWarning")
@@ -84,9 +84,24 @@ def usage_of(rest):
 
 def stored(server):
     """Return all arguments, results and records in the ledger."""
-    with closing(sqlite3.connect(server.folder / "wsaios.db")) as ledger:
-        query = "SELECT data FROM payload UNION ALL SELECT result FROM outcome UNION ALL SELECT value FROM record"
-        return b"".join(data or b"" for (data,) in ledger.execute(query))
+    query = "SELECT data FROM payload UNION ALL SELECT result FROM outcome UNION ALL SELECT value FROM record"
+    if server.default_ledger.startswith("postgres"):
+        rows = asyncio.run(postgres_rows(server.default_ledger, query))
+    else:
+        with closing(sqlite3.connect(server.folder / "wsaios.db")) as ledger:
+            rows = ledger.execute(query).fetchall()
+    return b"".join(data or b"" for (data,) in rows)
+
+
+async def postgres_rows(ledger, query):
+    import asyncpg  # noqa: PLC0415  # slow to import
+
+    url, _, schema = ledger.partition("?schema=")
+    connection = await asyncpg.connect(url, server_settings={"search_path": schema})
+    try:
+        return await connection.fetch(query)
+    finally:
+        await connection.close()
 
 
 def test_a_chat_call_is_a_task_whose_usage_stays_and_whose_content_does_not(server, client, rest):
@@ -317,7 +332,7 @@ def test_a_quota_leaves_a_call_in_the_interactive_class_and_the_flex_tier_does_n
 def test_a_standby_answers_and_streams(tmp_path, provider, request, database):
     translated = f'\n[models.translated]\nbase_url = "{provider.url}"\nresponses_api = false\n'
     (tmp_path / "wsaios.toml").write_text(CONFIG.format(url=provider.url) + translated)
-    ledger = () if database == "sqlite" else ("--ledger", request.getfixturevalue("postgres").fresh())
+    ledger = ON_SQLITE if database == "sqlite" else ("--ledger", request.getfixturevalue("postgres").fresh())
     name = unique()
     with (
         Served(tmp_path, *ledger, env=ENV) as owner,

@@ -7,7 +7,7 @@ from tests.integration.openai_api.responses_provider import Provider
 from tests.integration.openai_api.responses_requests import ENV, TOOL, URL, both_ways, respond
 from tests.integration.service.helpers import unique
 from tests.servers.output import has_crash
-from tests.servers.wsaios_serve import Served
+from tests.servers.wsaios_serve import ON_SQLITE, Served
 
 CHAT = "/v1/chat/completions"
 MODELS = {
@@ -27,10 +27,10 @@ def provider():
         yield running
 
 
-def serve(folder, provider):
+def serve(folder, provider, *arguments):
     tables = [f'[models.{name}]\nbase_url = "{provider.url}"\n{settings}\n' for name, settings in MODELS.items()]
     (folder / "wsaios.toml").write_text("".join(tables))
-    return Served(folder, env=ENV)
+    return Served(folder, *arguments, env=ENV)
 
 
 @pytest.fixture(scope="module")
@@ -201,11 +201,11 @@ def test_a_turn_fails_if_the_server_has_ignored_the_id_of_another_server(client)
 
 @pytest.mark.slow
 def test_after_a_restart_an_id_goes_only_to_a_server_that_may_have_it(tmp_path, provider):
-    with serve(tmp_path, provider) as server, client_of(server) as client:
+    with serve(tmp_path, provider, *ON_SQLITE) as server, client_of(server) as client:
         unstored = respond(client, "ollama", "a private remark")
         previous = respond(client, "vllm", "a private remark")
     assert b"a private remark" not in (tmp_path / "wsaios.db").read_bytes()
-    with serve(tmp_path, provider) as server, client_of(server) as client:
+    with serve(tmp_path, provider, *ON_SQLITE) as server, client_of(server) as client:
         assert_cannot_continue(client, provider, "ollama", unstored)
         for _ in range(2):
             response = respond(client, "vllm", "again", previous_response_id=previous.id)

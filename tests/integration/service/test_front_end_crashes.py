@@ -14,6 +14,7 @@ import pytest
 from tests.integration.service.helpers import APP, all_pages, finished, ok
 from tests.polling import until
 from tests.servers.output import has_crash
+from tests.servers.processes import has_ended
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Settings
 from wsaios.bootstrap.ledgers import ledger_of
@@ -63,13 +64,6 @@ def kill_front_ends(server, rng):
     for front_end in rng.sample(running, rng.randint(1, len(running))):
         with suppress(psutil.NoSuchProcess):
             front_end.kill()
-
-
-def has_ended(process):
-    try:
-        return process.status() == psutil.STATUS_ZOMBIE
-    except psutil.NoSuchProcess:
-        return True
 
 
 def load_and_kill(server, callers, rng):

@@ -38,7 +38,7 @@ def constant(name, value):
 
 
 def local(served):
-    return Client(f"sqlite:///{served.folder}/wsaios.db")
+    return Client(served.default_ledger)
 
 
 @pytest.fixture(scope="module")
@@ -170,7 +170,7 @@ def test_each_element_has_one_child_however_often_the_scheduler_is_killed(tmp_pa
             children = children_of(server.http, run_id, count)
             server.kill()
     with Served(tmp_path) as server:
-        command = [sys.executable, "-m", "wsaios", "workflow", "show", run_id, "--ledger", f"{tmp_path}/wsaios.db"]
+        command = [sys.executable, "-m", "wsaios", "workflow", "show", run_id, "--ledger", server.default_ledger]
         status = forked.run(command, capture_output=True, text=True, check=False)
         assert f"child {children[0]} and 39 more" in status.stdout
         for number, child in enumerate(children):
