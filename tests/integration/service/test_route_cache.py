@@ -6,14 +6,16 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from starlette.applications import Starlette
+from starlette.exceptions import HTTPException
 from starlette.middleware import Middleware
 from starlette.responses import PlainTextResponse
-from starlette.routing import Mount, Route
+from starlette.routing import Host, Mount, Route
 
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Scheduler
 from wsaios.server.app import Server
 from wsaios.server.rest.app import ROUTES, build_app
+from wsaios.server.rest.bodies import HAS_ARRIVED
 from wsaios.server.root_path import serve_under
 
 TASK = {"handler": "add", "arguments": {"a": 1}}
@@ -50,13 +52,14 @@ class Recorder:
 
 async def test_only_the_first_request_for_a_path_is_matched_against_the_routes(server):
     matched = []
+    watched = Route("/other", PlainTextResponse("other"))
 
-    class Watched(Route):
-        def matches(self, scope):
-            matched.append(scope["path"])
-            return super().matches(scope)
+    def matches(scope):
+        matched.append(scope["path"])
+        return Route.matches(watched, scope)
 
-    server.app.routes.insert(0, Watched("/other", PlainTextResponse("other")))
+    watched.matches = matches
+    server.app.routes.insert(0, watched)
     assert [(await send(server.app)).status_code for _ in range(3)] == [201] * 3
     assert matched == ["/api/v1/tasks"]
 
@@ -85,6 +88,47 @@ async def test_a_route_that_is_added_in_front_takes_over(server):
     await send(server.app)
     server.app.routes.insert(0, Route("/api/v1/tasks", PlainTextResponse("closed"), methods=["POST"]))
     assert [(await send(server.app)).text for _ in range(2)] == ["closed"] * 2
+
+
+async def test_a_route_for_another_host_still_takes_its_requests(server):
+    server.app.routes.insert(0, Host("public", PlainTextResponse("closed")))
+    assert (await send(server.app)).status_code == 201
+    assert (await send(server.app, path="http://public/api/v1/tasks")).text == "closed"
+
+
+@pytest.mark.parametrize("wrapped", ["route", "router"])
+async def test_a_check_around_a_route_or_the_router_sees_every_request(server, wrapped):
+    def refusing_queries(app):
+        async def check(scope, receive, send):
+            if scope["query_string"]:
+                raise HTTPException(403)
+            await app(scope, receive, send)
+
+        return check
+
+    if wrapped == "route":
+        route = next(route for route in server.app.routes if route.name == "submit_task")
+        route.app = refusing_queries(route.app)
+    else:
+        server.app.router.middleware_stack = refusing_queries(server.app.router.middleware_stack)
+    assert (await send(server.app)).status_code == 201
+    assert (await send(server.app, path="/api/v1/tasks?a=1")).status_code == 403
+
+
+async def test_a_body_that_middleware_passes_on_in_parts_is_read_whole(server):
+    async def in_parts(scope, receive, send):
+        body = (await receive())["body"]
+        parts = [
+            {"type": "http.request", "body": body[:5], "more_body": True},
+            {"type": "http.request", "body": body[5:]},
+        ]
+
+        async def next_part():
+            return parts.pop(0)
+
+        await server.app({**scope, HAS_ARRIVED: True}, next_part, send)
+
+    assert (await send(in_parts)).status_code == 201
 
 
 @pytest.mark.parametrize("is_innermost", [False, True])

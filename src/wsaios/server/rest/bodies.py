@@ -59,7 +59,11 @@ async def chunks(request: Request, limit_bytes: int) -> AsyncGenerator[bytes, No
             size_bytes += len(chunk)
             if size_bytes <= limit_bytes:
                 yield chunk
-    raise HTTPException(413, f"the body may have at most {limit_bytes:,} bytes", {"Connection": "close"})
+    raise _too_large(limit_bytes)
+
+
+def _too_large(limit_bytes: int) -> HTTPException:
+    return HTTPException(413, f"the body may have at most {limit_bytes:,} bytes", {"Connection": "close"})
 
 
 def is_small(request: Request) -> bool:
@@ -88,18 +92,30 @@ class HeldBody:
     async def read(self, request: Request, limit_bytes: int) -> bytes:
         """Return the whole body; see `chunks`. Raise a 429 if the tenant's bodies are too large together."""
         if HAS_ARRIVED in request.scope and _announces_at_most(request, limit_bytes):
-            # The timeouts of `chunks` would cost more than all other checks of a small request.
-            message = await request.receive()
-            if message["type"] == "http.disconnect":
-                raise ClientDisconnect
-            body: bytes = message["body"]
-            self.add(len(body))
-            return body
+            return await self._read_arrived(request, limit_bytes)
         parts = []
         async for chunk in chunks(request, limit_bytes):
             self.add(len(chunk))
             parts.append(chunk)
         return b"".join(parts)
+
+    async def _read_arrived(self, request: Request, limit_bytes: int) -> bytes:
+        """Read without the timeouts of `chunks`, which would cost more than all other checks of a small request.
+
+        The server has the whole body, but middleware may split or decompress it.
+        """
+        body = b""
+        while True:
+            message = await request.receive()
+            if message["type"] == "http.disconnect":
+                raise ClientDisconnect
+            part: bytes = message.get("body", b"")
+            body += part
+            if len(body) > limit_bytes:
+                raise _too_large(limit_bytes)
+            self.add(len(part))
+            if not message.get("more_body"):
+                return body
 
     def add(self, size_bytes: int) -> None:
         """Count more of the body. Raise a 429 if the tenant's bodies are too large together."""
