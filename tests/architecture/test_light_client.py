@@ -25,7 +25,7 @@ forking = threading.Event()
 
 
 def pause_the_import(event, arguments):
-    if event == "import" and arguments[0] == "wsaios.bootstrap.wiring":
+    if event == "import" and arguments[0] == sys.argv[1]:
         importing.set()
         forking.wait()
 
@@ -71,5 +71,6 @@ async def test_a_client_of_a_running_scheduler_loads_nothing_that_its_contract_f
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows does not fork")
-def test_a_child_that_is_forked_while_the_scheduler_is_imported_can_submit(tmp_path):
-    run(tmp_path, FORK_DURING_THE_IMPORT)
+@pytest.mark.parametrize("module", ["wsaios.bootstrap.wiring", "importlib.resources.readers"])
+def test_a_child_that_is_forked_while_the_scheduler_is_imported_can_submit(tmp_path, module):
+    run(tmp_path, FORK_DURING_THE_IMPORT, module)

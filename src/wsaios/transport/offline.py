@@ -1,6 +1,7 @@
 """Client access to a ledger while no scheduler is running: direct reads, and temporary ownership for writes."""
 
 import asyncio
+import importlib.readers  # noqa: F401  # opening a ledger needs it, and a fork waits only for this module's imports
 import os
 from collections import deque
 from collections.abc import Awaitable, Callable
