@@ -12,11 +12,12 @@ from tests.polling import eventually
 from tests.servers.fault_proxy import FaultProxy
 from tests.servers.postgres import served
 from wsaios import AsyncClient, Scheduler, Settings
-from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver import watchdog
 from wsaios.ledger.postgres.driver.errors import translated
 from wsaios.ledger.postgres.ledger import PostgresLedger
+from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.transport.postgres.worker_messages import TableSchedulerTransport, TableWorkerTransport
 
 LIMIT_S = 100
@@ -131,12 +132,14 @@ async def test_a_replica_can_be_read_and_stood_by_on_but_not_led(cluster):
     free_url = cluster.url() + "?schema=free"
     async with doubling(free_url) as scheduler:
         await doubled(scheduler, 1)
+    async with doubling(cluster.url()) as scheduler:
+        scheduler.state.set("colour", "red")
     with closing(PostgresLedger(cluster.url(), lease_s=LIMIT_S)) as owner:
         await asyncio.to_thread(owner.open, 1, "leader")
         await asyncio.to_thread(cluster.fail_over)
 
         for url in (free_url, cluster.url() + "?schema=missing"):
-            with pytest.raises(LedgerUnavailable, match="read-only; connect to the primary"):
+            with pytest.raises(LedgerBroken, match="read-only; connect to the primary"):
                 await doubling(url).start()
         with closing(PostgresLedger(free_url)) as reader:
             assert reader.check() == []
@@ -147,6 +150,8 @@ async def test_a_replica_can_be_read_and_stood_by_on_but_not_led(cluster):
             patch.setattr("wsaios.ledger.postgres.ownership._left_s", lambda _: 0.0)
             async with doubling(cluster.url()) as standby:
                 assert standby.on_standby
+                assert standby.state.get("colour") == "red"
+                await eventually(lambda: not view_of(standby).reaches_ledger())
 
 
 @pytest.mark.slow
@@ -165,7 +170,7 @@ async def test_of_several_hosts_the_primary_is_chosen(cluster, monkeypatch):
     await connection.ask(lambda session: session.script("SELECT pg_sleep(1)"))
     await connection.close()
 
-    with pytest.raises(LedgerUnavailable, match="read-only"):
+    with pytest.raises(LedgerBroken, match="read-only"):
         await doubling(url + "?schema=other&target_session_attrs=standby").start()
 
     replica = await asyncpg.connect(cluster.url(cluster.old.port))

@@ -32,10 +32,13 @@ def _sql() -> Mapping[str, Statement]:
 class SharedConnection:
     """A connection that several coroutines share. It runs one operation at a time, and reconnects after a failure."""
 
-    def __init__(self, url: str, *, heard: Callable[[], None] | None = None, channel: str = "out") -> None:
+    def __init__(
+        self, url: str, *, heard: Callable[[], None] | None = None, channel: str = "out", accepts_replica: bool = False
+    ) -> None:
         """Set up the connection without connecting.
 
-        `heard` is called on the event loop when a notification arrives on `channel`, or may have been missed.
+        `heard` is called on the event loop when a notification arrives on `channel`, or may have been missed. With
+        `accepts_replica`, it reads from a replica if no primary is found, until `leave_replica` is called.
 
         Raises:
             InvalidInput: `url` is not a valid PostgreSQL ledger URL.
@@ -44,6 +47,7 @@ class SharedConnection:
         self.name = self._address.name
         self._heard = heard
         self._channel = channel
+        self._accepts_replica = accepts_replica
         self._lock = asyncio.Lock()
         self._session: Session | None = None
         self._since: datetime | None = None
@@ -105,6 +109,19 @@ class SharedConnection:
         """Whether the server may still execute a statement that was sent over a lost session."""
         return bool(self._lost)
 
+    @property
+    def is_on_replica(self) -> bool:
+        """Whether the open session is on a replica."""
+        return self._session is not None and self._session.is_replica
+
+    async def leave_replica(self) -> None:
+        """Close the session if it is on a replica, so that the next operation looks for the primary again."""
+        async with self._lock:
+            session = self._session
+            if session is not None and session.is_replica:
+                self._session = None
+                await session.close()
+
     async def close(self) -> None:
         """Close the connection. Safe to call twice."""
         self._closed = True
@@ -158,7 +175,8 @@ class SharedConnection:
         session = await Session.open(self._address, _sql(), "intake", prefer_primary=True)
         session.watchdog.unreachable_timeout_s = _UNREACHABLE_TIMEOUT_S
         try:
-            session.require_primary()
+            if not self._accepts_replica:
+                session.require_primary()
             await require(session, self.name, self._address.schema)
             await reject_unfinished_copy(session, self.name)
             self._since = await session.value("backend_since")

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import asdict
 
-from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable, OperatorError
+from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerOwned, LedgerUnavailable, OperatorError
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Commit, Committed, Reads, RecoveryState
 from wsaios.ledger.ownership import LEASE_S, Holder, current_holder
@@ -20,7 +20,7 @@ from wsaios.ledger.postgres import records
 from wsaios.ledger.postgres.commit import CommitWriter, check_epoch, rollback
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.bridge import Bridge
-from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, translated
+from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, READ_ONLY, translated
 from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.lease_keeper import LeaseKeeper
 from wsaios.ledger.postgres.lookups import PostgresLookups
@@ -281,7 +281,8 @@ class PostgresLedger:
             acquirer = LockAcquirer(self.name, self._address.schema, session)
             await acquirer.enter(self._lock_wait_s, self.reconnect_grace, client=holder.kind == "client")
             # Only now: a scheduler that finds an owner stands by even on a replica, which may be promoted later.
-            session.require_primary()
+            if session.is_replica:
+                raise LedgerBroken(self.name, READ_ONLY)  # noqa: TRY301  # programs catch this class at a start
             self._failpoint("open.locked")
             await upgrade(session, self.name, self._address.schema, self._failpoint)
             await reject_unfinished_copy(session, self.name)

@@ -17,12 +17,17 @@ class PostgresWatch:
     """Watches the lease of a ledger that another process owns."""
 
     def __init__(self, url: str, grace: ReconnectGrace) -> None:
-        self._connection = SharedConnection(url)
+        self._connection = SharedConnection(url, accepts_replica=True)
         self._grace = grace
         self._seen = False
         self._polled_s = 0.0
         self._session: Session | None = None
         self._lapsed = False
+
+    @property
+    def is_on_replica(self) -> bool:
+        """Whether the last poll reached only a replica."""
+        return self._connection.is_on_replica
 
     def begin(self) -> None:
         """Note that polling begins, so that the time before it does not count as a gap."""
@@ -31,6 +36,7 @@ class PostgresWatch:
 
     async def free(self) -> bool:
         """Return whether the ledger has no owner; also True if it must first be created or migrated by an owner."""
+        await self._connection.leave_replica()
         try:
             is_free = await self._connection.ask(self._poll)
         except LedgerUnavailable as error:
@@ -61,6 +67,7 @@ class PostgresWatch:
 
     async def _poll(self, session: Session) -> bool:
         """Return whether the ledger is free. Whatever interrupted the polls may have kept the owner from renewing."""
+        session.require_primary()
         claim = await claim_of(session)
         now_s = time.monotonic()
         was_interrupted = now_s - self._polled_s > _POLL_GAP_S or self._session not in {None, session}

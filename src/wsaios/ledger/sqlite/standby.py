@@ -14,6 +14,8 @@ from wsaios.ledger.statements import statements
 class SqliteWatch:
     """Watches a ledger file that another process owns. It keeps no file open between calls."""
 
+    is_on_replica = False
+
     def __init__(self, location: Location, path: Path) -> None:
         self._location = location
         self._path = path

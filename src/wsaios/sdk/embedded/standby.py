@@ -40,6 +40,10 @@ _NOT_REPEATABLE: Final = frozenset({"submit_many"})
 class OwnerWatch(Protocol):
     """A standby's view of a ledger that another process owns."""
 
+    @property
+    def is_on_replica(self) -> bool:
+        """Whether the last poll reached only a replica. Facts can be read there, but `free` raises an error."""
+
     def begin(self) -> None:
         """Note that polling begins."""
 
@@ -176,6 +180,8 @@ class Standby:
             except LedgerUnavailable:
                 self.reaches_ledger = False
                 pause_s = _UNAVAILABLE_RETRY_S
+                if self._ledger.is_on_replica and time.monotonic() >= self._next_s:
+                    await asyncio.gather(self._follow(), return_exceptions=True)
             except Exception as error:  # noqa: BLE001  # only this loop retries
                 reason = str(error) if isinstance(error, WsaiosError) else f"{type(error).__name__}: {error}"
                 self._log.error("a scheduler on standby cannot take over", reason=reason, again_in_s=_ERROR_RETRY_S)

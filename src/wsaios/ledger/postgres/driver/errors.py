@@ -76,7 +76,6 @@ _TRANSLATIONS: Final[tuple[Translation, ...]] = (
 )
 _BY_PHRASE: Final = {
     "unsupported startup parameter": "the connection pooler rejects an option; remove options=… from the URL",
-    "autovacuum_vacuum_insert_scale_factor": "the server is too old; a ledger needs PostgreSQL 13 or later",
     "rejected SSL upgrade": (
         "the server has no TLS, which the URL demands; turn it on, or remove sslmode and channel_binding from the URL"
     ),
@@ -111,6 +110,8 @@ def to_ledger_error(ledger: str, error: BaseException) -> OperatorError:
     detail = str(error) or type(error).__name__
     if is_read_only(error):
         return LedgerUnavailable(ledger, f"{READ_ONLY} ({detail})")
+    if "autovacuum_vacuum_insert_scale_factor" in detail:
+        return LedgerBroken(ledger, f"the server is too old; a ledger needs PostgreSQL 13 or later ({detail})")
     for phrase, reason in _BY_PHRASE.items():
         if phrase in detail:
             return LedgerUnavailable(ledger, f"{reason} ({detail})")

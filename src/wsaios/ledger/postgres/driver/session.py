@@ -86,7 +86,7 @@ class Session:
     ) -> None:
         self._connection = connected.connection
         self._sql = sql
-        self._is_replica = connected.is_replica
+        self.is_replica = connected.is_replica
         # A replica knows nothing of the primary's sessions, so the watchdog would take each of them for dead.
         probed = address if connected.is_replica else address.primary_only()
         self.watchdog = Watchdog(connected.connection, connected.pid, probed.dsn, _watchdog_sql(), limit_s)
@@ -130,7 +130,7 @@ class Session:
 
         A session that stayed on the replica would never reach the primary to which the address leads later.
         """
-        if self._is_replica:
+        if self.is_replica:
             raise LedgerUnavailable(self.ledger, READ_ONLY)
 
     async def rows(self, name: str, **given: Any) -> list[Any]:
