@@ -222,6 +222,23 @@ def test_a_front_end_that_dies_is_replaced(tmp_path):
 
 
 @pytest.mark.slow
+def test_a_front_end_that_gets_sigterm_is_replaced_while_it_finishes_its_request(tmp_path):
+    body = b'{"handler": "echo"}'
+    with Served(tmp_path, *APP, "--front-ends", 1, "--drain", 600) as server, connect(server) as connection:
+        (draining,) = server.front_end_processes()
+        connection.sendall(head("POST", "/tasks", f"Content-Length: {len(body)}", "Expect: 100-continue"))
+        assert connection.recv(4096).startswith(b"HTTP/1.1 100")
+        draining.terminate()
+        until(server.front_end_processes, lambda running: len(running) == 2)
+        connection.sendall(body)
+        assert connection.recv(12) == b"HTTP/1.1 201"
+        until(lambda: "a front end has ended, and is replaced" in server.output)
+        assert has_ended(draining)
+        assert post_task(server, TASK)[0] == 201
+        assert len(server.front_end_processes()) == 1
+
+
+@pytest.mark.slow
 def test_front_ends_end_with_a_killed_leader_whose_fork_keeps_their_links_open(tmp_path):
     (tmp_path / "work.py").write_text(FORKING)
     with Served(tmp_path, "--handler", "work:fork", *FRONT_ENDS) as server:

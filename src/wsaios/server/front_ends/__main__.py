@@ -13,7 +13,7 @@ import msgspec
 from wsaios.bootstrap.log import StderrLog
 from wsaios.kernel.errors import WsaiosError
 from wsaios.registry.event_loop import loop_factory
-from wsaios.server.front_ends.messages import Link, Ready, Setup
+from wsaios.server.front_ends.messages import Draining, Link, Ready, Setup
 from wsaios.server.front_ends.relay import Relay
 from wsaios.server.http_connections import LAST_WRITE_S, HttpConnections
 from wsaios.system import processes, signals
@@ -38,6 +38,7 @@ async def _serve(setup: Setup) -> None:
     async with connections.serving(socket.socket(fileno=setup.listening)):
         relay.link.send(Ready())
         await stop.wait()
+        relay.link.send(Draining())
     watching.cancel()
 
 

@@ -40,6 +40,10 @@ class Ready(_Message):
     """The front end takes connections."""
 
 
+class Draining(_Message):
+    """The front end takes no more connections, and ends when it has finished its requests."""
+
+
 class Request(_Message):
     """The head of a request, as in ASGI's scope. `body` is there if all of it arrived with the head."""
 
@@ -127,7 +131,7 @@ class Submitted(_Message):
     task: int
 
 
-FromFrontEnd = Ready | Request | Received | Sent | Submissions
+FromFrontEnd = Ready | Draining | Request | Received | Sent | Submissions
 ToFrontEnd = Receive | ResponseStart | ResponseBody | Abandoned | Submitted
 
 

@@ -6,7 +6,16 @@ from typing import Any
 
 from wsaios.server.app import Server
 from wsaios.server.front_ends.exchange import Exchange, scope_of
-from wsaios.server.front_ends.messages import Abandoned, FromFrontEnd, Link, Received, Request, Sent, Submissions
+from wsaios.server.front_ends.messages import (
+    Abandoned,
+    Draining,
+    FromFrontEnd,
+    Link,
+    Received,
+    Request,
+    Sent,
+    Submissions,
+)
 from wsaios.server.front_ends.submitter import Submitter
 
 
@@ -18,6 +27,7 @@ class Session:
 
     Attributes:
         ready: Completes when the front end takes connections.
+        draining: Completes when it has received SIGTERM.
     """
 
     def __init__(self, server: Server, running: set[asyncio.Future[Any]]) -> None:
@@ -27,6 +37,7 @@ class Session:
         self._loop = asyncio.get_running_loop()
         self._exchanges: dict[int, Exchange] = {}
         self.ready: asyncio.Future[None] = self._loop.create_future()
+        self.draining: asyncio.Future[None] = self._loop.create_future()
         self.link = Link(FromFrontEnd, self._handle)
         self.link.closed.add_done_callback(self._disconnect_all)
         self._submitter = Submitter(server, self.link, running)
@@ -45,6 +56,8 @@ class Session:
         elif isinstance(message, Sent):
             if message.id in self._exchanges:
                 self._exchanges[message.id].on_sent()
+        elif isinstance(message, Draining):
+            self.draining.set_result(None)
         else:
             self.ready.set_result(None)
 

@@ -120,14 +120,21 @@ class FrontEnds:
         )
 
     async def _keep_running(self, front_end: _FrontEnd, listening: socket.socket) -> None:
-        while True:
-            await asyncio.wait([front_end.session.link.closed])
-            status = await front_end.kill()
-            self._front_ends.discard(front_end)
-            self._log.warning("a front end has ended, and is replaced", pid=front_end.process.pid, status=status)
-            if not front_end.session.ready.done():
-                await asyncio.sleep(_RETRY_S)
-            front_end = await self._start_when_possible(listening)
+        """Replace a front end as soon as it takes no more connections, because its last requests can take long."""
+        async with asyncio.TaskGroup() as removals:
+            while True:
+                session = front_end.session
+                await asyncio.wait([session.draining, session.link.closed], return_when=asyncio.FIRST_COMPLETED)
+                removals.create_task(self._remove_when_ended(front_end))
+                if not session.ready.done():
+                    await asyncio.sleep(_RETRY_S)
+                front_end = await self._start_when_possible(listening)
+
+    async def _remove_when_ended(self, front_end: _FrontEnd) -> None:
+        await asyncio.wait([front_end.session.link.closed])
+        status = await front_end.kill()
+        self._front_ends.discard(front_end)
+        self._log.warning("a front end has ended, and is replaced", pid=front_end.process.pid, status=status)
 
     async def _start_when_possible(self, listening: socket.socket) -> _FrontEnd:
         while True:
