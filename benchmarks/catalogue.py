@@ -12,6 +12,7 @@ from benchmarks.durable_measures import durable_measures
 from benchmarks.example_measures import example_measures
 from benchmarks.failover_measures import failover_measures
 from benchmarks.harness.figures import FDATASYNC, Baseline, Figure, Measure
+from benchmarks.kafka_measures import kafka_measures
 from benchmarks.prompt_measures import prompt_measures
 from benchmarks.remote_measures import remote_measures
 from benchmarks.request_measures import request_measures
@@ -79,6 +80,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += example_measures(quick=quick)
     measures += remote_measures(quick=quick)
     measures += failover_measures()
+    measures += kafka_measures(quick=quick)
     measures += durable_measures(quick=quick)
     measures += search_measures(quick=quick)
     measures += design_measures(quick=quick)

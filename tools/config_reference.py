@@ -37,6 +37,7 @@ _GUIDES = {
     "alerts": ("[Alerts, scaling and degraded mode](../how-to/alert-and-scale.md)", "yes"),
     "anomalies": ("[Detectors of anomalies](anomalies.md)", "yes"),
     "mqtt": ("[The broker from which `wsaios serve` takes work](mqtt.md)", "no"),
+    "kafka": ("[The topics from which `wsaios serve` takes work](kafka.md)", "no"),
     "traces": ("OpenTelemetry traces", "no"),
     "plugins": ("[The enabled plugins](../how-to/write-a-plugin.md)", "no"),
 }

@@ -24,6 +24,7 @@ _MODULES: Final = {
     "documents": ("pypdf", "markdownify", "bs4", "lxml"),
     "embeddings": ("numpy", "tokenizers", "safetensors", "threadpoolctl", "huggingface_hub"),
     "grpc": ("grpc", "grpc_health", "grpc_reflection"),
+    "kafka": ("aiokafka",),
     "metrics": ("prometheus_client",),
     "mqtt": ("paho",),
     "parquet": ("pyarrow",),
@@ -131,8 +132,8 @@ class Needs:
             yield from (extra for extra in ("celery", "ray") if extra in engines)
             if "celery" in tables:
                 yield "celery"
-            if "server" in self.flags and "mqtt" in tables:
-                yield "mqtt"
+            if "server" in self.flags:
+                yield from (extra for extra in ("kafka", "mqtt") if extra in tables)
 
 
 @contextmanager

@@ -168,6 +168,10 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
                 from wsaios.server.mqtt_listener import MqttListener
 
                 listeners.append(MqttListener(server, configured.mqtt, configured.folder))
+            if configured.kafka:
+                from wsaios.server.kafka_listener import KafkaListener
+
+                listeners.append(KafkaListener(server, configured.kafka, configured.folder))
             _advertise(view.membership, advertise, [listener.address for listener in listeners])
 
             async def started() -> None:

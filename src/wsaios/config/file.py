@@ -14,6 +14,7 @@ from wsaios.config.celery_apps import CeleryApp, celery_config, with_app_lanes
 from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import Parser, check_table, convert, key_path
 from wsaios.config.documents import read_document
+from wsaios.config.kafka import KafkaConfig, kafka_config
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.ledger import LedgerConfig
 from wsaios.config.model_prefixes import declared_model
@@ -60,6 +61,7 @@ class Config(msgspec.Struct, frozen=True):
     mqtt: MqttConfig | None = None
     payloads: PayloadsConfig = PayloadsConfig()
     ledger: LedgerConfig = LedgerConfig()
+    kafka: dict[str, KafkaConfig] = {}
 
     @property
     def own_prices(self) -> list[Price | None]:
@@ -142,6 +144,7 @@ _SECTIONS: Final[dict[str, Parser]] = {
     "alerts": alerts_config,
     "anomalies": anomalies_config,
     "mqtt": mqtt_config,
+    "kafka": kafka_config,
     "ledger": partial(convert, kind=LedgerConfig),
     "payloads": partial(convert, kind=PayloadsConfig),
 }

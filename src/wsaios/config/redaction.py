@@ -14,7 +14,7 @@ _USER: Final = re.compile(r"(?<=://)\S*@")
 _QUERY: Final = re.compile(r"\A([\w+]+://[^\s?]*\?)\S+\Z")
 _PATH: Final = re.compile(r"\A(https?://[^\s/]*/)\S+\Z")
 _NAMED_BY_USERS: Final = frozenset(
-    {"limits", "rules", "models", "prices", "lanes", "celery", "quotas", "weights", "scale", "fallback_models"}
+    {"limits", "rules", "models", "prices", "lanes", "celery", "kafka", "quotas", "weights", "scale", "fallback_models"}
 )
 """Tables whose keys are names, such as that of a model, and so say nothing about their values."""
 _PUBLIC: Final = frozenset({"rules", "schema", "limits"})

@@ -347,6 +347,7 @@ class QuotaExceeded(CallerError):
         self.quota = quota
         self.most = most
         self.retry_after_s = retry_after_s
+        self.too_large = too_large
 
 
 class ExpressionFailed(CallerError):

@@ -1,1 +1,1 @@
-"""Everything that answers the network: REST, gRPC, MQTT, the dashboard and access control."""
+"""Everything that answers the network: REST, gRPC, MQTT, Kafka, the dashboard and access control."""

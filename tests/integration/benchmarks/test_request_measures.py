@@ -3,6 +3,7 @@
 import pytest
 
 from benchmarks.harness.processes import Job, run_in_subprocess
+from benchmarks.kafka_measures import kafka_measures
 from benchmarks.request_measures import request_measures
 
 pytestmark = pytest.mark.slow
@@ -14,3 +15,8 @@ def test_every_figure_is_measured(tmp_path, measure):
     job = Job(measure.module, str(tmp_path), measure.size, str(tmp_path / "result.json"), probe_disk=False)
     values = run_in_subprocess(job, timeout_s=110).values
     assert all(values[figure.key][0] > 0 for figure in measure.figures)
+
+
+@pytest.mark.exhaustive
+def test_every_figure_of_a_kafka_record_is_measured(tmp_path):
+    test_every_figure_is_measured(tmp_path, *kafka_measures(quick=True))

@@ -7,6 +7,7 @@ from typing import Final, get_args
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.ports.telemetry import Gauges, HookCounts, LaneLoad
 from wsaios.kernel.ports.workers import WorkerState
+from wsaios.kernel.sources import SourceFigures
 from wsaios.kernel.states import ENDED
 from wsaios.kernel.usage import BILLION
 from wsaios.monitoring.metrics.counts import BOUNDS_S, Counts, Histogram
@@ -50,6 +51,23 @@ def mqtt_metrics(counts: Mapping[str, int], *, connected: bool) -> list[Metric]:
     for outcome, count in counts.items():
         messages.add_metric([outcome], count)
     return [messages, GaugeMetricFamily("wsaios_mqtt_connected", "1 while subscribed to the broker.", int(connected))]
+
+
+def kafka_metrics(sources: Mapping[str, SourceFigures]) -> list[Metric]:
+    """Return the metrics of the Kafka readers, by the names of their tables."""
+    records = CounterMetricFamily("wsaios_kafka_records", "Records read from Kafka.", labels=["source", "outcome"])
+    lag = GaugeMetricFamily("wsaios_kafka_lag", "Records from the committed offsets to the end.", labels=["source"])
+    unfinished = GaugeMetricFamily(
+        "wsaios_kafka_unfinished", "Records that are read and unfinished.", labels=["source"]
+    )
+    connected = GaugeMetricFamily("wsaios_kafka_connected", "1 while the topic is being read.", labels=["source"])
+    for name, figures in sources.items():
+        for outcome, count in figures.records.items():
+            records.add_metric([name, outcome], count)
+        lag.add_metric([name], figures.lag)
+        unfinished.add_metric([name], figures.unfinished)
+        connected.add_metric([name], int(figures.connected))
+    return [records, lag, unfinished, connected]
 
 
 def _load(gauges: Gauges) -> Iterator[Metric]:

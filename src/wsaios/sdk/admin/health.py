@@ -28,7 +28,8 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
-from wsaios.kernel.ports.ledger import FactsOf
+from wsaios.kernel.ports.ledger import FactsOf, RecordsBetween
+from wsaios.kernel.sources import SOURCE_PROBLEMS, SourceProblem
 from wsaios.kernel.trigger import TRIGGER_STATES, TriggerState
 from wsaios.kernel.version import __version__
 from wsaios.kernel.views import Overview, amount
@@ -49,6 +50,7 @@ _OVERDUE_REMEDY: Final = (
     "and give the function's own requests a timeout or run it in a process lane"
 )
 _SYNCS: Final = 15
+_MAX_SOURCES: Final = 1000
 _PACKAGES: Final = ("apsw", "msgspec", "uvloop", "numpy", "tokenizers")
 
 
@@ -113,6 +115,7 @@ def examine(ledger: str | None) -> Health:
     if overview is not None:
         _check_work(overview, holder, wrong)
     cycles = _check_order_keys(url, overview, wrong)
+    sources = _check_sources(url, overview, wrong)
     return Health(
         versions=_versions(),
         ledger=str(place.path) if place.path.exists() else f"{place.path} (not there yet)",
@@ -123,7 +126,7 @@ def examine(ledger: str | None) -> Health:
         fdatasync_ms=sync_ms,
         models=_try_models(wrong),
         wrong=wrong,
-        hints=[*cycles, *_hints(url, overview)],
+        hints=[*cycles, *sources, *_hints(url, overview)],
     )
 
 
@@ -136,6 +139,7 @@ def _examine_remote(url: str, name: str) -> Health:
         holder = remote_holder(url)
         _check_work(overview, holder, wrong)
     cycles = _check_order_keys(url, overview, wrong)
+    sources = _check_sources(url, overview, wrong)
     return Health(
         versions=_versions(),
         ledger=name if overview is not None or wrong else f"{name} (not there yet)",
@@ -146,7 +150,7 @@ def _examine_remote(url: str, name: str) -> Health:
         fdatasync_ms=None,
         models=_try_models(wrong),
         wrong=wrong,
-        hints=[*cycles, *_hints(url, overview)],
+        hints=[*cycles, *sources, *_hints(url, overview)],
     )
 
 
@@ -236,6 +240,21 @@ def _check_order_keys(url: str, overview: Overview | None, wrong: list[Problem])
             wrong.append(Problem(f"order keys wait for each other: {links}", remedy))
         else:
             hints.append(Problem(f"order keys may wait for each other: {links}", f"if none of them ends, {remedy}"))
+    return hints
+
+
+def _check_sources(url: str, overview: Overview | None, wrong: list[Problem]) -> list[Problem]:
+    """Report the Kafka topics that the running scheduler cannot read. Return a hint for each problem that may pass."""
+    if overview is None or not overview.owned:
+        return []
+    query = RecordsBetween(SOURCE_PROBLEMS, "", "~", _MAX_SOURCES, descending=False, now_us=time.time_ns() // 1000)
+    with reading_of(url) as reads:
+        records = reads.asked(query).records
+    hints: list[Problem] = []
+    for record in records:
+        problem = msgspec.json.decode(record.value, type=SourceProblem)
+        problems = hints if problem.may_pass else wrong
+        problems.append(Problem(f"[kafka.{record.key}]: {problem.what}", problem.remedy))
     return hints
 
 

@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.ports.log import Log
+from wsaios.server.brokers.outcomes import Reply, without_result
 from wsaios.server.mqtt.connection import Connection, Message
-from wsaios.server.mqtt.messages import Reply
 
 _MAX_WAITING: Final = 10_000
 _CONNECTIONS: Final = 3
@@ -66,8 +66,7 @@ class Replies:
                 await self._changed.wait()
             size_bytes = len(payload) + len(message.correlation or b"") + _HEADER_BYTES
             if "result" in reply and size_bytes > connection.max_packet_bytes:
-                error = {"kind": "ResultTooLarge", "message": "the broker takes no message of this size; use REST"}
-                payload = msgspec.json.encode({"id": reply["id"], "state": reply["state"], "error": error})
+                payload = msgspec.json.encode(without_result(reply))
             code = await connection.publish(message.response_topic or "", payload, message.correlation)
             if code is not None:
                 if code.is_failure:

@@ -1,41 +1,32 @@
 """Receive messages while this scheduler leads, and acknowledge each once its request is on disk."""
 
 import asyncio
-import traceback
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
-
-from msgspec.structs import replace
+from typing import Final
 
 from wsaios.kernel import errors
-from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.api import requests
-from wsaios.server.access.catalog import Catalog
-from wsaios.server.access.gate import Access
 from wsaios.server.access.identity import Identity
+from wsaios.server.brokers.outcomes import outcome, refusal
+from wsaios.server.brokers.submissions import (
+    FIRST_RETRY_S,
+    LAST_RETRY_S,
+    Accepted,
+    Backend,
+    logged_reason,
+    retried,
+    submit,
+)
 from wsaios.server.mqtt import messages
 from wsaios.server.mqtt.connection import Broker, Connection, Message
 from wsaios.server.mqtt.replies import Replies
 
-T = TypeVar("T")
 _POLL_S: Final = 0.2
-_FIRST_RETRY_S: Final = 0.25
-_LAST_RETRY_S: Final = 10.0
 _FINISH_S: Final = 5
 _MAX_QOS_0_WAITING: Final = 1000
-_FINAL: Final = (errors.CallerError, errors.MissingExtra, errors.IllegalTransition)
-
-
-class Backend(NamedTuple):
-    """What the subscriber needs from the process that serves it."""
-
-    access: Access
-    catalog: Catalog
-    leads: Callable[[], bool]
-    log: Log
 
 
 class Subscriber:
@@ -76,21 +67,21 @@ class Subscriber:
                 await self._replies.close()
 
     async def _run(self) -> None:
-        wait_s = _FIRST_RETRY_S
+        wait_s = FIRST_RETRY_S
         logged = None
         while not self._stopping.is_set():
             reason = await self._serve() if self._backend.leads() else None
             if reason is None:
-                wait_s = _FIRST_RETRY_S
+                wait_s = FIRST_RETRY_S
             elif self._connection is not None and self._connection.subscribed.is_set():
-                wait_s = _FIRST_RETRY_S
+                wait_s = FIRST_RETRY_S
                 logged = None
             if reason not in {None, logged}:
                 self._backend.log.warning("no connection to the MQTT broker; trying again", reason=reason)
                 logged = reason
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._stopping.wait(), wait_s)
-            wait_s = min(2 * wait_s, _LAST_RETRY_S)
+            wait_s = min(2 * wait_s, LAST_RETRY_S)
 
     async def _serve(self) -> str | None:
         """Use one connection. Return why it was lost, or None if this scheduler stops or no longer leads."""
@@ -139,7 +130,7 @@ class Subscriber:
         while True:
             message = await received.get()
             await slots.acquire()
-            await self._retried(partial(self._backend.access.throttle, self._identity))
+            await retried(partial(self._backend.access.throttle, self._identity))
             task = asyncio.create_task(self._take(message))
             started.append((message, task))
             task.add_done_callback(acknowledge)
@@ -158,38 +149,19 @@ class Subscriber:
             work = await self._submit(message)
         except Exception as error:  # noqa: BLE001  # no message may block the ones after it
             self.counts["refused"] += 1
-            reason = str(error)[:500] if isinstance(error, errors.WsaiosError) else traceback.format_exc()
+            reason = logged_reason(error)
             self._backend.log.warning("an MQTT message was refused", topic=message.topic[:200], reason=reason)
             if answered:
-                self._replies.send(message, messages.refusal(error))
+                self._replies.send(message, refusal(error))
             return
         self.counts["accepted"] += 1
         if answered:
-            last = partial(self._retried, partial(messages.outcome, self._guard, work))
+            last = partial(retried, partial(outcome, self._guard, work))
             is_event = isinstance(work.request, requests.EmitEvent)
             self._replies.send(message, {"id": work.id, "state": "accepted"}, None if is_event else last)
 
-    async def _submit(self, message: Message) -> messages.Accepted:
+    async def _submit(self, message: Message) -> Accepted:
         request = messages.request_of(message, self._prefix, self._backend.catalog)
         if message.response_topic and self._replies.full and not isinstance(request, requests.EmitEvent):
             raise errors.InvalidInput("response topic", "too many senders wait for results; try later, or without one")
-
-        async def ask() -> int:
-            nonlocal request
-            sent = request
-            request = replace(request, again=True)
-            return await self._guard.ask(sent)
-
-        return messages.Accepted(request, await self._retried(ask))
-
-    async def _retried(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Call until the scheduler has room and is available."""
-        while True:
-            try:
-                return await call()
-            except (errors.RateLimited, errors.QueueFull) as error:
-                await asyncio.sleep(min(error.retry_after_s, _LAST_RETRY_S))
-            except _FINAL:
-                raise
-            except errors.WsaiosError:
-                await asyncio.sleep(1)
+        return await submit(self._guard, request)

@@ -20,7 +20,7 @@ class Member(msgspec.Struct, frozen=True):
         address: the URL of its service, if it has one.
         epoch: the ledger's epoch if it is the leader, else 0.
         checks: why each other member fails this one's health checks, or an empty string if it passes them.
-        other_addresses: the URLs of its gRPC service and its MQTT broker, if it has them.
+        other_addresses: the URLs of its gRPC service, MQTT broker and Kafka topics, if it has them.
     """
 
     id: str

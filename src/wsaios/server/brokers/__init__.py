@@ -1,0 +1,1 @@
+"""What the MQTT and Kafka adapters share: the checks of a submission, its retries, and the form of its outcome."""

@@ -1,0 +1,118 @@
+"""Decide where each partition is read from, and commit how far its records are finished."""
+
+import asyncio
+import time
+from collections.abc import Iterable
+from typing import Final
+
+from aiokafka import TopicPartition
+
+from wsaios.config.kafka import KafkaConfig
+from wsaios.kernel.views import amount
+from wsaios.server.kafka.connection import TIMEOUT_S, Connection, MissingTopic
+from wsaios.server.kafka.progress import Progress
+from wsaios.server.kafka.status import Status
+
+_RECOMMIT_S: Final = 3600
+"""A broker forgets the offsets of a group without members, by default seven days after their last commit."""
+
+
+class Outdated(Exception):
+    """The topic or the group has changed, so reading must begin again at the group's offsets."""
+
+
+class Offsets:
+    """The offsets of all partitions, for the time of one connection.
+
+    Attributes:
+        progress: That of each partition.
+    """
+
+    def __init__(self, connection: Connection, config: KafkaConfig, status: Status) -> None:
+        self.progress: dict[TopicPartition, Progress] = {}
+        self._consumer = connection.consumer
+        self._stored = connection.stored
+        self._config = config
+        self._status = status
+        self._committed: dict[TopicPartition, tuple[int, str]] = {}
+        self._ends: dict[TopicPartition, int] = {}
+        self._recommit_at_s = 0.0
+
+    async def assign(self, *, is_first: bool) -> None:
+        """Take all partitions, and commit where each begins. `is_first` is false if this process has read before."""
+        partitions = list(self._stored)
+        oldest = await self._consumer.beginning_offsets(partitions)
+        self._ends = await self._consumer.end_offsets(partitions)
+        is_new_group = all(stored.offset < 0 for stored in self._stored.values())
+        skips_backlog = is_new_group and is_first and self._config.start == "latest"
+        starts = self._ends if skips_backlog else {part: self._start_of(part, oldest[part]) for part in partitions}
+        self._consumer.assign(partitions)
+        for partition, stored in self._stored.items():
+            start = starts[partition]
+            self._consumer.seek(partition, start)
+            self.progress[partition] = Progress(start, (stored.metadata or "") if start == stored.offset else "")
+        await self.commit()
+        if is_new_group:
+            backlog = sum(self._ends[partition] - oldest[partition] for partition in partitions)
+            where = "after the newest record, and skips" if skips_backlog else "at the oldest record, and will read"
+            event = f"a new Kafka group starts {where} {amount(backlog, 'record')}"
+            self._status.warn(event, group=self._config.group, topic=self._config.topic)
+
+    async def commit(self) -> None:
+        """Commit the offsets that have advanced. Raise `Outdated` in place of overwriting somebody else's change."""
+        is_due = time.monotonic() >= self._recommit_at_s
+        changed = {}
+        async with asyncio.timeout(TIMEOUT_S):
+            for partition, progress in self.progress.items():
+                offset_and_note = progress.to_commit(await self._consumer.position(partition))
+                if is_due or offset_and_note != self._committed[partition]:
+                    changed[partition] = offset_and_note
+            if changed:
+                await self._check_unchanged(changed.keys() & self._committed.keys())
+                await self._consumer.commit(changed)
+        self._committed.update(changed)
+        if is_due:
+            self._recommit_at_s = time.monotonic() + _RECOMMIT_S
+        lags = (max(0, end - self._committed[partition][0]) for partition, end in self._ends.items())
+        self._status.figures.lag = sum(lags)
+
+    async def refresh(self) -> None:
+        """Read the ends of the partitions. Raise `Outdated` if there are new partitions, or the offsets were moved."""
+        numbers = self._consumer.partitions_for_topic(self._config.topic)
+        if numbers is None:
+            raise MissingTopic(self._config.topic)
+        if len(numbers) != len(self.progress):
+            raise Outdated(f"the topic now has {len(numbers)} partitions")
+        async with asyncio.timeout(TIMEOUT_S):
+            await self._check_unchanged(self.progress)
+            self._ends = await self._consumer.end_offsets(list(self.progress))
+
+    async def skip_removed(self, positions: dict[TopicPartition, int]) -> None:
+        """Continue at the oldest record of partitions whose positions the broker has called out of range."""
+        oldest = await self._consumer.beginning_offsets(list(positions))
+        for partition, position in positions.items():
+            if position >= oldest[partition]:
+                raise Outdated(f"partition {partition.partition} now ends before offset {position}")
+            self._warn_of_removed(partition, position, oldest[partition])
+            self._consumer.seek(partition, oldest[partition])
+
+    def _start_of(self, partition: TopicPartition, oldest: int) -> int:
+        offset: int = self._stored[partition].offset
+        if offset > self._ends[partition]:
+            event = "the group's offset is beyond the end of a Kafka partition; reading from its oldest record"
+            self._status.warn(event, partition=partition.partition, offset=offset)
+            return oldest
+        if 0 <= offset < oldest:
+            self._warn_of_removed(partition, offset, oldest)
+        return max(offset, oldest)
+
+    def _warn_of_removed(self, partition: TopicPartition, offset: int, oldest: int) -> None:
+        event = "Kafka's retention has removed records before they were finished"
+        self._status.warn(event, partition=partition.partition, offsets=f"{offset} to {oldest - 1}")
+
+    async def _check_unchanged(self, partitions: Iterable[TopicPartition]) -> None:
+        """Notice an operator's reset, and a topic that was created again: Kafka deletes its offsets with a topic."""
+        expected = {partition: self._committed[partition][0] for partition in partitions}
+        stored = await asyncio.gather(*map(self._consumer.committed, expected))
+        if stored != list(expected.values()):
+            raise Outdated("somebody else has changed the group's offsets")

@@ -1,0 +1,72 @@
+"""Where reading starts, and what happens when the topic, the group or the cluster changes."""
+
+import pytest
+
+from tests.integration.kafka.helpers import Source, metric, wait_for_log
+from tests.polling import until
+from tests.servers.kafka import Kafka
+from tests.servers.kafka_proxy import KafkaProxy
+
+pytestmark = pytest.mark.slow
+TIMESTAMP_MS = 4_000_000_000_000
+
+
+def test_start_latest_skips_only_what_came_before_the_group(kafka, tmp_path):
+    source = Source(kafka, tmp_path, start="latest")
+    source.send(("a", {"n": 0}), ("a", {"n": 1}))
+    with source.served() as served:
+        wait_for_log(served, "skips 2 records")
+        served.kill()
+    source.send(("a", {"n": 2}))
+    with source.served():
+        assert source.numbers(1) == [2]
+
+
+def test_records_that_retention_has_removed_are_named(kafka, tmp_path):
+    source = Source(kafka, tmp_path)
+    for n in range(3):
+        source.send(("a", {"n": n}))
+    kafka.reset(source.group, source.topic, 0)
+    kafka.remove_records(source.topic, before=2)
+    with source.served() as served:
+        assert source.numbers(1) == [2]
+    assert "retention has removed" in served.output
+    assert "0 to 1" in served.output
+
+
+def test_a_topic_that_is_created_again_gets_new_outcomes(kafka, tmp_path):
+    source = Source(kafka, tmp_path)
+    source.send(("a", {"n": 0}), ("a", {"n": 1}), timestamp=TIMESTAMP_MS)
+    with source.served():
+        source.wait_for_commit(2)
+    kafka.delete_topic(source.topic)
+    kafka.new_topic(name=source.topic)
+    source.send(("a", {"n": 2}), timestamp=TIMESTAMP_MS)
+    with source.served():
+        assert source.numbers(3) == [0, 1, 2]
+
+
+def test_an_equal_record_of_another_cluster_gets_its_own_task(tmp_path):
+    with Kafka(mock=True) as first, Kafka(mock=True) as second:
+        for kafka in (first, second):
+            source = Source(kafka, tmp_path, topic=kafka.new_topic(name="jobs"))
+            source.send(("a", {"n": 0}), timestamp=TIMESTAMP_MS)
+            with source.served():
+                source.outcomes(1)
+    assert source.calls() == [0, 0]
+
+
+def test_a_missing_topic_is_named_and_a_new_partition_is_found(kafka, tmp_path):
+    with KafkaProxy(kafka) as proxy:
+        proxy.visible_partitions = 1
+        kafka.advertise(proxy.server_address[1])
+        source = Source(kafka, tmp_path, topic="later", brokers=[proxy.address], results=None)
+        with source.served() as served:
+            wait_for_log(served, "the Kafka topic later does not exist")
+            kafka.new_topic(2, name="later")
+            until(lambda: metric(served, "connected"))
+            kafka.advertise(proxy.broker_port)
+            source.send(("a", {"n": 1}), partition=1)
+            proxy.visible_partitions = None
+            until(source.calls)
+        assert "the topic now has 2 partitions" in served.output
