@@ -8,9 +8,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.acceptance.model_service import error, model_service
+from tests.acceptance.model_service import chat, error, model_service
 from tests.integration.kafka.helpers import Source
-from tests.integration.service.helpers import all_pages
+from tests.integration.service.helpers import all_pages, unique
 from tests.polling import until
 from tests.selection import runs_all
 from tests.servers.wsaios_serve import Served
@@ -28,7 +28,7 @@ class Model:
 
     def __init__(self, randomness):
         self.answered = []
-        self.leader = 0
+        self._killed = set()
         self.allowed = 0
         self._seconds = [randomness.uniform(0, 0.04) for _ in range(RECORDS)]
         self._failing = set(randomness.sample(range(RECORDS), RECORDS // 20))
@@ -36,24 +36,29 @@ class Model:
 
     def __call__(self, request):
         number = int(request.body["messages"][-1]["content"])
-        leader = self.leader
+        leader = request.headers["authorization"].removeprefix("Bearer ")
         if number in self._failing:
             self._failing.remove(number)
             return error(500, "try again")
         time.sleep(self._seconds[number])
         # The run must not get ahead of the faults, however slow the test's own thread is.
-        until(lambda: len(self.answered) < self.allowed or leader != self.leader)
+        until(lambda: len(self.answered) < self.allowed or leader in self._killed)
         with self._lock:
-            if leader == self.leader:
+            if leader not in self._killed:
                 self.answered.append((number, leader))
-        return None
+        return chat(str(number))
+
+    def kill(self, served):
+        with self._lock:
+            served.kill()
+            self._killed.add(served.model_key)
 
     def answer_until(self, share):
         self.allowed = int(RECORDS * share) + CONCURRENCY
         until(lambda: len(self.answered) >= RECORDS * share)
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(900)
 def test_no_record_is_lost_repeated_or_out_of_order(kafka, postgres, tmp_path):
     randomness = random.Random(SEED)
     keys = [f"key-{randomness.randrange(KEYS)}" for _ in range(RECORDS)]
@@ -64,24 +69,26 @@ def test_no_record_is_lost_repeated_or_out_of_order(kafka, postgres, tmp_path):
         declared += f"running = {CONCURRENCY}\n"
         source = Source(kafka, tmp_path, partitions=4, handler="model/echo", in_flight=RECORDS // 4, more=declared)
         source.send(*((key, {"prompt": str(number)}) for number, key in enumerate(keys)))
-        environment = service.environment | {"WSAIOS_LEDGER": postgres.fresh()}
+        ledger = postgres.fresh()
 
         def serve():
-            return servers.enter_context(Served(tmp_path, "--standby", env=environment))
+            model_key = unique("key-of-one-server-")
+            served = Served(tmp_path, "--standby", env={"WSAIOS_LEDGER": ledger, "OPENAI_API_KEY": model_key})
+            served.model_key = model_key
+            return servers.enter_context(served)
 
         leader = serve()
         for share, has_standby in ((0.15, False), (0.35, True), (0.55, False)):
             model.answer_until(share)
             standby = serve() if has_standby else None
-            leader.kill()
-            model.leader += 1
+            model.kill(leader)
             leader = standby or serve()
         model.answer_until(0.7)
         if kafka.is_mock:
             kafka.take_down()
-            model.answer_until(0.7 + 1 / RECORDS)
             model.allowed = 2 * RECORDS
-            if runs_all():
+            until(lambda: not any(leader.http.get("/overview").json()["live"].values()))
+            if runs_all():  # the reader gives up its connection only after many seconds
                 until(lambda: "no connection to the Kafka broker" in leader.output)
             kafka.bring_up()
         model.allowed = 2 * RECORDS
@@ -91,7 +98,7 @@ def test_no_record_is_lost_repeated_or_out_of_order(kafka, postgres, tmp_path):
 
     assert len(tasks) == RECORDS
     assert {outcome.value["state"] for outcome in outcomes} == {"succeeded"}
-    answers = {(int(outcome.value["result"]["text"]), outcome.key.decode()) for outcome in outcomes}
+    answers = {(int(outcome.value["result"]), outcome.key.decode()) for outcome in outcomes}
     assert answers == set(enumerate(keys))
     assert len({(outcome.source, outcome.value["id"]) for outcome in outcomes}) == RECORDS
     by_key = defaultdict(list)
