@@ -34,6 +34,16 @@ def test_records_that_retention_has_removed_are_named(kafka, tmp_path):
     assert "0 to 1" in served.output
 
 
+def test_an_offset_beyond_the_end_is_named_and_loses_no_record(kafka, tmp_path):
+    source = Source(kafka, tmp_path)
+    source.send(("a", {"n": 0}))
+    kafka.reset(source.group, source.topic, 10)
+    with source.served() as served:
+        assert source.numbers(1) == [0]
+        source.wait_for_commit(1)
+    assert "beyond the end" in served.output
+
+
 def test_a_topic_that_is_created_again_gets_new_outcomes(kafka, tmp_path):
     source = Source(kafka, tmp_path)
     source.send(("a", {"n": 0}), ("a", {"n": 1}), timestamp=TIMESTAMP_MS)

@@ -63,8 +63,9 @@ class Offsets:
         is_due = time.monotonic() >= self._recommit_at_s
         changed = {}
         async with asyncio.timeout(TIMEOUT_S):
-            for partition, progress in self.progress.items():
-                offset_and_note = progress.to_commit(await self._consumer.position(partition))
+            for partition in self.progress:
+                position = await self._consumer.position(partition)
+                offset_and_note = self.progress[partition].to_commit(position)
                 if is_due or offset_and_note != self._committed[partition]:
                     changed[partition] = offset_and_note
             if changed:
@@ -87,21 +88,21 @@ class Offsets:
             await self._check_unchanged(self.progress)
             self._ends = await self._consumer.end_offsets(list(self.progress))
 
-    async def skip_removed(self, positions: dict[TopicPartition, int]) -> None:
+    async def seek_oldest(self, positions: dict[TopicPartition, int]) -> None:
         """Continue at the oldest record of partitions whose positions the broker has called out of range."""
         oldest = await self._consumer.beginning_offsets(list(positions))
         for partition, position in positions.items():
-            if position >= oldest[partition]:
-                raise Outdated(f"partition {partition.partition} now ends before offset {position}")
-            self._warn_of_removed(partition, position, oldest[partition])
+            if position < oldest[partition]:
+                self._warn_of_removed(partition, position, oldest[partition])
+            else:
+                # Only the broker can tell: the end that this consumer sees lies before any open transaction.
+                event = "the group's offset is beyond the end of a Kafka partition; reading from its oldest record"
+                self._status.warn(event, partition=partition.partition, offset=position)
+                self.progress[partition] = Progress(oldest[partition])
             self._consumer.seek(partition, oldest[partition])
 
     def _start_of(self, partition: TopicPartition, oldest: int) -> int:
         offset: int = self._stored[partition].offset
-        if offset > self._ends[partition]:
-            event = "the group's offset is beyond the end of a Kafka partition; reading from its oldest record"
-            self._status.warn(event, partition=partition.partition, offset=offset)
-            return oldest
         if 0 <= offset < oldest:
             self._warn_of_removed(partition, offset, oldest)
         return max(offset, oldest)

@@ -59,7 +59,7 @@ class Reader:
     async def _lead(self) -> None:
         reading = asyncio.create_task(self._reconnect())
         try:
-            while self._backend.leads() and not self._stopping.is_set():
+            while self._backend.leads() and not self._stopping.is_set() and not reading.done():
                 await self._status.store()
                 await self._pause()
         finally:
@@ -130,7 +130,7 @@ async def _read(consumer: AIOKafkaConsumer, offsets: Offsets, in_flight: InFligh
         try:
             batches = await consumer.getmany(*chosen, timeout_ms=timeout_ms, max_records=share)
         except OffsetOutOfRangeError as error:
-            await offsets.skip_removed(error.args[0])
+            await offsets.seek_oldest(error.args[0])
             return False
         # The consumer's position is already past these records, so nothing may be awaited until they are started.
         for partition, records in batches.items():
