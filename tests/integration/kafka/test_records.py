@@ -95,7 +95,7 @@ def test_records_wait_for_their_workflow_and_keep_their_runs_when_it_changes(kaf
     source.send(("a", {"n": 5}))
 
     def publish(step):
-        steps = [{"id": step, "handler": "work", "args": {"n": "${{ input.n }}"}}]
+        steps = [{"id": step, "handler": "work", "args": {"n": "${input.n}"}}]
         definition = {"name": "flow", "input": {"n": {"type": "integer"}}, "steps": steps}
         response = served.http.post("/workflows", json=definition)
         assert response.is_success, response.text
