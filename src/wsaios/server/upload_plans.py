@@ -101,7 +101,7 @@ class UploadPlan:
 
     def stored(self) -> Iterator[Mapping[str, Any]]:
         """Yield the rows to submit with `definition`."""
-        yield from stored_rows(self._entries(), self._plan.intake) if self.definition else self
+        yield from stored_rows(self._plan.table.rows(), self._plan.intake) if self.definition else self
 
     def blobs(self) -> Iterator[Blob]:
         """Yield the content of the rows' attachments, each once."""

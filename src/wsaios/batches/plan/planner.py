@@ -328,7 +328,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         if not self.definition():
             yield from self.arguments()
             return
-        yield from stored_rows(entries(self.table.rows(), self.intake, only_own=True), self.intake)
+        yield from stored_rows(self.table.rows(), self.intake)
         self.table.verify(self.checked.digest)
 
     def blobs(self) -> Iterator[Blob]:

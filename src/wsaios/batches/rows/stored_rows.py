@@ -1,18 +1,20 @@
 """Turn checked rows into the options and the rows to submit, so that what all rows share is stored only once."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Any, Final
 
 import msgspec
 
 from wsaios.batches.rows.prompts import Prompts
-from wsaios.batches.rows.reader import InputEntry, RowSelection
+from wsaios.batches.rows.reader import RowSelection, entries
 from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.labels import is_multi_label
 from wsaios.definitions.rendering import ARGUMENTS, PARTIAL, row_with_arguments, unreadable_row
-from wsaios.definitions.template import template_of
+from wsaios.definitions.template import Template, template_of
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
+from wsaios.tables.formats.rows import Row
 
 _encode: Final = msgspec.json.Encoder().encode
 _DEFAULT: Final = BatchDefinition()
@@ -42,18 +44,36 @@ def _asking_options(prompts: Prompts) -> dict[str, Any]:
     return options
 
 
-def stored_rows(entries: Iterable[InputEntry], selection: RowSelection) -> Iterator[Mapping[str, Any]]:
+def stored_rows(rows: Iterable[Row], selection: RowSelection) -> Iterator[Mapping[str, Any]]:
     """Yield the rows to submit with `definition_options`: all columns, and how the arguments follow from them.
 
-    A row that is too large for a task keeps only its id and the columns that later stages need.
+    `rows` have passed `check`. One that is too large for a task keeps only its id and what later stages need.
     """
+    if _stored_template(selection) is None or selection.kind in {"xlsx", "documents"}:
+        yield from _from_entries(rows, selection)
+        return
+    # The scheduler fills the template from the columns, so an ordinary row needs no arguments here.
+    for row in islice(rows, selection.limit):
+        if row.failure or row.is_partial or ARGUMENTS in row.values or _storable(row.values) is None:
+            yield from _from_entries([row], selection)
+        else:
+            yield row.values
+
+
+def _stored_template(selection: RowSelection) -> Template | None:
+    """Return the template that the batch's definition has, if it has one."""
     prompts = selection.prompts
-    template = None if prompts is None or selection.attachments is not None else prompts.template
+    return None if prompts is None or selection.attachments is not None else prompts.template
+
+
+def _from_entries(rows: Iterable[Row], selection: RowSelection) -> Iterator[Mapping[str, Any]]:
+    """Read each row's own arguments, and store them beside its columns unless the template gives them."""
+    template = _stored_template(selection)
     needed = {
         selection.id_column,
         *(name for text in selection.then_prompts.values() for name in template_of(text).wanted),
     }
-    for entry in entries:
+    for entry in entries(rows, selection, only_own=True):
         columns = entry.columns
         if entry.failure:
             least = {name: value for name, value in columns.items() if name == selection.id_column}
