@@ -174,12 +174,6 @@ def asking_except(*names: str) -> tuple[str, ...]:
     return tuple(name for name in ASKING if name not in names)
 
 
-def without_implied(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return validated options without those that `check_options` derives, so that an error names a given one."""
-    implied = {name for source, name in (("fields", "schema"), ("examples", "labels")) if source in options}
-    return {name: value for name, value in options.items() if name not in implied}
-
-
 def check_options(given: Mapping[str, Any], kind: type[msgspec.Struct] = BatchOptions) -> dict[str, Any]:
     """Return the validated values of the options that `kind` declares, without those that are None.
 

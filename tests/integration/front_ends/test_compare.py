@@ -13,6 +13,7 @@ import wsaios
 from tests.acceptance.model_service import Reply, chat, error
 from wsaios.cli.application import build_app
 from wsaios.cli.compare.run import full_run_command
+from wsaios.sdk.compare.options import parse_comparison
 from wsaios.system.windows import shell as windows_shell
 
 CONFIG = "".join(
@@ -199,6 +200,12 @@ async def test_a_scheduler_that_owns_the_ledger_runs_the_comparison(calls):
 def test_bad_options_are_refused_before_any_call(command, calls, words, message):
     assert message in command(*BIG_AND_POOR, *words, status=2)
     assert not calls
+
+
+def test_the_command_for_the_full_run_keeps_the_order_of_its_flags():
+    options = {"model": ["big", "poor"], "params": ["seed=1"], "verbatim": ["name"], "fields": ["name"]}
+    _, (first, _) = parse_comparison("in.csv", options)
+    assert "--field name --verbatim name --param seed=1" in full_run_command("in.csv", first.options)
 
 
 def test_the_command_is_quoted_for_powershell_on_windows(monkeypatch):

@@ -85,6 +85,17 @@ def test_options_that_cannot_apply_to_a_batch_file_are_refused(options, flag):
         plan([line("a")], **options)
 
 
+@pytest.mark.parametrize(
+    "options, named",
+    [({"fields": ["mood"]}, "fields"), ({"labels": ["good", "bad"], "examples": "examples.csv"}, "labels")],
+)
+def test_the_refusal_for_a_batch_file_names_the_option_that_earlier_releases_name(options, named):
+    Path("examples.csv").write_text("text,label\nFresh,good\nSour,bad\n")
+    with pytest.raises(InvalidInput, match="OpenAI Batch format") as refused:
+        plan([line("a")], model="small", **options)
+    assert refused.value.options == (named,)
+
+
 def test_with_a_template_a_batch_file_is_plain_rows():
     planned = plan([line("a")], model="small", prompt="{custom_id}")
     assert list(planned.arguments()) == [{"prompt": "a"}]

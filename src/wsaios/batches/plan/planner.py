@@ -54,7 +54,7 @@ from wsaios.batches.trial.report import EXAMPLES, TrialResults, input_text
 from wsaios.batches.trial.trial import INPUT_ROWS, SAMPLE, Trial
 from wsaios.config.lanes import RemoteLane, remote_lanes, routes_of
 from wsaios.definitions.batch_definitions import no_effect, stage_prompts
-from wsaios.definitions.batch_options import BatchOptions, asking_except, without_implied
+from wsaios.definitions.batch_options import BatchOptions, asking_except
 from wsaios.definitions.calls import stages_of
 from wsaios.definitions.chains import Chain
 from wsaios.definitions.credentials import without_credentials
@@ -578,7 +578,9 @@ def with_request_lines(
     if lines is None:
         return request, None
     # The parameters are merged into each body, and `multi_label` is refused for lack of labels.
-    unfit = without_implied(request.given(asking_except("params", "multi_label")))
+    unfit = request.given(asking_except("params", "multi_label"))
+    if "fields" in unfit:
+        unfit.pop("schema", None)  # which stands for the fields
     unfit |= request.given(("keep_failed", "attach", "then", "keep_columns"))
     unfit |= request.given(("expect", "expect_file", "verbatim", "explode"))
     unfit["id_column"] = request.id_column not in {None, ID_FIELD}

@@ -9,7 +9,11 @@ from wsaios.cli.batch.flags import RunFlags
 from wsaios.cli.struct_options import command_of
 from wsaios.sdk.compare.shared_options import FOR_FULL_RUN
 
-_SHARED: Final = frozenset({*FOR_FULL_RUN, "expect_file", "retry_failed", "quiet", "as_json"})
+_FIRST_IN_HELP: Final = (
+    *("labels", "labels_file", "multi_label", "fields", "schema", "expect_file", "verbatim"),
+    *("examples", "examples_column"),
+)
+_SHARED: Final = tuple(dict.fromkeys((*_FIRST_IN_HELP, *FOR_FULL_RUN, "retry_failed", "quiet", "as_json")))
 _OWN: Final = (
     ("model", list[str], "NAME", "A model to compare, named as for batch run. Repeatable."),
     ("prompt", list[str], "TEMPLATE", "A prompt with {column} placeholders. Repeatable."),
@@ -39,7 +43,7 @@ def _fields() -> list[Any]:
         for name, kind, metavar, text in _OWN
     ]
     defaults = msgspec.structs.asdict(RunFlags(source=[]))
-    shared = [(name, hints[name], default) for name, default in defaults.items() if name in _SHARED]
+    shared = [(name, hints[name], defaults[name]) for name in _SHARED if name in defaults]
     return [("source", Annotated[list[str], source]), *own, ("overwrite", Annotated[bool, overwrite], False), *shared]
 
 

@@ -5,11 +5,13 @@ from typing import Final
 from wsaios.definitions.batch_options import asking_except
 from wsaios.tables.options import TableOptions
 
-FOR_FULL_RUN: Final = (
+_IN_ORDER: Final = (
+    *("system", "labels", "labels_file", "multi_label", "fields", "schema", "validate", "verbatim"),
+    *("examples", "examples_column"),
     *asking_except("prompt"),  # each candidate has its own
-    *("labels_file", "examples_column", "validate", "verbatim"),
     *("attach", "attach_scans", "reread", "id_column", "limit"),
     *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s"),
 )
-"""The options of `map` that every candidate gets, and that the full run needs too."""
+FOR_FULL_RUN: Final = tuple(dict.fromkeys(_IN_ORDER))
+"""The options of `map` that every candidate gets, in the order in which the command for the full run has them."""
