@@ -13,7 +13,6 @@ import traceback
 from collections import deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from contextvars import copy_context
 from pathlib import Path
 from types import CoroutineType
 from typing import Any, Final, NoReturn
@@ -33,6 +32,7 @@ from wsaios.engines.invoke.unawaited import call_plain
 from wsaios.engines.local.django_connections import close_old_connections, release_connections
 from wsaios.engines.local.forks import ForkGuard
 from wsaios.engines.local.log_capture import capture_records
+from wsaios.engines.local.process.call_variables import context_of_call, watch_imports
 from wsaios.engines.local.process.channel import GAP_S, CallContext, Channel
 from wsaios.engines.local.process.forks import ForkCleanup, die_with
 from wsaios.engines.local.process.functions import Functions
@@ -129,6 +129,7 @@ class Child:
         threading.Thread(target=self._listen, name="wsaios-orders", daemon=True).start()
         add_environment()
         capture_records()
+        watch_imports()
         IN_WORKER.set()
         OWNER.set(self._channel.owner)
         self._channel.send(WorkerReady())
@@ -256,11 +257,10 @@ class Child:
         run.handler = handler
         CALL.set((None, run))
         call = self._batch if handler.batched else self._single
-        # A call sees the context variables that imports have set, and its own do not reach the next call.
-        context = copy_context()
-        if any(attempt.traceparent is not None for attempt in run.attempts):
-            context.run(enter_attempts, run.attempts)
-        return context.run(call, run)
+        with context_of_call() as context:
+            if any(attempt.traceparent is not None for attempt in run.attempts):
+                context.run(enter_attempts, run.attempts)
+            return context.run(call, run)
 
     def _single(self, run: Execution) -> list[Ended]:
         try:
