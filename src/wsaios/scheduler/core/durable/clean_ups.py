@@ -44,6 +44,7 @@ class CleanUps:
         if (task := self._admission.accept_clean_up(new, outcome.id)) is not None:
             meta = next((stored.meta for stored in batch.batches if definition_of(stored.meta).renders), None)
             self._store.enrol(task).cleans = CleanUp(outcome.id, len(body.then), shard.batch, meta)
+            self._table.order_queues.keep_turns_above(task.id, lineage)
 
     def if_cancelled(self, event: ReadSteps | WriteStep | Suspend, then: Callable[[Outcome], None]) -> None:
         """Call `then` if the request is of a call that was in memory when its task was cancelled. Else reply None."""

@@ -30,11 +30,13 @@ class KeptTurn(msgspec.Struct):
     Attributes:
         has_open_steps: Its children have yet to be cancelled, and its clean-up has yet to be submitted.
         calls: The attempts that kept the turn when it was stored. A new owner adopts those that workers still run.
+        below: The tasks below it that have open steps themselves, or that clean up after such a task.
     """
 
     entry_key: str
     has_open_steps: bool
     calls: list[Ref] = []
+    below: list[int] = []
 
 
 def calls_that_keep_turns(facts: Iterable[tuple[str, str, Any]]) -> set[Ref]:
@@ -110,11 +112,22 @@ class OrderQueues:
         else:
             self._write(entry_key, None)
 
+    def keep_turns_above(self, task_id: int, lineage: Lineage) -> None:
+        """Let the finished tasks in this lineage keep their turns until the steps of `task_id` are closed."""
+        for keeper, kept in self._kept.items():
+            if encode(keeper) in lineage.above and task_id not in kept.below:
+                kept.below.append(task_id)
+                self._unstored.add(keeper)
+
     def steps_closed(self, task_id: int) -> None:
         """Note that a finished function's children have been cancelled, and that its clean-up has been submitted."""
-        if (kept := self._kept.get(task_id)) is not None:
-            kept.has_open_steps = False
-            self._unstored.add(task_id)
+        for keeper, kept in self._kept.items():
+            if keeper == task_id:
+                kept.has_open_steps = False
+                self._unstored.add(keeper)
+            elif task_id in kept.below:
+                kept.below.remove(task_id)
+                self._unstored.add(keeper)
 
     def adopt_call(self, ref: Ref) -> None:
         """Note that a worker still runs one of `calls_that_keep_turns`."""
@@ -130,7 +143,7 @@ class OrderQueues:
         if self._kept:
             calls = self._running_calls()
             for task_id, kept in list(self._kept.items()):
-                if knows_calls and not kept.has_open_steps and task_id not in calls:
+                if knows_calls and not (kept.has_open_steps or kept.below or task_id in calls):
                     self._release(task_id)
             self._store_kept_turns(calls)
         changed = sorted(self._changed)
