@@ -22,6 +22,10 @@ async def submit_with_own_async_client(url):
         await client.submit("note", {"name": "subtask"}, order_key="chat")
 
 
+async def start_published_workflow(url):
+    await Scheduler(url).run_workflow("flow")
+
+
 class App:
     """A scheduler whose handlers append to `log`. `hold` runs until `gate` is set."""
 
@@ -158,6 +162,72 @@ async def test_the_clean_up_of_a_suspended_function_runs_before_the_next_task(ap
     app.gate.set()
     await second.result()
     assert app.log == ["clean-up", "clean-up stopped", "second"]
+
+
+async def test_the_clean_up_of_a_suspended_child_runs_before_the_next_task(app, monkeypatch):
+    monkeypatch.setattr(core_functions, "SUSPEND_AFTER_S", 0.0)
+    arguments = {"handler": "wait_and_clean_up", "arguments": {}, "options": {}}
+    first = await app.scheduler.submit("call", arguments, order_key="chat")
+    second = await app.enqueue("note", "second")
+    (step,) = await eventually(first.steps)
+    await eventually(
+        lambda: app.scheduler.why(step.child), lambda why: (why.state, why.waits_for) == ("pending", "event")
+    )
+    await first.cancel()
+    await app.logged("clean-up")
+    await app.assert_held_up(second, by=first)
+    app.gate.set()
+    await second.result()
+    assert app.log == ["clean-up", "clean-up stopped", "second"]
+
+
+@pytest.mark.parametrize("how", ["grandchild", "row", "subtask"])
+async def test_the_call_of_any_work_below_a_cancelled_task_keeps_the_turn(app, how):
+    async def start(context: Context):
+        arguments = {"name": "first"}
+        if how == "grandchild":
+            await context.call("child", "call", {"handler": "hold", "arguments": arguments, "options": {}})
+        elif how == "row":
+            await context.call_many("rows", "hold", [arguments])
+        else:
+            await (await app.scheduler.submit("hold", arguments)).result()
+
+    app.scheduler.add_handler("start", start)
+    first = await app.scheduler.submit("start", order_key="chat")
+    second = await app.enqueue("note", "second")
+    await app.logged("first")
+    await first.cancel()
+    await app.assert_held_up(second, by=first)
+    await app.assert_held_up(second, by=first)
+    app.gate.set()
+    await second.result()
+    assert app.log == ["first", "first stopped", "second"]
+
+
+@pytest.mark.parametrize("step", [{"handler": "note", "order_key": "default"}, {"handler": "by_default"}])
+@pytest.mark.parametrize("published", [False, True])
+async def test_a_workflow_with_the_key_of_its_submitter_is_refused(app, step, published):
+    definition = {"name": "flow", "steps": [{"id": "only", "args": {"name": "step"}, **step}]}
+
+    async def start_run():
+        await app.scheduler.run_workflow("flow" if published else definition)
+
+    await app.scheduler.publish(definition)
+    app.scheduler.add_handler("start_run", start_run, max_attempts=1)
+    task = await app.scheduler.submit("start_run", order_key="default")
+    with pytest.raises(TaskFailed, match=f"{task.id} holds 'default' until it ends"):
+        await task.result()
+
+
+@pytest.mark.slow
+async def test_a_workflow_is_also_refused_outside_the_schedulers_process(app):
+    await app.scheduler.publish(
+        {"name": "flow", "steps": [{"id": "only", "handler": "by_default", "args": {"name": 1}}]}
+    )
+    app.scheduler.add_handler("start_run", start_published_workflow, lane="process", max_attempts=1)
+    task = await app.scheduler.submit("start_run", {"url": app.scheduler.url}, order_key="default")
+    with pytest.raises(TaskFailed, match=f"{task.id} holds 'default' until it ends"):
+        await task.result()
 
 
 @pytest.mark.parametrize(

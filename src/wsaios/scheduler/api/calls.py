@@ -114,6 +114,9 @@ class CallDispatcher:
         if isinstance(request, SubmitOne):
             await self._service.submissions.refuse_own_order_key(request.handler, request.options, call)
         options = {**request.options, LINEAGE: call}
+        if isinstance(request, RunStart):
+            # Only the workflow service knows the steps' order keys, so it checks the call and resolves it.
+            return replace(request, options=options)
         return replace(request, options=dict(await self._service.inspector.accounts.resolved(options)))
 
     async def _keep_subtask(self, key: Key, request: Request[Any], answer: Any) -> None:

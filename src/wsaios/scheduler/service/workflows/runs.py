@@ -22,7 +22,7 @@ from wsaios.definitions.workflow.definition import handler_of, handlers_of
 from wsaios.definitions.workflow.inputs import bind_input, with_run_options
 from wsaios.definitions.workflow.limits import MAX_ITEMS
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
-from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.accounts import LINEAGE, kind_of
 from wsaios.kernel.cli_work import COMMANDS, CommandOptions, CommandWork
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.codec.json_value import JsonValue, checked
@@ -40,13 +40,13 @@ from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Barrier, CapRun, Signal, StartRun
 from wsaios.kernel.ports.ledger import ById, DefinitionOf, FactOf, ResultsOf, RunsBefore, RunsById, StepsOf
 from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
-from wsaios.kernel.task import Failure, HandlerSpec, Outcome, Task
+from wsaios.kernel.task import DEFAULT_TENANT, Failure, HandlerSpec, Outcome, Task
 from wsaios.kernel.views import RunView, StepItem, StepView
 from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.core.workflows.step_reuse import asks_for_reuse
 from wsaios.scheduler.core.workflows.steps import NoLanguage
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.service.accounts import AccountReader
+from wsaios.scheduler.service.accounts import AccountReader, CallOf
 from wsaios.scheduler.service.learning.service import require_classifier
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
@@ -127,6 +127,7 @@ class WorkflowService:
         """
         values = bind_input(plan.definition, given)
         self._prepare(plan)
+        await self._refuse_own_order_key(plan, options)
         new = with_run_options(
             NewRun(plan, msgspec.json.encode(values).decode()), await self._accounts.resolved(options)
         )
@@ -144,6 +145,16 @@ class WorkflowService:
             new.digest = blake2b(asked, digest_size=16).hexdigest()
         size = len(new.input) + len(plan.content)
         return int(await self._post(lambda token: StartRun(token, new, sent.token, again=sent.again), 1, size))
+
+    async def _refuse_own_order_key(self, plan: WorkflowPlan, options: Mapping[str, Any]) -> None:
+        """Raise `InvalidInput` if the call that starts the run holds the order key of one of its steps."""
+        call = options.get(LINEAGE)
+        if not isinstance(call, CallOf):
+            return
+        for step in plan.steps:
+            spec = self._specs.get(handler_of(step))
+            if key := step.order_key or (spec is not None and spec.calls.get("order_key")):
+                await self._accounts.order_keys.refuse(options.get("tenant") or DEFAULT_TENANT, key, call.tasks)
 
     async def _rows_kept(self, earlier: Sequence[int], new: NewRun) -> list[StepRow]:
         for run_id in earlier:
@@ -190,10 +201,10 @@ class WorkflowService:
 
         Raises the same errors as `start`, and UnknownWorkflow.
         """
-        options = await self._accounts.resolved(options)
+        resolved = await self._accounts.resolved(options)
 
         async def start() -> int:
-            plan = await self.versions.chosen(workflow_name, options, sent.token if sent.again else "")
+            plan = await self.versions.chosen(workflow_name, resolved, sent.token if sent.again else "")
             return await self.start(plan, given, options, sent, command=command)
 
         # An identical call may have started a run just before the route changed; a second try finds that run.
