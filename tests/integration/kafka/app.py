@@ -1,12 +1,11 @@
 """The application that the Kafka tests serve. Its handlers write each call to calls.log."""
 
 import asyncio
-import os
 from pathlib import Path
 
 from wsaios import Context, Scheduler
 
-scheduler = Scheduler(standby=bool(os.environ.get("STANDBY")))
+scheduler = Scheduler()
 
 
 @scheduler.handler()
