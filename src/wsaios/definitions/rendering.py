@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.cascade_options import WHOLE_REQUEST
 from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS, check_params, model_input
 from wsaios.definitions.template import Template, path_from, template_of, value_of
@@ -28,6 +29,9 @@ PARTIAL: Final = "$partial"
 UNREADABLE: Final = "unreadable_row"
 """The code of the error with which an `unreadable_row` fails."""
 _MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "url", "body"})
+_REFUSED_FOR_WHOLE_REQUESTS: Final = asking_except("prompt", "multi_label")
+"""A row with its own arguments does not use the template, and `multi_label` does nothing without labels."""
+_DEFAULT: Final = BatchDefinition()
 _decode_row: Final = msgspec.json.Decoder(dict[str, Any]).decode
 
 
@@ -188,9 +192,13 @@ def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
 def _check_whole_request(definition: BatchDefinition) -> None:
     if definition.cheap_model is not None:
         raise InvalidInput("cheap_model", WHOLE_REQUEST)
+    reason = "does not apply to a row that is a whole request"
     if definition.shared:
         name = min(definition.shared) if definition.labels is None else "labels"
-        raise InvalidInput(name, "does not apply to a row that is a whole request; put it in the row's body")
+        raise InvalidInput(name, f"{reason}; put it in the row's body")
+    for name in _REFUSED_FOR_WHOLE_REQUESTS:
+        if getattr(definition, name) != getattr(_DEFAULT, name):
+            raise InvalidInput(name, reason)
 
 
 def _for_cheap_model(arguments: dict[str, Any], expensive: HandlerSpec | None) -> dict[str, Any]:

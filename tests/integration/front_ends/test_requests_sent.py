@@ -10,11 +10,12 @@ import pytest
 import wsaios
 from tests.acceptance.model_service import chat
 from tests.integration.front_ends.photos import data_url, photo
-from tests.integration.front_ends.ways import CONFIG
+from tests.integration.front_ends.ways import CONFIG, HANDLER
 from wsaios.batches.costs.abbreviation import abbreviated
 from wsaios.cli.application import build_app
 from wsaios.cli.flags import flag_spelling
-from wsaios.definitions.batch_options import ASKING
+from wsaios.definitions.batch_options import ASKING, asking_except
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import Option
 
 TEXT = "The tea was cold, and it came late."
@@ -213,3 +214,15 @@ def test_the_server_gets_what_the_dry_run_shows(name, front_end, input_name, req
     received = {"messages": params.pop("messages"), "params": params}
     assert shown == {part: received[part] for part in shown}
     assert received != Map(request.getfixturevalue).shown(row, without), "the option has no effect"
+
+
+@pytest.mark.parametrize("name", asking_except("prompt"))  # a template would take the row's fields as columns
+async def test_an_option_is_refused_for_a_row_that_is_a_whole_request(name, provider, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("wsaios.toml").write_text(CONFIG)
+    row = {"url": "/v1/chat/completions", "body": {"messages": [{"role": "user", "content": TEXT}]}}
+    options = EXAMPLES[name].needs | {name: EXAMPLES[name].value}
+    async with wsaios.Scheduler("sqlite:///work.db") as scheduler:
+        with pytest.raises(InvalidInput, match="a whole request"):
+            await scheduler.submit_many(HANDLER, [row], **options)
+    assert provider.requests == []
