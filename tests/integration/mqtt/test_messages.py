@@ -67,6 +67,8 @@ def test_only_a_message_with_a_key_is_deduplicated(sender, served, topic):
         ("tasks/add", b"\xff{", "payload: must be a JSON object"),
         ("tasks/add", b"[" * 100_000, "payload: must be a JSON object"),
         ("tasks/add", b" " * (3 << 20), "at most 2,097,152 bytes"),
+        ("tasks/" + "n" * 201, b" " * (3 << 20), "at most 2,097,152 bytes"),
+        ("tasks/" + "n" * 201, b"{", "topic: must be 1 to 200"),
         ("tasks/add", {"arguments": {"a": "two"}}, "arguments.a"),
         ("tasks/add", {"arguments": [1]}, "arguments: must be a JSON object"),
         ("tasks/echo", {"priorty": 1}, "priorty"),

@@ -49,10 +49,15 @@ class Accepted(NamedTuple):
         return encode(self.number, "run" if isinstance(self.request, requests.RunStart) else "event")
 
 
-def decode_payload(payload: bytes, field: str) -> dict[str, Any]:
-    """Return the JSON object in a payload. Raise InvalidInput, naming `field`, if it is none or is too large."""
+def check_size(payload: bytes, field: str) -> None:
+    """Raise InvalidInput, naming `field`, if a payload is too large."""
     if len(payload) > MAX_PAYLOAD_BYTES:
         raise errors.InvalidInput(field, f"may have at most {MAX_PAYLOAD_BYTES:,} bytes")
+
+
+def decode_payload(payload: bytes, field: str) -> dict[str, Any]:
+    """Return the JSON object in a payload. Raise InvalidInput, naming `field`, if it is none or is too large."""
+    check_size(payload, field)
     return json_object(payload, field)
 
 

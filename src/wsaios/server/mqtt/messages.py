@@ -10,7 +10,7 @@ from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.api import requests
 from wsaios.server.access.catalog import Catalog
-from wsaios.server.brokers.submissions import Submission, decode_payload, run_request, task_request
+from wsaios.server.brokers.submissions import Submission, check_size, decode_payload, run_request, task_request
 from wsaios.server.mqtt.connection import Message
 
 KINDS: Final = ("tasks", "runs", "events")
@@ -29,6 +29,7 @@ def request_of(message: Message, prefix: str, catalog: Catalog) -> Submission:
     kind, _, name = message.topic.removeprefix(f"{prefix}/").partition("/")
     if kind not in KINDS or not name or not message.topic.startswith(f"{prefix}/"):
         raise InvalidInput("topic", f"must be {prefix}/tasks/HANDLER, {prefix}/runs/WORKFLOW or {prefix}/events/NAME")
+    check_size(message.payload, "payload")
     check_name("topic", name)
     body = {key: value for key, value in decode_payload(message.payload, "payload").items() if value is not None}
     if kind == "events":
