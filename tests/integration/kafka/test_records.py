@@ -46,8 +46,10 @@ def test_a_slow_record_holds_up_only_its_key_and_finished_ones_are_not_sent_agai
     source.send(
         ("a", {"n": 0}), ("a", {"n": 1, "gate": "open"}), ("a", {"n": 2}), *(("b", {"n": n}) for n in range(3, 9))
     )
-    with source.served():
+    with source.served() as served:
         assert sorted(source.numbers(7)) == [0, 3, 4, 5, 6, 7, 8]
+        # An outcome is sent again unless the service has had the broker's acknowledgement before it stops.
+        until(lambda: metric(served, "unfinished") == 2)
         source.wait_for_commit(1)
         assert 2 not in source.calls()
     (tmp_path / "open").touch()
