@@ -214,4 +214,8 @@ async def _announce(
     if duties.metrics_port is not None:
         url = await view_of(scheduler).metrics().serve(duties.metrics_host, duties.metrics_port, ready)
         print_stderr(f"metrics at {url}")
+    config = view_of(scheduler).config
+    for name, table in (("kafka", config.kafka), ("mqtt", config.mqtt)):
+        if table:
+            print_stderr(f"the [{name}] table has no effect while this process leads; only `wsaios serve` reads it")
     print_stderr(f"{doing} {locate(scheduler.url).name}{how}; Ctrl-C stops")

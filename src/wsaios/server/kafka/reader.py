@@ -68,6 +68,8 @@ class Reader:
                 reading.cancel()
                 await asyncio.wait([reading], timeout=LAST_RETRY_S / 2)
             self._status.figures.lag = 0
+            if self._backend.leads():
+                await self._status.clear()
 
     async def _pause(self) -> None:
         with suppress(TimeoutError):

@@ -55,6 +55,11 @@ class Status:
         if subject == "connection":
             self._logged.pop(subject, None)
 
+    async def clear(self) -> None:
+        """Remove the problems from the ledger, since the next leader may not have this table."""
+        self._problems.clear()
+        await self.store()
+
     async def store(self) -> None:
         """Keep the gravest problem in the ledger. It expires there unless this is called again."""
         problem = next((self._problems[subject] for subject in _SUBJECTS if subject in self._problems), None)
