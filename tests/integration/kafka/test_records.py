@@ -92,6 +92,16 @@ def test_records_wait_for_a_quota(kafka, tmp_path):
         assert source.numbers(3) == [0, 1, 2]
 
 
+def test_a_record_larger_than_a_whole_quota_is_refused_and_blocks_nothing(kafka, tmp_path):
+    source = Source(kafka, tmp_path, tenant="shop", more="[access.quotas.shop]\nstored_bytes = 10_000\n")
+    source.send(("a", {"n": 0, "gate": "x" * 20_000}), ("a", {"n": 1}))
+    with source.served():
+        refused, answered = source.outcomes(2)
+        source.wait_for_commit(2)
+    assert "larger than the whole quota" in refused.value["error"]["message"]
+    assert answered.value["state"] == "succeeded"
+
+
 def test_records_wait_for_their_workflow_and_keep_their_runs_when_it_changes(kafka, tmp_path):
     source = Source(kafka, tmp_path, handler=None, workflow="flow", ordered=False)
     source.send(("a", {"n": 5}))
