@@ -1,6 +1,11 @@
 """Where reading starts, and what happens when the topic, the group or the cluster changes."""
 
+import asyncio
+
 import pytest
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+from aiokafka.protocol.produce import ProduceRequest
+from aiokafka.record.default_records import DefaultRecordBatchBuilder
 
 from tests.integration.kafka.helpers import Source, metric, wait_for_log
 from tests.polling import until
@@ -20,6 +25,46 @@ def test_start_latest_skips_only_what_came_before_the_group(kafka, tmp_path):
     source.send(("a", {"n": 2}))
     with source.served():
         assert source.numbers(1) == [2]
+
+
+def test_start_latest_also_holds_for_a_group_that_loses_its_offsets_while_it_is_read(kafka, tmp_path):
+    source = Source(kafka, tmp_path, start="latest")
+    source.send(("a", {"n": 0}))
+
+    async def forget_offsets():
+        async with AIOKafkaConsumer(bootstrap_servers=kafka.address, group_id=source.group) as consumer:
+            partition = TopicPartition(source.topic, 0)
+            consumer.assign([partition])
+            await consumer.commit({partition: -1})
+
+    with source.served() as served:
+        wait_for_log(served, "skips 1 record")
+        asyncio.run(forget_offsets())
+        until(lambda: served.output.count("a new Kafka group starts") == 2)
+        source.send(("a", {"n": 1}))
+        assert source.numbers(1) == [1]
+    assert "the broker no longer reports the group's offsets" in served.output
+
+
+def test_a_corrupt_batch_loses_no_record_of_another_partition(kafka, tmp_path):
+    source = Source(kafka, tmp_path, partitions=16)
+    batches = []
+    for n in range(16):
+        builder = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1000)
+        builder.append(0, None, None, b'{"n": %d}' % n, [])
+        batches.append((n, bytes(builder.build()).replace(b'"n": 8', b'"n": ?')))
+
+    async def send():
+        # Unlike a real broker, the mock stores a batch whose checksum is wrong.
+        async with AIOKafkaProducer(bootstrap_servers=kafka.mock.address) as producer:
+            request = ProduceRequest(None, 1, 10_000, [(source.topic, batches)])
+            await producer.client.send(producer.client.get_random_node(), request)
+
+    with source.served() as served:
+        until(lambda: metric(served, "connected"))
+        asyncio.run(send())
+        wait_for_log(served, "Invalid CRC")
+    assert source.committed() <= len(set(source.calls()))
 
 
 def test_records_that_retention_has_removed_are_named(kafka, tmp_path):

@@ -38,13 +38,13 @@ class Offsets:
         self._ends: dict[TopicPartition, int] = {}
         self._recommit_at_s = 0.0
 
-    async def assign(self, *, is_first: bool) -> None:
-        """Take all partitions, and commit where each begins. `is_first` is false if this process has read before."""
+    async def assign(self) -> None:
+        """Take all partitions, and commit where each begins."""
         partitions = list(self._stored)
         oldest = await self._consumer.beginning_offsets(partitions)
         self._ends = await self._consumer.end_offsets(partitions)
         is_new_group = all(stored.offset < 0 for stored in self._stored.values())
-        skips_backlog = is_new_group and is_first and self._config.start == "latest"
+        skips_backlog = is_new_group and self._config.start == "latest"
         starts = self._ends if skips_backlog else {part: self._start_of(part, oldest[part]) for part in partitions}
         self._consumer.assign(partitions)
         for partition, stored in self._stored.items():
@@ -115,5 +115,8 @@ class Offsets:
         """Notice an operator's reset, and a topic that was created again: Kafka deletes its offsets with a topic."""
         expected = {partition: self._committed[partition][0] for partition in partitions}
         stored = await asyncio.gather(*map(self._consumer.committed, expected))
+        if None in stored:
+            # aiokafka also says so when the group has moved to another broker, since it overlooks that error.
+            raise Outdated("the broker no longer reports the group's offsets")
         if stored != list(expected.values()):
             raise Outdated("somebody else has changed the group's offsets")

@@ -32,7 +32,6 @@ class Reader:
         self._login = login
         self._status = status
         self._stopping = asyncio.Event()
-        self._has_read = False
         self._retry_s = FIRST_RETRY_S
 
     @asynccontextmanager
@@ -94,8 +93,7 @@ class Reader:
         figures = self._status.figures
         async with connect(self._config, self._login) as connection:
             offsets = Offsets(connection, self._config, self._status)
-            await offsets.assign(is_first=not self._has_read)
-            self._has_read = True
+            await offsets.assign()
             figures.connected = True
             try:
                 async with asyncio.TaskGroup() as tasks:
@@ -127,10 +125,9 @@ async def _read(consumer: AIOKafkaConsumer, offsets: Offsets, in_flight: InFligh
     """Read as many records as there is room for. The partitions take turns, so that many keys are in flight."""
     partitions = deque(offsets.progress)
 
-    async def read_from(*chosen: TopicPartition, timeout_ms: int = 0) -> bool:
-        share = max(1, in_flight.room // len(partitions))
+    async def read_from(*chosen: TopicPartition, most: int, timeout_ms: int = 0) -> bool:
         try:
-            batches = await consumer.getmany(*chosen, timeout_ms=timeout_ms, max_records=share)
+            batches = await consumer.getmany(*chosen, timeout_ms=timeout_ms, max_records=most)
         except OffsetOutOfRangeError as error:
             await offsets.seek_oldest(error.args[0])
             return False
@@ -142,10 +139,13 @@ async def _read(consumer: AIOKafkaConsumer, offsets: Offsets, in_flight: InFligh
 
     while True:
         await in_flight.wait_for_room()
+        share = max(1, in_flight.room // len(partitions))
         for _ in range(len(partitions)):
             partitions.rotate()
-            if await read_from(partitions[0]):
+            if await read_from(partitions[0], most=share):
                 break
         else:
-            await read_from(timeout_ms=_FETCH_WAIT_MS)
+            # If one partition cannot be decoded, aiokafka drops what the same call took from the others, but keeps
+            # their new positions, which would then be committed. So a call for all partitions takes only one record.
+            await read_from(most=1, timeout_ms=_FETCH_WAIT_MS)
         await asyncio.sleep(0)  # a backlog of tombstones never fills the room
