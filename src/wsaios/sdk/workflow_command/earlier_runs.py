@@ -200,7 +200,9 @@ class EarlierRuns:
 
     async def _reusing_steps(self) -> AsyncIterator[StepAnswers]:
         """Yield the model steps that take the answers of any batch, with those of the children of `foreach` steps."""
-        host, given, tenant = self._host, self._given, self._tenant
+        host = self._host
+        given = self._given
+        tenant = self._tenant
         for version in await self._versions():
             definition = (await self._plan(version)).definition
             for step in _reusing_model_steps(definition):
