@@ -11,6 +11,7 @@ from wsaios.config import scheduling
 from wsaios.config.alerts import AlertsConfig, Rule
 from wsaios.config.celery_apps import CeleryApp
 from wsaios.config.file import Config
+from wsaios.config.kafka import KafkaConfig
 from wsaios.config.lanes import LocalLane, RemoteLane
 from wsaios.config.ray_lane import SHARED_KEYS, RayLane
 from wsaios.kernel import policy
@@ -72,7 +73,7 @@ def _inside(path: tuple[str, ...], annotation: Any, default: object) -> list[Tab
         return []
     if kind is Rule:
         return list(_alert_rule(path))
-    if kind is CeleryApp:
+    if kind in {CeleryApp, KafkaConfig}:
         return [*_struct((*path, NAME), kind, without=("options",)), *_struct((*path, NAME, "options"), CallOptions)]
     first, *others = _struct((*path, NAME) if origin is dict else path, kind, default)
     return [first._replace(repeated=origin is tuple), *others]

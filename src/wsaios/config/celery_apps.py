@@ -5,10 +5,11 @@ from typing import Annotated, Final
 
 import msgspec
 
+from wsaios.config.attempt_options import check_attempt_options
 from wsaios.config.brokers import REDIS, check_address
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.lanes import LaneConfig, LocalLane, routes_of
-from wsaios.definitions.calls import ATTEMPT_OPTIONS, check_name, retries
+from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import InvalidInput
 
 _BUILT_IN_LANES: Final = ("default", "thread", "process", "callback")
@@ -48,11 +49,7 @@ def celery_config(path: str, section: object) -> dict[str, CeleryApp]:
         apps[check_name(place, name)] = app = convert(place, table, CeleryApp)
         check_address(f"{place}.broker", app.broker, app.broker_env)
         check_address(f"{place}.backend", app.backend, app.backend_env, REDIS)
-        options = check_table(f"{place}.options", app.options, ATTEMPT_OPTIONS)
-        try:
-            retries(options)
-        except InvalidInput as error:
-            raise InvalidInput(f"{place}.options.{error.field}", error.reason) from None
+        check_attempt_options(f"{place}.options", app.options)
     return apps
 
 

@@ -5,6 +5,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
+from wsaios.config.attempt_options import check_attempt_options
 from wsaios.config.convert import check_table, check_variable, convert, key_path
 from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import InvalidInput
@@ -30,6 +31,7 @@ class KafkaConfig(msgspec.Struct, frozen=True, kw_only=True):
         in_flight: The most records that are read and unfinished.
         ordered: Whether records with the same key run in order. A workflow needs ``false``.
         tenant: The tenant of every record.
+        options: The options of each task, such as ``max_attempts``.
         tls: Whether to use TLS. The broker's certificate is always verified.
         ca_file: The authorities that may sign the broker's certificate, in place of the system's.
         cert_file: A client certificate.
@@ -51,6 +53,7 @@ class KafkaConfig(msgspec.Struct, frozen=True, kw_only=True):
     in_flight: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 500
     ordered: bool = True
     tenant: str = DEFAULT_TENANT
+    options: dict[str, object] = {}
     tls: bool = False
     ca_file: str | None = None
     cert_file: str | None = None
@@ -101,10 +104,13 @@ def _check_work(path: str, config: KafkaConfig) -> None:
         raise InvalidInput(path, "needs either handler or workflow")
     if config.workflow is None:
         check_name(f"{path}.handler", config.handler)
+        check_attempt_options(f"{path}.options", config.options)
     else:
         check_name(f"{path}.workflow", config.workflow)
         if config.ordered:
             raise InvalidInput(f"{path}.workflow", "needs ordered = false, since runs cannot be ordered by key")
+        if config.options:
+            raise InvalidInput(f"{path}.options", "needs a handler; give a workflow's steps their own options")
     if not re.fullmatch(TENANT_NAME, config.tenant):
         raise InvalidInput(f"{path}.tenant", "must be 1 to 64 letters, digits or the characters _ . @ -")
 

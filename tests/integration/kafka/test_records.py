@@ -29,6 +29,14 @@ def test_each_kind_of_record_gets_its_outcome_and_blocks_nothing(kafka, tmp_path
     assert "starts at the oldest record, and will read 8 records" in served.output
 
 
+def test_the_table_gives_each_task_its_attempts(kafka, tmp_path):
+    source = Source(kafka, tmp_path, more="[kafka.jobs.options]\nmax_attempts = 5\nbackoff_max_s = 0.01")
+    source.send(("a", {"n": -1}), ("a", {"n": 1}))
+    with source.served():
+        states = [outcome.value["state"] for outcome in source.outcomes(2)]
+    assert (states, source.calls()) == (["failed", "succeeded"], [-1, -1, -1, -1, -1, 1])
+
+
 def test_compressed_records_are_read_and_a_trace_continues(kafka, tmp_path):
     source = Source(kafka, tmp_path)
     for n, codec in enumerate(("gzip", "snappy", "lz4", "zstd")):

@@ -46,7 +46,7 @@ def order_key_of(record: ConsumerRecord, config: KafkaConfig) -> str | None:
 def request_of(record: ConsumerRecord, digest: str, config: KafkaConfig, catalog: Catalog) -> Submission:
     """Return the request that a record makes. Raise InvalidInput unless its value is a JSON object that fits."""
     values = decode_payload(record.value, "value")
-    options: dict[str, Any] = {"idempotency_key": f"kafka:{digest}"}
+    options: dict[str, Any] = config.options | {"idempotency_key": f"kafka:{digest}"}
     if order_key := order_key_of(record, config):
         options["order_key"] = order_key
     for name, value in record.headers:
