@@ -9,7 +9,7 @@ SOURCE_PROBLEMS: Final = "source_problems"
 
 
 class SourceProblem(msgspec.Struct, frozen=True):
-    """Why a source makes no progress, or only slow progress. `may_pass` is true if nobody may need to act."""
+    """Why a source makes no progress, or only slow progress. `may_pass` is true if that may end by itself."""
 
     what: str
     remedy: str
