@@ -56,6 +56,19 @@ class ItemFigures(msgspec.Struct, frozen=True):
     recall: float | None
 
 
+class SurestRows(msgspec.Struct, frozen=True):
+    """The `share` of `correct` answers among the graded `rows` whose margin is at least `lowest_margin`.
+
+    They are the surest `quarters` of the graded rows, and any others with the same margin as the last of those.
+    """
+
+    quarters: int
+    lowest_margin: float
+    rows: int
+    correct: int
+    share: float
+
+
 class Accuracy(msgspec.Struct, frozen=True):
     """The share of `correct` answers among the `rows` that have an expected one, and its 95% interval.
 
@@ -74,6 +87,7 @@ class Accuracy(msgspec.Struct, frozen=True):
         without_field: The rows that count as wrong because their result is an object without the expected field.
         field: The name of the field that the figures describe; None if they describe whole results.
         items: The precision and the recall of the items, if the answers are lists.
+        by_margin: The figures of the surest quarter, half and three quarters, if at least four rows have a margin.
     """
 
     rows: int
@@ -94,6 +108,7 @@ class Accuracy(msgspec.Struct, frozen=True):
     field: str | None = None
     items: ItemFigures | None = None
     fields: tuple["Accuracy", ...] = ()
+    by_margin: tuple[SurestRows, ...] = ()
 
 
 class Projection(msgspec.Struct, frozen=True):

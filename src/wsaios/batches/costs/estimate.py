@@ -2,13 +2,17 @@
 
 import asyncio
 import time
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import chain
 from typing import Any, Final, NamedTuple
+
+from msgspec.structs import replace
 
 from wsaios.batches.costs.abbreviation import abbreviated, count_attachments
 from wsaios.batches.costs.earlier_texts.dry_run import choose_texts, choose_texts_alone
 from wsaios.batches.costs.reusable_rows import answered_rows, answered_rows_on
+from wsaios.batches.folds.plans import plan_folds
 from wsaios.batches.plan.own_loop import on_own_loop
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.reader import Ask
@@ -28,7 +32,7 @@ from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.prices import PriceList, format_price
 from wsaios.kernel.task import MODEL, ModelSpec
 from wsaios.scheduler.api.requests import HandlerOf
-from wsaios.tables.progress import ReadingProgress
+from wsaios.tables.progress import UNREPORTED, ReadingProgress
 
 _SHOWN_ROWS: Final = 3
 
@@ -71,6 +75,7 @@ def estimate(
     """
     first: list[dict[str, Any]] = []
     count = skipped = attached = 0
+    embedded_examples = ""
     now_us = time.time_ns() // 1000
     estimator = CostEstimator(_candidate(model), None if cheap is None else _candidate(cheap), now_us)
     facts = _facts(model)
@@ -91,7 +96,8 @@ def estimate(
             continue
         attached += count_attachments(given.messages)
         estimator.add(given)
-        if given.examples and count == skipped + 1:  # an embedding model reads them once, before its first row
+        if given.examples and given.examples != embedded_examples:
+            embedded_examples = given.examples  # an embedding model reads them once, before its first row
             for prompt, _ in decode_examples(given.examples):
                 estimator.add(ModelInput([{"role": "user", "content": prompt}], given.params))
     ways = estimator.ways()
@@ -117,15 +123,41 @@ async def estimate_plan(
         else:
             models.append(DescribedModel.of(name, await ask(HandlerOf(name))))
     await choose_texts(plan, ask, partial(answered_rows_on, plan, ask))
-    reused = await answered_rows_on(plan, ask)
-    return await asyncio.to_thread(estimate, _calls(plan, progress), models[0], reused, *models[1:])
+    plans = await asyncio.to_thread(_with_folds, plan)
+    reused = [await answered_rows_on(part, ask) for part in plans]
+    return await asyncio.to_thread(_estimate_plans, plans, reused, progress, *models)
 
 
 def estimate_alone(plan: BatchPlan, ledger: str | None, progress: ReadingProgress) -> Preview:
     """Return the estimate for a plan that has its own models. It starts no scheduler, and only reads the ledger."""
     model, *cheap = (_planned_model(plan, name) for name in _model_handlers(plan))
     on_own_loop(choose_texts_alone(plan, ledger))
-    return estimate(_calls(plan, progress), model, answered_rows(plan, ledger), *cheap)
+    plans = _with_folds(plan)
+    return _estimate_plans(plans, [answered_rows(part, ledger) for part in plans], progress, model, *cheap)
+
+
+def _with_folds(plan: BatchPlan) -> list[BatchPlan]:
+    return [plan, *(fold.plan for fold in plan_folds(plan))]
+
+
+def _estimate_plans(
+    plans: Sequence[BatchPlan],
+    reused: Sequence[set[int]],
+    progress: ReadingProgress,
+    model: Model,
+    cheap: Model | None = None,
+) -> Preview:
+    """Estimate a plan and its folds together. `reused` has the rows of each that would make no call."""
+    plan, *folds = plans
+    fold_calls = [
+        call
+        for fold, answered in zip(folds, reused[1:], strict=True)
+        for at, call in enumerate(_calls(fold, UNREPORTED))
+        if at not in answered
+    ]
+    together = estimate(chain(_calls(plan, progress), fold_calls), model, reused[0], cheap)
+    rows = together.rows - len(fold_calls)
+    return replace(together, rows=rows, first=together.first[:rows], fold_rows=len(fold_calls))
 
 
 def _calls(plan: BatchPlan, progress: ReadingProgress) -> Iterable[Mapping[str, object]]:

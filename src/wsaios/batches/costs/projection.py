@@ -3,13 +3,16 @@
 import time
 from collections.abc import AsyncIterator, Callable
 from functools import partial
+from statistics import fmean
 from typing import Final
+
+from msgspec.structs import replace
 
 from wsaios.batches.costs.changes import ROW_CONTENT, differences
 from wsaios.batches.costs.repricing import at_current_price
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.reader import Ask
-from wsaios.batches.trial.trial import INPUT_ROWS, LENGTHS, SAMPLE
+from wsaios.batches.trial.trial import INPUT_ROWS, LENGTHS, SAMPLE, Trial
 from wsaios.kernel.ids import decode
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.task import MODEL, Batch
@@ -26,17 +29,20 @@ _USUAL_RATES: Final = (1.0, 4.0)
 _OTHER_ROWS: Final = ROW_CONTENT | {SAMPLE, "limit", "id", "reading"}
 
 
-async def project(plan: BatchPlan, ask: Ask, batch: Batch) -> Projection | None:
+async def project(plan: BatchPlan, ask: Ask, batch: Batch, whole: Trial | None = None) -> Projection | None:
     """Return the projection for a finished sample; None if it is no sample, or no call has been paid for.
 
     A reused answer costs nothing in its batch. If that applies to most rows, earlier batches supply the average.
+    For a fold, `whole` describes the input of its run.
     """
     if plan.trial is None or plan.request.sample is None:
         return None
     view = await ask(BatchStatusOf(batch.id))
+    if whole is not None:
+        view = replace(view, meta=view.meta | {LENGTHS: [fmean(plan.trial.lengths), fmean(whole.lengths)]})
     model = plan.models.served.get(plan.request.model or "")
     price = None if model is None else model.price
-    return await project_stored(ask, view, plan.trial.rows, partial(at_current_price, plan), price)
+    return await project_stored(ask, view, (whole or plan.trial).rows, partial(at_current_price, plan), price)
 
 
 async def project_stored(

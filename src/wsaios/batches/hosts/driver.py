@@ -32,7 +32,7 @@ from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.reuse import ANSWERED_BY, FRESH, PAYS_AGAIN, REUSED, pays_again_note
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch
-from wsaios.kernel.usage import NOTHING, Usage, format_cost
+from wsaios.kernel.usage import NOTHING, Spend, Usage, format_cost
 from wsaios.kernel.views import BatchView, amount
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.scheduler.api.blob_upload import upload_blob
@@ -415,7 +415,6 @@ class BatchDriver:
     def _explained(self, stop: Stop) -> Stop:
         """Return a stop in the terms of the request's options, if these offer a way on."""
         request = self._plan.request
-        spent = self.spent
         if stop.reason == "not_online":
             return replace(stop, message=stop.message + ", or leave out " + option("finish_within_s"))
         if stop.reason == "account" and request.provider_batch and "OperationNotSupported" in stop.message:
@@ -433,14 +432,8 @@ class BatchDriver:
             return stop
         elif self._kept_caps:
             message = f"{stop.message}; ask an operator for a higher cap"
-        elif request.token_budget is not None and spent.tokens >= request.token_budget:
-            cap = option("token_budget", request.token_budget)
-            message = f"the batch has used {amount(spent.tokens, 'token')}, which reaches " + cap
-        elif request.max_cost is not None:
-            cap = option("max_cost") + f" {request.max_cost:g}"
-            message = f"the batch has cost {format_cost(spent.view().cost)}, which reaches " + cap
         else:
-            return stop
+            message = describe_cap(request, self.spent, "the batch") or stop.message
         return Stop(stop.reason, message)
 
     def take_counts(self, batch: Batch, progress: BatchProgress) -> None:
@@ -498,6 +491,17 @@ class BatchDriver:
 
 def _caps(definition: BatchDefinition) -> tuple[float | None, int | None]:
     return definition.max_cost, definition.token_budget
+
+
+def describe_cap(request: BatchRequest, spent: Spend, work: str) -> str | None:
+    """Say which of the request's caps some `work` has reached by what it has `spent`; None if it has no such cap."""
+    if request.token_budget is not None and spent.tokens >= request.token_budget:
+        cap = option("token_budget", request.token_budget)
+        return f"{work} has used {amount(spent.tokens, 'token')}, which reaches " + cap
+    if request.max_cost is not None:
+        cap = option("max_cost") + f" {request.max_cost:g}"
+        return f"{work} has cost {format_cost(spent.view().cost)}, which reaches " + cap
+    return None
 
 
 def is_finished(batch: Batch) -> bool:

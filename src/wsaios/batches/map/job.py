@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -10,6 +10,9 @@ from msgspec.structs import replace
 
 from wsaios.batches.costs.changes import describe_no_work, describe_usage, how_to_ask_again, is_related
 from wsaios.batches.costs.projection import project
+from wsaios.batches.folds.plans import plan_folds
+from wsaios.batches.folds.report import cross_validation_of, estimate_lines, ungraded_lines
+from wsaios.batches.folds.run import FoldRun, Lock
 from wsaios.batches.hosts.driver import BatchDriver, Host
 from wsaios.batches.map.frames import DictRows, Frame
 from wsaios.batches.map.inputs import frame_of
@@ -62,6 +65,7 @@ class MapJob:
 
     plan: BatchPlan
     projection: Projection | None = None
+    _folds: FoldRun
 
     def __init__(self, data: object, options: Mapping[str, Any]) -> None:
         """Validate the kind of input and the options. Raises `InvalidInput`."""
@@ -122,6 +126,7 @@ class MapJob:
         elif plan.table.only is not None:
             self._frame = self._frame.take([number - 1 for number in plan.numbers])
         self._check_result_column()
+        self._folds = FoldRun(plan.request, plan_folds(plan), listener, handler_wait_s=HANDLER_WAIT_S)
         for warning in call.warnings():
             self._warn(warning)
         return plan
@@ -162,10 +167,10 @@ class MapJob:
             if stale := [name for name in names if name in earlier and name not in replaced]:
                 self.plan.warn(f"this call does not write {listed(stale)}, so the values there are of an earlier call")
 
-    async def run(self, host: Host, alone: AbstractAsyncContextManager[Any] | None = None) -> None:
-        """Resume or submit the batch, inside `alone` if given, wait until it ends or stops, and read its rows."""
+    async def run(self, host: Host, alone: Lock = nullcontext) -> None:
+        """Resume or submit the batch inside `alone`, wait until it ends or stops, read its rows, and run its folds."""
         self._driver = driver = BatchDriver(self.plan, host, self.listener, handler_wait_s=HANDLER_WAIT_S)
-        async with alone or nullcontext():
+        async with alone():
             stored = await driver.find()
             await driver.announce(stored, await self._previous(host))
             batch = await driver.start(stored)
@@ -175,6 +180,7 @@ class MapJob:
         await self._results.read(self.plan, host.ask, batch.id, self.listener, self._frame)
         if driver.stopped is None:
             self.projection = await project(self.plan, host.ask, batch)
+            await self._folds.go(host, driver.spent, alone)
 
     async def _previous(self, host: Host) -> BatchView | None:
         """Return the newest batch of `map` on the same file, or a related one on data in memory."""
@@ -188,8 +194,9 @@ class MapJob:
 
     @property
     def batch(self) -> int | None:
-        """The batch's id, once it has been found or accepted."""
-        return None if self._driver is None or self._driver.batch is None else self._driver.batch.id
+        """The id of the batch, or later of its current fold, once it has been found or accepted."""
+        batch = None if self._driver is None else self._folds.batch or self._driver.batch
+        return None if batch is None else batch.id
 
     def rows(self, *, can_resume: bool = True) -> Any:
         """Return the input with the results. `can_resume` says whether the ledger outlives the call.
@@ -199,25 +206,20 @@ class MapJob:
         """
         frame = self._frame
         driver = self._driver
-        trial = self._results.trial
         columns, types = self._results.columns(frame.names, self.plan.layout, self.call.run.into)
         rows = frame.with_columns(columns, self.plan.checked.rows, types, self._warn)
         if driver is None or driver.batch is None:
             return rows
         name = encode(driver.batch.id, "batch")
         done = self._results.errors.count(None) + len(self._results.rejected)
-        if (stop := driver.stopped) is not None:
+        if (stop := driver.stopped or self._folds.stopped) is not None:
             without = self.plan.request.rerun_suffix(accepted=True)
             how = f"{_BEFORE_RESUMING.get(stop.reason, '')}call map again{without} to resume"
             so_far = f"{done:,} of {amount(self.plan.checked.rows, 'row')} have a result"
             raise BatchStopped(name, stop.reason, f"{stop}; {so_far}; {how if can_resume else STARTS_OVER}", rows)
         for line in self._summary(driver, name, done):
             self.listener.note(line)
-        if trial is not None:
-            in_notebook = isinstance(self.listener, NotebookProgress)
-            grades = trial_lines(tuple(trial.examples), trial.accuracy, self.projection, whole=in_notebook)
-            for line in (*grades, *example_lines(trial.example_rows)):
-                self.listener.note(line)
+        self._show_grades()
         for line in source_lines(self._results.not_in_source):
             self.listener.note(line)
         warnings = warning_lines(self._results.tally.warnings, self.plan.request.model)
@@ -228,6 +230,18 @@ class MapJob:
         if mixed := mixed_models(driver.batch.meta):
             self._warn(mixed_models_warning(name, mixed))
         return rows
+
+    def _show_grades(self) -> None:
+        trial = self._results.trial
+        in_notebook = isinstance(self.listener, NotebookProgress)
+        if trial is not None:
+            grades = trial_lines(tuple(trial.examples), trial.accuracy, self.projection, whole=in_notebook)
+            for line in (*grades, *example_lines(trial.example_rows)):
+                self.listener.note(line)
+        for line in estimate_lines(cross_validation_of(self._folds), quiet=self.call.run.quiet, whole=in_notebook):
+            self._warn(line)
+        for line in ungraded_lines(self.plan.request, None if trial is None else trial.accuracy):
+            self.listener.note(line)
 
     def _summary(self, driver: BatchDriver, name: str, succeeded: int) -> Iterator[str]:
         rows = self.plan.checked.rows
@@ -252,5 +266,5 @@ class MapJob:
         yield from too_long_lines(results.tally.too_long)
         if rows - succeeded > len(self.plan.table.findings.failed_rows) + results.tally.too_long:
             yield "to run the failed rows again, add retry_failed=True"
-        if driver.before >= rows:
+        if driver.before >= rows and not self._folds.ran:
             yield describe_no_work(self.plan.request, at_provider=bool(driver.provider.batches))

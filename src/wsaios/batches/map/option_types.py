@@ -40,6 +40,7 @@ class MapOptions(TypedDict, total=False):
     multi_label: bool | None
     examples: Table | ListInput | None
     examples_column: str | int | None
+    folds: int | None
     params: Mapping[str, Any] | Sequence[str] | None
     attach: Sequence[str] | None
     attach_scans: bool | None

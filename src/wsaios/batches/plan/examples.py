@@ -37,6 +37,8 @@ _MISSING_VALUE: Final = re.compile(r"NA|<NA>|NaN|nan|NULL|\\N|#N/A|#(DIV/0|NUM|R
 class ExampleTable:
     """The labelled rows of a table. `notes` say how it was read.
 
+    Once `examples` has returned, `numbers` has the number of each example's first row, by its `prompt_key`.
+
     Args:
         column: The column of labels.
         options: Those of the batch, which has the `mapping` of arguments to columns.
@@ -51,6 +53,7 @@ class ExampleTable:
         self._name = source.name
         self._column = column
         self._options = options
+        self.numbers: dict[str, int] = {}
         if options.prompt is None:
             self._inputs = [mapping[name] for name in _TEXT_ARGUMENTS if name in mapping] or list(_TEXT_ARGUMENTS)
         else:
@@ -88,6 +91,7 @@ class ExampleTable:
                 reason = f"its label is {label!r:.80}, but {first.place} has the same text and {other!r:.80}"
                 raise InputError(self._name, row.place, f"{reason}; correct or remove one of these examples")
             examples.append((prompt, label))
+            self.numbers.setdefault(prompt_key(prompt), row.number)
         if not examples:
             raise InputError(self._name, "", "there are no examples, because no row with a label has a text")
         if blank := len(self._rows) - len(examples):

@@ -49,6 +49,7 @@ from wsaios.tables.options import TableOptions
 from wsaios.tables.source import Source
 
 _MAX_RATE: Final = 1e10
+_MAX_FOLDS: Final = 20
 
 
 def _model(field: str, value: object) -> str:
@@ -107,7 +108,9 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     explode: Annotated[str | None, Rule(text)] = None
 
     examples_column: Annotated[str | None, Rule(text)] = None
-    # `request_of` sets these two when it reads `examples`.
+    folds: Annotated[int | None, Rule(integer(2, _MAX_FOLDS))] = None
+    # `request_of` sets these three when it reads `examples`.
+    example_numbers: dict[str, int] = msgspec.field(default_factory=dict)
     example_files: tuple[str, ...] = ()
     example_notes: tuple[str, ...] = ()
 
@@ -230,8 +233,8 @@ def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
     request = BatchRequest(**check_options(given, BatchRequest))
     if options.get("examples") is not None:
         request = _with_examples(request, options["examples"])
-    elif request.examples_column is not None:
-        raise no_effect("examples_column", "applies only with " + option("examples"))
+    elif unused := request.given(("examples_column", "folds")):
+        raise no_effect(min(unused), "applies only with " + option("examples"))
     if not request.attach_scans:
         return request
     if request.attach:
@@ -262,7 +265,12 @@ def _with_examples(request: BatchRequest, given: Source | Named) -> BatchRequest
     notes = tuple(table.notes) if own_files else ()
     notes += tuple(table.warnings())
     return msgspec.structs.replace(
-        request, examples=examples, labels=labels, example_files=own_files, example_notes=notes
+        request,
+        examples=examples,
+        labels=labels,
+        example_files=own_files,
+        example_notes=notes,
+        example_numbers=table.numbers,
     )
 
 
@@ -291,9 +299,21 @@ def check_combination(request: BatchRequest) -> None:
     if request.expect_file == STANDARD_INPUT:
         raise InvalidInput(option("expect_file"), "cannot be standard input; name a file")
     check_sample(request.sample, request.cheap_model)
+    _check_folds(request)
     check_multi_label(request.given(OPTIONS))
     # What the models' settings rule out is checked once they are known.
     cascade_fields(request.given(OPTIONS), request.stages, lambda _: None)
+
+
+def _check_folds(request: BatchRequest) -> None:
+    if request.folds is None:
+        return
+    if request.cheap_model is not None:
+        reason = "a fold is too small to grade a run with " + option("cheap_model") + "; grade each model alone"
+        raise InvalidInput(option("folds"), reason, code="conflict")
+    if request.finish_within_s is not None:
+        reason = "the folds run one after another, so " + option("finish_within_s") + " cannot hold for the whole run"
+        raise InvalidInput(option("folds"), reason, code="conflict")
 
 
 def _read_prompt(file: object, folder: Path, options: Mapping[str, Any]) -> str:

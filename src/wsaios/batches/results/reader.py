@@ -183,6 +183,8 @@ class ResultReader:
             tally.add_label(value)
             if trial is not None:
                 failed = outcome.state != SUCCEEDED or outcome.failure is not None
-                correct, wrong_fields = trial.add(number, value, given[1], failed=failed, model=outcome.model)
+                correct, wrong_fields = trial.add(
+                    number, value, given[1], failed=failed, model=outcome.model, margin=outcome.margin
+                )
                 flags = {**flags, WRONG_FIELDS: wrong_fields} if wrong_fields else flags
         return ResultRow(number, outcome, warning, correct, *given, flags)

@@ -13,6 +13,9 @@ from msgspec.structs import replace
 from wsaios.batches.costs.changes import earlier_revisions
 from wsaios.batches.costs.projection import project
 from wsaios.batches.costs.reusable_rows import answered_rows_on
+from wsaios.batches.folds.plans import plan_folds
+from wsaios.batches.folds.report import cross_validation_of
+from wsaios.batches.folds.run import FoldRun
 from wsaios.batches.hosts.driver import BatchDriver, BatchListener, CommandHost, is_finished
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.error_counts import ErrorCount, top_errors
@@ -72,6 +75,7 @@ class BatchRun:
         self._projection: Projection | None = None
         self._scheduler = host or OwnerOrJoinedHost(self._url, grace_s)
         self._driver = BatchDriver(plan, self._scheduler, listener)
+        self._folds = FoldRun(plan.request, plan_folds(plan), listener)
         self._records = WrittenFiles(self._scheduler, plan.paths.results, plan.file.path)
 
     async def go(self) -> Summary:
@@ -103,7 +107,7 @@ class BatchRun:
                 await self._read_counts(self._scheduler)
             elif self._work.cancelled() and self._driver.batch is not None:
                 pause = self._scheduler.interrupt if self._interrupted else self._scheduler.pause
-                await pause(self._driver.batch.id, self._listener.note)
+                await pause((self._folds.batch or self._driver.batch).id, self._listener.note)
         finally:
             await self._scheduler.stop()
         if not self._work.cancelled():
@@ -154,6 +158,7 @@ class BatchRun:
                 await self._write(batch, guard)
             self._projection = await project(plan, host.ask, batch)
             self._completed = True
+            await self._folds.go(host, driver.spent)
         await host.finish()
 
     async def _batches(self) -> list[BatchView]:
@@ -251,4 +256,6 @@ class BatchRun:
         summary = replace(summary, mixed_models=tuple(mixed_models(driver.batch.meta if driver.batch else {})))
         usage = driver.spent.view() if driver.spent.calls else None
         truncated = driver.spent.truncated if self._truncated is None else self._truncated
-        return replace(summary, top_errors=self._errors, stopped=driver.stopped, usage=usage, truncated=truncated)
+        stopped = driver.stopped or self._folds.stopped
+        summary = replace(summary, cross_validation=cross_validation_of(self._folds))
+        return replace(summary, top_errors=self._errors, stopped=stopped, usage=usage, truncated=truncated)

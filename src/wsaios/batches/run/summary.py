@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.batches.folds.report import CrossValidation
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.error_counts import ErrorCount
 from wsaios.batches.results.omitted_fields import OmittedFields
@@ -48,6 +49,7 @@ class Summary(msgspec.Struct, frozen=True):
         mixed_models: the handlers whose model or server was changed while the batch ran.
         not_in_source: the rows of a finished batch with a value that is not in their text; None without `verbatim`.
         ungraded_examples: the input's rows that are left out of `accuracy`, because the model got them as examples.
+        cross_validation: the estimate that the option `folds` gives; None until all folds have finished.
     """
 
     id: str | None
@@ -84,6 +86,7 @@ class Summary(msgspec.Struct, frozen=True):
     ungraded_examples: int = 0
     mixed_models: tuple[str, ...] = ()
     omitted_fields: OmittedFields | None = None
+    cross_validation: CrossValidation | None = None
 
     @property
     def ended(self) -> int:

@@ -1,18 +1,20 @@
-"""The statistics of graded answers. Each is a function of one confusion table."""
+"""The statistics of graded answers."""
 
 from collections import Counter
 from collections.abc import Sequence
-from math import sqrt
+from math import ceil, sqrt
 from statistics import NormalDist, fmean
+from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.kernel.trial_views import Accuracy, Confusion, LabelFigures
+from wsaios.kernel.trial_views import Accuracy, Confusion, LabelFigures, SurestRows
 from wsaios.tables.output.table import joined_labels
 
 Labels = tuple[str, ...]
 ConfusionTable = Counter[tuple[Labels, Labels | None]]
 """The number of rows by their expected and their given labels. A failed row has None for the latter."""
+_QUARTERS: Final = 4
 
 
 def wilson_interval(correct: int, rows: int, confidence: float = 0.95) -> tuple[float, float]:
@@ -69,6 +71,19 @@ def with_label_figures(accuracy: Accuracy, table: ConfusionTable, labels: Sequen
         commonest_share=rows / accuracy.rows,
         table=cells_of(table),
     )
+
+
+def surest_rows(grades: Sequence[tuple[float, bool]]) -> tuple[SurestRows, ...]:
+    """Return the figures of the surest quarter, half and three quarters. `grades` are margins and whether right."""
+    if len(grades) < _QUARTERS:
+        return ()
+    margins = sorted((margin for margin, _ in grades), reverse=True)
+    parts = []
+    for quarters in range(1, _QUARTERS):
+        lowest = margins[ceil(len(margins) * quarters / _QUARTERS) - 1]
+        surest = [is_right for margin, is_right in grades if margin >= lowest]
+        parts.append(SurestRows(quarters, lowest, len(surest), sum(surest), sum(surest) / len(surest)))
+    return tuple(parts)
 
 
 def cells_of(table: ConfusionTable, most: int | None = None) -> tuple[Confusion, ...]:

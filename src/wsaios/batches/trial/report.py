@@ -21,6 +21,7 @@ WRONG_FIELDS: Final = "wrong_fields"
 _CONFUSIONS_OF_A_FIELD: Final = 3
 _MATRIX_COLUMNS: Final = 15
 _SHOWN_CHARS: Final = 60
+_PARTS: Final = {1: "quarter", 2: "half", 3: "three quarters"}
 
 
 class Example(msgspec.Struct, frozen=True):
@@ -45,15 +46,23 @@ class TrialResults:
         self.example_rows = len(trial.example_rows)
 
     def add(
-        self, number: int, result: object, columns: Mapping[str, object], *, failed: bool, model: str = ""
+        self,
+        number: int,
+        result: object,
+        columns: Mapping[str, object],
+        *,
+        failed: bool,
+        model: str = "",
+        margin: float | None = None,
     ) -> Grade:
         """Add the row with this number in the input, and return its grade."""
         if number in self._inputs and not failed:
-            example = Example(number, _shortened(self._inputs[number]), _shortened(self._answer_text(result)))
+            example = Example(number, shortened(self._inputs[number]), shortened(self._answer_text(result)))
             self.examples.append(example)
         if number in self._trial.example_rows:
             return Grade()
-        grade = self._score.add(self._trial.cells(number, columns), result, failed=failed, model=model)
+        cells = self._trial.cells(number, columns)
+        grade = self._score.add(cells, result, failed=failed, model=model, margin=margin)
         if grade.wrong_fields:
             self._warn_of_missing_fields(number, result)
         return grade
@@ -115,9 +124,8 @@ def trial_lines(
         yield "some answers:"
         yield from (f"  row {example.row}: {example.input} -> {example.answer}" for example in examples)
     if accuracy is not None:
-        yield from _accuracy_lines(accuracy)
-        if accuracy.labels:
-            yield from _label_lines(accuracy, whole=whole)
+        yield _accuracy_line(accuracy)
+        yield from grade_lines(accuracy, whole=whole)
         yield from _scope_lines(accuracy)
     if projection is not None:
         yield _projection_line(projection)
@@ -129,24 +137,40 @@ def example_lines(count: int) -> Iterator[str]:
         yield f"left out of the grades: {amount(count, 'row')} whose prompt is among the examples"
 
 
-def _accuracy_lines(accuracy: Accuracy) -> Iterator[str]:
-    """Yield the share of correct rows and the commonest mistakes, and the same for each of several fields."""
+def _accuracy_line(accuracy: Accuracy) -> str:
     graded = f"{accuracy.correct:,} of the {amount(accuracy.rows, 'row')} with an expected answer"
     if accuracy.fields:
         graded += " are wholly right"
     elif accuracy.field is not None:
         graded += f" for {accuracy.field}"
-    yield f"accuracy: {_share_text(accuracy)}, {graded}"
+    return f"accuracy: {share_text(accuracy)}, {graded}"
+
+
+def grade_lines(accuracy: Accuracy, *, whole: bool = False) -> Iterator[str]:
+    """Yield what follows the share of correct rows: the commonest mistakes, and figures by field, label and margin."""
     yield from _mistake_lines(accuracy, accuracy.confusions, "  ")
     if accuracy.items is not None and not accuracy.labels:
         yield _items_text(accuracy.items)
     for field in accuracy.fields:
-        line = f"  {field.field}: {_share_text(field)}, {field.correct:,} of {amount(field.rows, 'row')}"
+        line = f"  {field.field}: {share_text(field)}, {field.correct:,} of {amount(field.rows, 'row')}"
         yield line if field.items is None else f"{line}; {_items_text(field.items)}"
         yield from _mistake_lines(field, field.confusions[:_CONFUSIONS_OF_A_FIELD], "    ")
+    if accuracy.labels:
+        yield from _label_lines(accuracy, whole=whole)
+    yield from margin_lines(accuracy, "accuracy")
 
 
-def _share_text(accuracy: Accuracy) -> str:
+def margin_lines(accuracy: Accuracy, subject: str) -> Iterator[str]:
+    """Yield the accuracy of the surest rows under a heading that starts with `subject`, if the rows have margins."""
+    if accuracy.by_margin:
+        yield f"{subject} by margin, among the graded rows:"
+    for part in accuracy.by_margin:
+        right = f"{part.share:.1%} ({part.correct:,} of {amount(part.rows, 'row')})"
+        yield f"  surest {_PARTS[part.quarters]}: {right}, lowest margin {part.lowest_margin:g}"
+
+
+def share_text(accuracy: Accuracy) -> str:
+    """Return the share of correct rows with its interval."""
     return f"{accuracy.share:.1%} (95% interval: {accuracy.low:.1%} to {accuracy.high:.1%})"
 
 
@@ -163,10 +187,10 @@ def _mistake_lines(accuracy: Accuracy, shown: Sequence[Confusion], indent: str) 
 
 def _where_they_differ(expected: str, answer: str) -> tuple[str, str]:
     """Shorten two texts. If they would then look the same, show them from shortly before their first difference."""
-    if _shortened(expected) != _shortened(answer) or len(expected) <= _SHOWN_CHARS:
-        return _shortened(expected), _shortened(answer)
+    if shortened(expected) != shortened(answer) or len(expected) <= _SHOWN_CHARS:
+        return shortened(expected), shortened(answer)
     start = max(0, len(common_prefix(expected, answer)) - _SHOWN_CHARS // 3)
-    return _shortened(f"...{expected[start:]}"), _shortened(f"...{answer[start:]}")
+    return shortened(f"...{expected[start:]}"), shortened(f"...{answer[start:]}")
 
 
 def _items_text(items: ItemFigures) -> str:
@@ -225,7 +249,7 @@ def _scope_lines(accuracy: Accuracy) -> Iterator[str]:
 def overall_line(accuracy: Accuracy) -> str:
     """Return the figures that sum up all labels."""
     scores = f"macro-F1: {_score(accuracy.macro_f1)}, Cohen's kappa: {_score(accuracy.kappa)}"
-    commonest = _shortened(accuracy.commonest_label or "nothing")
+    commonest = shortened(accuracy.commonest_label or "nothing")
     return f"{scores}; always answering {commonest} would be right on {accuracy.commonest_share:.1%}"
 
 
@@ -234,7 +258,7 @@ def label_table(accuracy: Accuracy) -> list[list[str]]:
     lines = [["label", "rows", "precision (95% interval)", "recall (95% interval)", "F1"]]
     for label in accuracy.labels:
         precision = _interval(label.precision, label.precision_low, label.precision_high)
-        lines.append([_shortened(label.label), f"{label.rows:,}", precision, recall_text(label), _score(label.f1)])
+        lines.append([shortened(label.label), f"{label.rows:,}", precision, recall_text(label), _score(label.f1)])
     return lines
 
 
@@ -275,6 +299,7 @@ def _score(value: float | None) -> str:
     return "-" if value is None else f"{value:.3f}"
 
 
-def _shortened(text: str) -> str:
+def shortened(text: str) -> str:
+    """Return the start of a text, on one line."""
     line = " ".join(text.split())
     return line if len(line) <= _SHOWN_CHARS else line[: _SHOWN_CHARS - 3] + "..."

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from wsaios.batches.trial.figures import ConfusionTable, cells_of, wilson_interval, with_label_figures
+from wsaios.batches.trial.figures import ConfusionTable, cells_of, surest_rows, wilson_interval, with_label_figures
 from wsaios.batches.trial.grading import Grader
 from wsaios.definitions.template import decoded
 from wsaios.kernel.trial_views import Accuracy, ItemFigures, ModelRows
@@ -46,18 +46,23 @@ class Score:
         self._wrong: ConfusionTable = Counter()
         self._outcomes = _Outcomes()
         self._items: Counter[str] = Counter()
+        self._margins: list[tuple[float, bool]] = []
         self.without_field = 0
 
-    def add(self, cell: object, result: object, *, failed: bool = False, model: str = "") -> bool | None:
+    def add(
+        self, cell: object, result: object, *, failed: bool = False, model: str = "", margin: float | None = None
+    ) -> bool | None:
         """Count a row, and return whether it is correct; None if its cell is empty. A failed row is wrong.
 
-        `model` says who answered, in a batch with a cheap model.
+        `model` says who answered, in a batch with a cheap model. `margin` says how sure an embedding model was.
         """
         grader = self.grader
         expected = grader.expected(cell)
         answer = grader.answer(result)
         correct = None if expected is None else not failed and grader.is_same(answer, expected)
         self._outcomes.add(model, correct=correct)
+        if correct is not None and margin is not None:
+            self._margins.append((margin, correct))
         if correct is False:
             self._wrong[grader.items(expected), None if failed else grader.items(answer)] += 1
             self.without_field += grader.lacks_field(result) and not isinstance(decoded(expected), Mapping)
@@ -77,6 +82,7 @@ class Score:
             without_field=self.without_field,
             field=self.grader.field if self.grader.path else None,
             items=self._item_figures(),
+            by_margin=surest_rows(self._margins),
         )
         labels = self.grader.labels
         return with_label_figures(overall, self._right + self._wrong, labels) if labels else overall
@@ -106,12 +112,20 @@ class RowScore:
         self.scores = {column: Score(grader) for column, grader in graders.items()}
         self._outcomes = _Outcomes()
 
-    def add(self, cells: Mapping[str, object], result: object, *, failed: bool = False, model: str = "") -> Grade:
+    def add(
+        self,
+        cells: Mapping[str, object],
+        result: object,
+        *,
+        failed: bool = False,
+        model: str = "",
+        margin: float | None = None,
+    ) -> Grade:
         """Count a row whose expected answers are `cells`, by column. For the other arguments, see `Score.add`."""
         is_graded = False
         wrong_fields = []
         for column, score in self.scores.items():
-            is_right = score.add(cells.get(column), result, failed=failed, model=model)
+            is_right = score.add(cells.get(column), result, failed=failed, model=model, margin=margin)
             is_graded |= is_right is not None
             if is_right is False:
                 wrong_fields.append(score.grader.field)

@@ -51,6 +51,11 @@ def print_preview(
         hint = "an operator can set one" if plan.is_described(plan.request.callee) else "give --price to see estimates"
         print_lines(map(printable, _lines(estimate, model, price_hint=hint if model in plan.models.served else None)))
         print_lines(_example_lines(plan, estimate))
+        if (folds := plan.request.folds) is not None:
+            asked = amount(estimate.fold_rows, "further row")
+            print_lines(
+                [f"folds: {folds}, which ask {asked}, each with the other folds' examples; the estimates include them"]
+            )
 
 
 def _example_lines(plan: BatchPlan, estimate: Preview) -> Iterator[str]:

@@ -149,6 +149,15 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         str | None,
         typer.Option("--examples-column", metavar="COLUMN", help="The column of labels in --examples. Default: label."),
     ] = None
+    folds: Annotated[
+        int | None,
+        typer.Option(
+            "--folds",
+            metavar="N",
+            help="Estimate the accuracy from --examples, by cross-validation in N folds, such as 5. "
+            "The model is asked once about each example.",
+        ),
+    ] = None
     multi_label: Annotated[
         bool, typer.Option("--multi-label", help="Give each row any number of the labels, and not exactly one.")
     ] = False
@@ -412,7 +421,7 @@ class RunCommand(GroupedOptions):
 
     groups: ClassVar[Groups] = {
         "Common": ("source", "--model", "--prompt", "--labels", "--out", "--sample", "--max-cost"),
-        "Trying it first": ("--dry-run", "--expect", "--expect-file", "--verbatim", "--limit"),
+        "Trying it first": ("--dry-run", "--expect", "--expect-file", "--folds", "--verbatim", "--limit"),
         "The request": (
             "--base-url",
             "--field",

@@ -15,6 +15,7 @@ import typer
 from msgspec.structs import asdict, replace
 
 from wsaios.batches.costs.changes import describe_no_work, describe_usage, how_to_ask_again
+from wsaios.batches.folds.report import estimate_lines, ungraded_lines
 from wsaios.batches.hosts.provider_progress import WAITING
 from wsaios.batches.plan.planner import prepare
 from wsaios.batches.plan.request import BatchRequest, request_of
@@ -210,7 +211,12 @@ def _run(
             summary = runner.run(run.go())
     if flags.out is None:
         summary = replace(summary, out="", first_out="", errors=None)
-    return summary, None if summary.finished else interrupts.first
+    return summary, None if _is_complete(summary, request) else interrupts.first
+
+
+def _is_complete(summary: Summary, request: BatchRequest) -> bool:
+    """Return whether the batch has finished, and so have its folds if it has any."""
+    return summary.finished and (request.folds is None or summary.cross_validation is not None)
 
 
 def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool) -> None:
@@ -223,6 +229,8 @@ def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_j
         print_json(plain(summary) | {"rate": round(summary.rate, 3)})
         return
     if quiet:
+        for line in estimate_lines(summary.cross_validation, quiet=True):
+            print_stderr(printable(spell(line, flag_spelling)))
         return
     print_lines(summary_lines(summary, request))
 
@@ -234,6 +242,7 @@ def summary_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield from _retry_lines(summary, request)
     else:
         yield from _unfinished_lines(summary, request)
+    if not _is_complete(summary, request):
         yield from _resume_lines(summary, request)
 
 
@@ -276,7 +285,7 @@ def _resume_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield "if the error concerns only some rows, add --keep-going to let them fail"
     elif reason == WAITING and request.finish_within_s is not None:
         yield "--finish-within can send the rest directly only while the command runs"
-    elif reason == "cap" and summary.succeeded:
+    elif reason == "cap" and summary.succeeded and not summary.finished:
         export = f"wsaios batch export {summary.id} --out FILE{ledger_flag(summary.ledger)}"
         yield f"to write the results so far: {export}"
 
@@ -290,11 +299,15 @@ def _finished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     yield from _usage_lines(summary, request)
     yield from map(printable, trial_lines(summary.examples, summary.accuracy, summary.projection))
     yield from example_lines(summary.ungraded_examples)
+    for line in (*estimate_lines(summary.cross_validation), *ungraded_lines(request, summary.accuracy)):
+        yield printable(spell(line, flag_spelling))
+    if not _is_complete(summary, request):
+        yield "the results are complete, but there is no estimate, because the folds have not finished"
     yield from map(printable, source_lines(summary.not_in_source))
     if summary.ran:
         before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""
         yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"
-    else:
+    elif request.folds is None or (summary.cross_validation is not None and not summary.cross_validation.ran):
         yield spell(describe_no_work(request, at_provider=bool(summary.provider_batches)), flag_spelling)
     yield f"results: {summary.out}" if summary.out else "to write the results to a file, add --out FILE"
     if summary.errors:

@@ -11,7 +11,7 @@ from wsaios.sdk.compare.shared_options import FOR_FULL_RUN
 
 _FIRST_IN_HELP: Final = (
     *("labels", "labels_file", "multi_label", "fields", "schema", "expect_file", "verbatim"),
-    *("examples", "examples_column"),
+    *("examples", "examples_column", "folds"),
 )
 _SHARED: Final = tuple(dict.fromkeys((*_FIRST_IN_HELP, *FOR_FULL_RUN, "retry_failed", "quiet", "as_json")))
 _OWN: Final = (

@@ -43,6 +43,7 @@ class Preview(msgspec.Struct, frozen=True):
         reused: The rows that the ledger has answers for. The tokens and costs leave them out.
         attachments: The number of images and documents, whose tokens and cost the estimates leave out.
         ways: The cost of running the batch online, as a provider's batch, and with its cheap model.
+        fold_rows: The examples about which the option `folds` would ask the model. The tokens and costs include them.
     """
 
     rows: int
@@ -55,6 +56,7 @@ class Preview(msgspec.Struct, frozen=True):
     reused: int = 0
     attachments: int = 0
     ways: list[WayEstimate] = []
+    fold_rows: int = 0
 
 
 class Candidate(NamedTuple):

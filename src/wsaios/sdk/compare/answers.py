@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from wsaios.batches.folds.report import CrossValidation
 from wsaios.batches.map.results import Results
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE
 from wsaios.batches.trial.figures import Labels
@@ -16,7 +17,7 @@ Cells = Mapping[str, object]
 
 
 class Answers:
-    """The answers of one candidate. `results`, `errors` and `not_in_source` are by row number.
+    """The answers of one candidate. `results`, `errors`, `margins` and `not_in_source` are by row number.
 
     `checked_rows` counts the results that were looked for in their rows' texts, and `unchecked_rows` those without one.
 
@@ -31,6 +32,8 @@ class Answers:
         self.method = method
         self.results: dict[int, Any] = {}
         self.errors: dict[int, str] = {}
+        self.margins: dict[int, float] = {}
+        self.cross_validation: CrossValidation | None = None
         self.not_in_source: dict[int, Sequence[str]] = {}
         self.checked_rows = 0
         self.unchecked_rows = 0
@@ -43,6 +46,7 @@ class Answers:
         """Add the results of the rows with these numbers."""
         self.results.update(zip(rows, results.values, strict=True))
         self.errors.update(_present(rows, results.errors))
+        self.margins.update((rows[at], margin) for at, margin in results.margins.items())
         self.not_in_source.update(_present(rows, results.flagged(NOT_IN_SOURCE)))
         if results.not_in_source is not None:
             self.checked_rows += results.not_in_source.checked

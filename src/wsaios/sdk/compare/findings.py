@@ -43,6 +43,7 @@ def result_of(rounds: Rounds) -> Comparison:
         ended_by="max_cost" if rounds.reached_cap else ended_by,
         usage=rounds.spent.view(),
         by_field=rounds.answers[0].by_field,
+        folds=rounds.request.folds,
     )
     if not rounds.expected:
         return result
@@ -110,7 +111,9 @@ def _candidate(rounds: Rounds, at: int) -> CandidateResult:
     score = RowScore(answers.graders)
     recalls = []
     for row in rounds.schedule.order[: len(rounds.schedule.decision.correct[at])]:
-        score.add(rounds.expected[row], answers.results[row], failed=row in answers.errors)
+        score.add(
+            rounds.expected[row], answers.results[row], failed=row in answers.errors, margin=answers.margins.get(row)
+        )
     for label, hits in rounds.schedule.labels.found[at].items():
         recalls.append(LabelRecall(label, len(hits), sum(hits.values()), *share_of(sum(hits.values()), len(hits))))
     return CandidateResult(
@@ -129,4 +132,5 @@ def _candidate(rounds: Rounds, at: int) -> CandidateResult:
         method=answers.method,
         projected_cost=answers.cost,
         dropped=at not in rounds.schedule.decision.remaining,
+        disagreements=() if answers.cross_validation is None else answers.cross_validation.disagreements,
     )

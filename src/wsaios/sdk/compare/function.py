@@ -12,6 +12,7 @@ from wsaios.definitions.batch_definitions import no_effect
 from wsaios.kernel.message import Spelling, python_spelling, spell
 from wsaios.sdk.compare.files import check_files, write_files
 from wsaios.sdk.compare.findings import result_of
+from wsaios.sdk.compare.folds import FoldRounds
 from wsaios.sdk.compare.options import parse_comparison
 from wsaios.sdk.compare.report import Comparison
 from wsaios.sdk.compare.rounds import Rounds
@@ -30,8 +31,8 @@ def compare(data: Any, /, **options: Any) -> Comparison:
         data: anything that `map` takes.
         **options: the options of ``wsaios compare``, as `map` spells them. `model`, `prompt` and `prompt_file` take
             one value or a list, and `price` takes a list with a pair for each model. `expect` names the columns of
-            right answers, or `expect_file` their table; without either, nothing is recommended. `sample` and
-            `max_cost` limit the whole comparison.
+            right answers, or `expect_file` their table; `folds` grades on the `examples` instead. Without any of
+            these, nothing is recommended. `sample` and `max_cost` limit the whole comparison.
 
     Returns:
         The `candidates` with their `accuracy` and `projected_cost`, and the one that is `recommended`, or None.
@@ -62,7 +63,8 @@ def run_comparison(data: Any, options: Mapping[str, Any], spelling: Spelling) ->
     for name in TableOptions.__struct_fields__:
         if source is None and options.get(name) is not None:
             raise no_effect(name, "applies only to a file")
-    rounds = Rounds(candidates, own, frame_of(data) if source is None else None)
+    kind = Rounds if options.get("folds") is None else FoldRounds
+    rounds = kind(candidates, own, frame_of(data) if source is None else None)
     notes = _Notes(spelling)
 
     async def work() -> None:

@@ -19,7 +19,7 @@ from wsaios.sdk.compare.shared_options import FOR_FULL_RUN
 from wsaios.tables.files.opening import Named, names_of
 from wsaios.tables.input_file import STANDARD_INPUT
 
-_ONLY_COMPARING: Final = ("expect", "expect_file", "sample", "max_cost", "retry_failed", "quiet")
+_ONLY_COMPARING: Final = ("expect", "expect_file", "folds", "sample", "max_cost", "retry_failed", "quiet")
 _VARYING: Final = ("model", "prompt", "prompt_file", "price")
 _NOT_FOR_BUILT_IN: Final = ("system", "params", "rpm", "tpm", "request_timeout_s", "max_cost")
 """The options that only the other models get, if the built-in one is compared with them."""
@@ -57,7 +57,7 @@ def parse_comparison(source: Named, options: Mapping[str, Any]) -> tuple[Compare
         raise InvalidInput(option(name), "compare has no such option", code="unknown_option")
     if STANDARD_INPUT in names_of(source):
         raise InvalidInput("standard input", "a comparison reads its input in every round; save it as a file")
-    grades = "expect" in given or "expect_file" in given
+    grades = "expect" in given or "expect_file" in given or "folds" in given
     if not grades:
         for name in given.keys() & {"tolerance", "confidence"}:
             raise InvalidInput(option(name), "applies only with " + option("expect"), code="no_effect")

@@ -5,8 +5,9 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.batches.folds.report import WHEN_IT_HOLDS, Disagreement, disagreement_lines
 from wsaios.batches.trial.method import Method
-from wsaios.batches.trial.report import SHOWN_LABELS, aligned, recall_text
+from wsaios.batches.trial.report import SHOWN_LABELS, aligned, margin_lines, recall_text
 from wsaios.kernel.message import option
 from wsaios.kernel.trial_views import Accuracy, LabelRecall
 from wsaios.kernel.usage import Usage, format_cost, format_usage
@@ -29,6 +30,7 @@ class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
         dropped: Whether it was shown to be worse than another.
         not_in_source: Its rows with a value that does not occur in their text; None without `verbatim`.
         checked_rows, unchecked_rows: The answers that `verbatim` checked, and those whose rows have only an attachment.
+        disagreements: With `folds`, up to five examples to which it gave another label, the surest first.
     """
 
     name: str
@@ -46,6 +48,7 @@ class CandidateResult(msgspec.Struct, frozen=True, kw_only=True):
     not_in_source: int | None = None
     checked_rows: int = 0
     unchecked_rows: int = 0
+    disagreements: tuple[Disagreement, ...] = ()
 
 
 class MissedLabel(msgspec.Struct, frozen=True):
@@ -86,6 +89,7 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
         usage: What the comparison's batches have used, including their earlier runs.
         by_field: Whether several fields were graded. They then take the place of the labels in `missed_labels`,
             `rare_labels` and each candidate's `recalls`, where a row counts as found if the field is right.
+        folds: The number of folds, if the compared rows are the examples. The accuracies are then estimates.
     """
 
     candidates: list[CandidateResult]
@@ -105,10 +109,12 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
     ended_by: str
     usage: Usage
     by_field: bool = False
+    folds: int | None = None
 
     def table(self) -> list[list[str]]:
         """Return a header, and the cells of each candidate."""
-        graded = [] if self.leader is None else ["accuracy", "95% interval"]
+        accuracy = "accuracy" if self.folds is None else "estimated accuracy"
+        graded = [] if self.leader is None else [accuracy, "95% interval"]
         lines = [["candidate", "rows", *graded, f"cost of {amount(self.input_rows, 'row')}", ""]]
         for candidate in self.candidates:
             score = candidate.accuracy
@@ -144,6 +150,8 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
                 yield f"prompt {place}: {' '.join(str(prompt).split()):.100}"
         for candidate in self.candidates:
             yield from _row_problems(candidate)
+            if candidate.accuracy is not None:
+                yield from margin_lines(candidate.accuracy, f"{candidate.name}: accuracy")
         if any(candidate.failed for candidate in self.candidates):
             retry = option("retry_failed", value=True)
             yield "failed rows count as wrong; if the provider was at fault, ask them again with " + retry
@@ -154,12 +162,18 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
         if self.leader is None:
             for pair in self.agreement:
                 yield f"{pair.first} and {pair.second} agree on {pair.share:.1%} of {amount(pair.rows, 'row')}"
-            yield "agreement does not say who is right; for a recommendation, add " + option("expect")
+            or_folds = " or " + option("folds", 5) if self.candidates[0].method.examples else ""
+            yield "agreement does not say who is right; for a recommendation, add " + option("expect") + or_folds
         else:
             yield from self._verdict(self.leader)
 
     def _verdict(self, leader: CandidateResult) -> Iterator[str]:
-        yield f"the accuracies describe the rows that have an expected answer, of which {self.rows:,} were compared"
+        if self.folds is None:
+            yield f"the accuracies describe the rows that have an expected answer, of which {self.rows:,} were compared"
+        else:
+            yield from disagreement_lines(leader.disagreements, leader.name)
+            yield f"the accuracies are estimated on {self.rows:,} examples, by cross-validation in {self.folds} folds"
+            yield WHEN_IT_HOLDS
         yield from self._label_findings()
         if any(candidate.projected_cost is None for candidate in self.candidates):
             yield "a candidate whose cost is unknown counts as the most expensive; to set prices, add " + option(
@@ -182,7 +196,8 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
         supported = self.supported_tolerance or 0
         yield f"the leader is {leader.name}; it is within {100 * supported:.1f} points {sure}"
         if self.more_rows is not None:
-            how = "give more rows an expected answer" if self.ended_by == "rows" else "raise " + option(self.ended_by)
+            label_more = "give more rows an expected answer" if self.folds is None else "add examples"
+            how = label_more if self.ended_by == "rows" else "raise " + option(self.ended_by)
             yield f"about {self.more_rows:,} more rows would be needed; " + how
 
     @property

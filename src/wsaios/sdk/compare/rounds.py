@@ -42,7 +42,7 @@ from wsaios.sdk.open_host import open_host
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.source import Source
 
-_WHO: Final = "wsaios compare"
+WHO: Final = "wsaios compare"
 
 
 class Rounds:
@@ -101,10 +101,10 @@ class Rounds:
                 raise InvalidInput(option("model"), reason + option("labels"))
             if trial.example_rows and not trial.graded_rows:
                 reason = "every row with a right answer is among them, so none can be graded; keep some rows apart"
-                raise InvalidInput(option("examples"), reason)
+                raise InvalidInput(option("examples"), reason + ", or add " + option("folds", 5))
             notes += example_lines(len(trial.example_rows))
             self._keep_inputs(plan)
-            self.answers.append(Answers(trial.graders, _method_of(plan), is_free=candidate.is_built_in))
+            self.answers.append(Answers(trial.graders, method_of_plan(plan), is_free=candidate.is_built_in))
             self.input_rows = trial.rows
             self.expected = {row: trial.cells(row, {}) for row in sorted(trial.graded_rows)}
             notes += candidate.call.warnings()
@@ -181,7 +181,7 @@ class Rounds:
     async def host(self) -> AsyncIterator[CommandHost]:
         """Yield a started scheduler of the comparison's ledger."""
         async with self._planned(self.candidates[0], 1) as (plan, host):
-            await host.start(plan, _WHO, SilentProgress())
+            await host.start(plan, WHO, SilentProgress())
             yield host
 
     async def _ask(self, at: int, rows: list[int], end: int | None, listener: SilentProgress) -> Results | None:
@@ -193,7 +193,7 @@ class Rounds:
             return None
         async with self._planned(candidate, end or len(rows), numbers=None if end else rows) as (sample, host):
             plan = replace(_restricted(sample, rows, cost_left), warn=listener.note)
-            await host.start(plan, _WHO, listener)
+            await host.start(plan, WHO, listener)
             driver = BatchDriver(plan, host, listener, handler_wait_s=HANDLER_WAIT_S)
             batch = await self._run_batch(driver, host, listener)
             if plan.table.earlier_count:
@@ -260,7 +260,7 @@ async def _keep_projection_and_method(answers: Answers, plan: BatchPlan, host: C
     answers.method = with_batch(answers.method, status)
 
 
-def _method_of(plan: BatchPlan) -> Method:
+def method_of_plan(plan: BatchPlan) -> Method:
     """Return what a plan asks, including the settings of its model as far as they are known."""
     method = method_of(asked_by(plan.request.given(ASKING)), plan.meta())
     return replace(method, params=without_credentials(method.params))

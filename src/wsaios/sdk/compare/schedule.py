@@ -24,6 +24,7 @@ class Schedule:
 
     Args:
         expected: The labels of each row that may be asked, in the random order. They are empty for other answers.
+        at_once: Whether all random rows are asked in the first round.
 
     Attributes:
         order: The random rows. They leave room in the sample for the first rows of each label.
@@ -34,11 +35,19 @@ class Schedule:
     """
 
     def __init__(
-        self, candidates: int, expected: Mapping[int, Labels], sample: int, tolerance: float, confidence: float
+        self,
+        candidates: int,
+        expected: Mapping[int, Labels],
+        sample: int,
+        tolerance: float,
+        confidence: float,
+        *,
+        at_once: bool = False,
     ) -> None:
         self.decision = Decision(candidates, tolerance, confidence)
         self.labels = LabelChecks(candidates, expected, tolerance, confidence)
         self._sample = sample
+        self._at_once = at_once
         reserved = self.labels.first_rows(min(ENOUGH_ROWS, sample // (2 * len(self.labels.rows) or 1)))
         order = list(expected)[:sample]
         self.order = order[
@@ -58,7 +67,7 @@ class Schedule:
     def rounds(self, costs: Callable[[], Sequence[float]] | None) -> Iterator[Round]:
         """Yield rounds, whose answers the caller must `add`. Without the candidates' `costs`, nothing is decided."""
         decision = self.decision
-        for end in round_ends(len(self.order)):
+        for end in [len(self.order)] if self._at_once else round_ends(len(self.order)):
             # Rows that were chosen for their labels have used up a part of the sample.
             if len(self.asked.union(self.order[:end])) > self._sample:
                 return

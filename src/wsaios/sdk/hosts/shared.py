@@ -5,6 +5,7 @@ import time
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -57,7 +58,7 @@ class SharedHost(Host):
             if plan.checked.rows:
                 try:
                     # The lock keeps two equal calls from submitting the batch twice.
-                    await job.run(self, self._operations.lock(f"map/{plan.key}"))
+                    await job.run(self, partial(self._operations.lock, f"map/{plan.key}"))
                 except asyncio.CancelledError:
                     if job.batch is not None:
                         await self.pause(job.batch, job.note)

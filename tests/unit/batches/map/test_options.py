@@ -40,7 +40,7 @@ def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
 
 def test_the_typed_options_are_those_that_are_declared():
     fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
-    fields -= {"example_files", "example_notes"}  # they follow from `examples`
+    fields -= {"example_files", "example_notes", "example_numbers"}  # they follow from `examples`
     assert NAMES - ALIASES.keys() == fields - {"source", "out", "overwrite", "reading", "explode", "fields_only"} | {
         "prompt_file",
         "labels_file",
