@@ -3,8 +3,7 @@
 import asyncio
 from typing import Any, Final
 
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
-
+from wsaios.server.declined_upgrades import UpgradeDecliningProtocol
 from wsaios.server.rest.bodies import HAS_ARRIVED
 
 HEADERS_S: Final = 30.0
@@ -13,7 +12,7 @@ _TIMED_OUT: Final = b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\nconte
 _TOO_LARGE: Final = b"HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
 
 
-class TimedProtocol(HttpToolsProtocol):
+class TimedProtocol(UpgradeDecliningProtocol):
     """Limits the wait for a request's headers, and for the rest of a body that was answered without being read.
 
     While a route reads a body, `rest.bodies` limits the wait.
