@@ -12,6 +12,7 @@ from wsaios.server.app import Server
 from wsaios.server.front_ends.supervisor import FrontEnds
 from wsaios.server.http_connections import BACKLOG, HttpConnections, Tls
 from wsaios.server.rest.leader_link import LeaderLink, OwnAddress
+from wsaios.server.submission_shortcut import SubmissionShortcut
 from wsaios.system import sockets
 
 __all__ = ["HttpListener", "Tls"]
@@ -43,7 +44,7 @@ class HttpListener:
         self._leader = leader
         self._tls = tls
         self._advertised = advertised
-        own = HttpConnections(server.app, tls, drain_s)
+        own = HttpConnections(SubmissionShortcut(server), tls, drain_s)
         self._connections = FrontEnds(server, front_ends, tls, own.key_password, drain_s) if front_ends else own
         try:
             self._socket = sockets.listen_tcp(host, port, BACKLOG)

@@ -60,6 +60,18 @@ def server(tmp_path_factory):
     assert not has_crash(served.output), served.output
 
 
+@pytest.fixture(scope="module", params=["front ends", "one process"])
+def either_server(request, tmp_path_factory):
+    if request.param == "front ends":
+        yield request.getfixturevalue("server")
+        return
+    folder = tmp_path_factory.mktemp("one-process")
+    (folder / "wsaios.toml").write_text(CONFIG)
+    with Served(folder, *APP, "--front-ends", 0) as served:
+        yield served
+    assert not has_crash(served.output), served.output
+
+
 @contextmanager
 def only(server, front_end):
     """Let one front end take all new connections during the block."""
@@ -93,7 +105,7 @@ def head(method, path, *headers, key=ADMIN_KEY):
 
 
 def post_task(server, body, *headers, key=ADMIN_KEY, in_one_write=True):
-    """Return the status, headers and body of the answer. A front end checks a body that arrives in one write."""
+    """Return the status, headers and body of the answer. A body that arrives in one write skips the route."""
     data = body if isinstance(body, bytes) else json.dumps(body).encode()
     with connect(server) as connection:
         if in_one_write:
@@ -158,7 +170,8 @@ def test_a_quota_holds_for_all_front_ends_together(server):
         (None, None, TASK, [], 401),
     ],
 )
-def test_a_submission_that_a_front_end_checks_gets_the_answer_of_the_route(server, tenant, role, body, headers, status):
+def test_a_submission_that_skips_the_route_gets_the_same_answer(either_server, tenant, role, body, headers, status):
+    server = either_server
     key = server.new_key(tenant, role) if tenant else "wrong"
     if status == 429:
         assert post_task(server, body, key=key)[0] == 201
@@ -169,13 +182,33 @@ def test_a_submission_that_a_front_end_checks_gets_the_answer_of_the_route(serve
     assert status in (None, answers[0][0])
 
 
-def test_a_submission_in_one_write_keeps_its_tenant_its_options_and_its_idempotency_key(server):
+def test_a_submission_in_one_write_keeps_its_tenant_its_options_and_its_idempotency_key(either_server):
+    server = either_server
     key = server.new_key("writer", "submitter")
     body = {"handler": "add", "arguments": {"a": 2**70}, "priority": 7}
     first, second = (json.loads(post_task(server, body, "Idempotency-Key: k", key=key)[2]) for _ in range(2))
     assert first == second
     task = finished(server.client(key), f"/tasks/{first['id']}")
     assert (task["tenant"], task["priority"], task["result"]) == ("writer", 7, 2**70 + 1)
+
+
+@pytest.mark.parametrize("in_one_write, connection", [(True, "HTTP2-Settings"), (False, "keep-alive"), (True, "close")])
+def test_a_request_that_offers_http_2_keeps_its_body(either_server, in_one_write, connection):
+    offer = [f"Connection: Upgrade, {connection}", "Upgrade: h2c", "HTTP2-Settings: AAEAAEAAAAIAAAAB"]
+    body = {"handler": "add", "arguments": {"a": 41}}
+    status, _, answer = post_task(either_server, body, *offer, in_one_write=in_one_write)
+    assert status == 201, answer
+    assert finished(either_server.http, f"/tasks/{json.loads(answer)['id']}")["result"] == 42
+
+
+def test_one_connection_takes_several_chunked_requests_that_offer_http_2(either_server):
+    body = json.dumps(TASK).encode()
+    request = head("POST", "/tasks", "Connection: Upgrade", "Upgrade: h2c", "Transfer-Encoding: chunked")
+    request += b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
+    with connect(either_server) as connection:
+        connection.sendall(request * 2 + head("GET", "/tasks?limit=1", "Connection: close"))
+        with connection.makefile("rb") as answers:
+            assert re.findall(rb"HTTP/1.1 (\d+)", answers.read()) == [b"201", b"201", b"200"]
 
 
 def test_a_revoked_key_is_refused_by_every_front_end(server):

@@ -1,4 +1,4 @@
-"""A front end's part of ``POST /api/v1/tasks``: it checks small bodies, and writes the answers that succeed."""
+"""The part of ``POST /api/v1/tasks`` that needs no scheduler: check a small body, and write the answer."""
 
 import asyncio
 from typing import Final
@@ -30,21 +30,10 @@ class SubmissionBuffer:
         self._waiting: dict[Credentials, list[Submission]] = {}
 
     def take(self, request_id: int, scope: asgi.Scope, body: bytes) -> bool:
-        """Send a request soon and return True, if it is a small and valid submission.
-
-        The route answers all others, so an invalid one gets the same error as without front ends.
-        """
-        if scope["path"] != PATH or scope["method"] != "POST" or scope["query_string"] or len(body) > _MAX_BODY_BYTES:
+        """Send a request soon and return True, if it is a small and valid submission."""
+        submission = valid_submission(scope, body, request_id) if is_submission(scope) else None
+        if submission is None:
             return False
-        try:
-            task: NewTask = _NEW_TASK.decode(body)
-            options = keyed(scope, task.given("handler", "arguments"))
-            if options:
-                # msgpack cannot carry every integer and time that JSON can.
-                msgspec.msgpack.decode(msgspec.msgpack.encode(options))
-        except (HTTPException, InvalidInput, OverflowError, msgspec.MsgspecError):
-            return False
-        submission = Submission(request_id, task.handler, _encode_json(task.arguments), options, len(body))
         if not self._waiting:
             asyncio.get_running_loop().call_soon(self._flush)
         self._waiting.setdefault(credentials_in(scope), []).append(submission)
@@ -56,6 +45,26 @@ class SubmissionBuffer:
         for credentials, items in waiting.items():
             for start in range(0, len(items), _MAX_ITEMS):
                 self._link.send(Submissions(*credentials, items[start : start + _MAX_ITEMS]))
+
+
+def is_submission(scope: asgi.Scope) -> bool:
+    """Return whether a request is a ``POST /api/v1/tasks`` without a query."""
+    return bool(scope["path"] == PATH and scope["method"] == "POST" and not scope["query_string"])
+
+
+def valid_submission(scope: asgi.Scope, body: bytes, request_id: int = 0) -> Submission | None:
+    """Decode the body of a submission. Return None if it is large or invalid; the route then answers it."""
+    if len(body) > _MAX_BODY_BYTES:
+        return None
+    try:
+        task: NewTask = _NEW_TASK.decode(body)
+        options = keyed(scope, task.given("handler", "arguments"))
+        if options:
+            # msgpack cannot carry every integer and time that JSON can.
+            msgspec.msgpack.decode(msgspec.msgpack.encode(options))
+    except (HTTPException, InvalidInput, OverflowError, msgspec.MsgspecError):
+        return None
+    return Submission(request_id, task.handler, _encode_json(task.arguments), options, len(body))
 
 
 async def send_accepted(send: asgi.Send, task: int) -> None:

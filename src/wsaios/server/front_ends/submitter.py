@@ -7,7 +7,7 @@ submissions no asyncio task, which together cost more than scheduling the task.
 import asyncio
 import sys
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from wsaios.kernel.errors import Fenced, NotRunning, Unacknowledged
 from wsaios.scheduler.api.requests import SubmitOne
@@ -20,16 +20,28 @@ from wsaios.server.app import Server
 from wsaios.server.front_ends.messages import Link, ResponseBody, ResponseStart, Submission, Submissions, Submitted
 from wsaios.server.front_ends.submissions import PATH
 from wsaios.server.rest.bodies import HeldBody
+from wsaios.server.rest.gateway import Gateway
 from wsaios.server.rest.problems import problem_response
 from wsaios.server.rest.route_cache import RouteCache
 from wsaios.server.rest.routing import log_failure
 
+_TRACERS: Final = ("opentelemetry.sdk", "sentry_sdk", "ddtrace", "newrelic", "elasticapm")
+"""Libraries that can record each request of a FastAPI app without a middleware that the app lists."""
+
 
 def may_skip_app(server: Server) -> bool:
-    """Return whether no middleware has to see a submission. FastAPI records requests if OpenTelemetry is set up."""
-    is_traced = view_of(server.scheduler).registry.traces is not None or "opentelemetry.sdk" in sys.modules
+    """Return whether no middleware and no tracer has to see a submission."""
+    is_traced = view_of(server.scheduler).registry.traces is not None or not sys.modules.keys().isdisjoint(_TRACERS)
     classes: list[object] = [middleware.cls for middleware in server.app.user_middleware]
     return classes == [RouteCache] and not is_traced
+
+
+async def check_submission(gateway: Gateway, guard: Guard, submission: Submission, held: HeldBody) -> None:
+    """Apply the request limit, the role, the tenant's bound on bodies and the handler's schema, as the route does."""
+    await gateway.access.throttle(guard.identity)
+    guard.require(Role.SUBMITTER)
+    held.add(submission.size_bytes)
+    gateway.catalog.check(submission.handler, arguments_of(submission.arguments))
 
 
 class Submitter:
@@ -57,10 +69,7 @@ class Submitter:
             submission = unstarted[-1]
             held = HeldBody(self._gateway.body_bytes, identity.tenant)
             try:
-                await access.throttle(identity)
-                guard.require(Role.SUBMITTER)
-                held.add(submission.size_bytes)
-                self._gateway.catalog.check(submission.handler, arguments_of(submission.arguments))
+                await check_submission(self._gateway, guard, submission, held)
                 self._start(guard, submission, held, at_once=is_owner)
             except Exception as error:  # noqa: BLE001  # every failure gets an answer
                 held.release()
