@@ -26,7 +26,7 @@ from wsaios.definitions.limits import of_handler
 from wsaios.definitions.provider_batch_options import ANSWER_LIMITS
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
-from wsaios.inference.models import ModelHandler, resolve
+from wsaios.inference.models import BuiltInHandler, ModelHandler, resolve
 from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.rate_limits import announced_in
@@ -167,6 +167,8 @@ class Registry:
             self.handlers.put_back(name, before)
             raise
         spec = spec_of(handler, kind, batch_size or 1, max_wait_s, tries, calls)
+        if isinstance(function, BuiltInHandler):
+            spec = replace(spec, reports_usage=False)  # if it takes a context, that is only for its cache
         self.schemas[name] = schema
         self.files.note(name, function)
         model = _model_spec(handler, on_workers=spec.lane in self.remote)

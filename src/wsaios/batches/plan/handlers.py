@@ -1,6 +1,5 @@
 """Register the handlers and models of a plan, and refuse the settings that cannot apply to them."""
 
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +20,7 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config, read_config
 from wsaios.config.lanes import RemoteLane, local_lanes, remote_lanes, routes_of
+from wsaios.config.models import ModelConfig
 from wsaios.definitions.batch_definitions import new_definition, no_effect
 from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS
 from wsaios.definitions.calls import stages_of
@@ -31,7 +31,8 @@ from wsaios.definitions.provider_batch_options import check_url
 from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler
-from wsaios.inference.models import resolve
+from wsaios.inference.models import BatchedFunction, BuiltInHandler, ModelHandler, resolve
+from wsaios.inference.serving.kept_vectors import CachingHandler
 from wsaios.inference.serving.registry import Models
 from wsaios.inference.weights import MULTILINGUAL
 from wsaios.kernel.errors import InputError, InvalidInput
@@ -65,8 +66,8 @@ def registry_with_models(request: BatchRequest, folder: Path, given: Supplied) -
         models.find(request.model, base_url, request.running, on_server=on_server, **own, **settings)
     if request.cheap_model is not None:
         models.find(request.cheap_model, base_url, **_without_none(price=request.cheap_price), **settings)
-    if request.cache and not models.served:
-        raise no_effect("cache", "applies only to a model, and not to the built-in one")
+    if request.cache and not (models.served or request.calls_model):
+        raise no_effect("cache", "applies only to a model")
     if base_url is not None and models.served.keys() <= models.config.models.keys():
         raise no_effect("base_url", "applies only to a model that is not declared or built in, such as openai:NAME")
     if request.api_key is not None:
@@ -182,11 +183,20 @@ def add_callee(
         handler = registry.install_model(served, options, lane=lane, batch_size=size)
         return handler, frozenset(), Prompts(served.kind).accepted
     model = resolve(request.model)
+    function = _built_in_function(model, models, cache=request.cache)
     handler = registry.add_handler(
-        request.callee, model.handler, options, lane=lane or model.lane, batch_size=size or model.batch_size
+        request.callee, function, options, lane=lane or model.lane, batch_size=size or model.batch_size
     )
     names = frozenset({model.argument})
     return handler, names, names
+
+
+def _built_in_function(model: ModelHandler, models: Models, *, cache: bool) -> BatchedFunction:
+    """Return the function to register for a built-in model."""
+    if cache and isinstance(model.handler, BuiltInHandler):
+        caching = CachingHandler(model.handler.model, ModelConfig().cache_ttl_s)
+        return models.cached_built_in.setdefault(model.name, caching)
+    return model.handler
 
 
 def add_cheap_model(request: BatchRequest, registry: Registry) -> None:
@@ -210,8 +220,9 @@ def add_cheap_model(request: BatchRequest, registry: Registry) -> None:
     registry.install_model(served, attempt_options(request), lane=lane)
 
 
-def add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder: Path, given: Supplied) -> None:
+def add_stage(stage: str, request: BatchRequest, registry: Registry, folder: Path, given: Supplied) -> None:
     """Register the handler of a later stage."""
+    options = attempt_options(request)
     if stage in given.functions:
         registry.add_handler(stage, given.functions[stage], options)
     elif stage in registry.from_plugins:
@@ -222,7 +233,8 @@ def add_stage(stage: str, options: Mapping[str, Any], registry: Registry, folder
         registry.install_model(served, options)
     else:
         model = resolve(stage.removeprefix(MODEL))
-        registry.add_handler(stage, model.handler, options, lane=model.lane, batch_size=model.batch_size)
+        function = _built_in_function(model, registry.models, cache=request.cache)
+        registry.add_handler(stage, function, options, lane=model.lane, batch_size=model.batch_size)
 
 
 def attempt_options(request: BatchRequest) -> dict[str, Any]:

@@ -515,7 +515,7 @@ def _with_handlers(
     prompts = _prompts(request, models, lines)
     stages_of(request.callee, request.way or ())
     for stage in request.then:
-        add_stage(stage, attempt_options(request), registry, folder, given)
+        add_stage(stage, request, registry, folder, given)
     then_prompts = stage_prompts(request.then_prompt or (), request.then)
     if request.then:
         chain = Chain(option("then"), request.stages, registry.specs.get, then_prompts)

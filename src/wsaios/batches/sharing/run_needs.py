@@ -185,6 +185,8 @@ def digests_of(registry: Registry, name: str, revision: str | None, salt: str) -
         aspects["code"] = revision
         if not name.startswith(MODEL):
             aspects["environment"] = environment()
+        elif name.removeprefix(MODEL) in registry.models.cached_built_in:
+            settings.append("cache")
     else:
         shared = replace(_settings(model), price=None, running=None, requests_per_minute=None, tokens_per_minute=None)
         settings += (shared, spec.fingerprints)

@@ -166,7 +166,8 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         typer.Option(
             "--cache",
             help="Give identical requests one shared answer, and keep it for 30 days. Without this, a repeated run "
-            "still reuses its answers, but identical rows of one file each get their own call.",
+            "still reuses its answers, but identical rows of one file each get their own call. An embedding model also "
+            "keeps the rows' vectors, for other labels or examples.",
         ),
     ] = False
     config: ConfigOption = None

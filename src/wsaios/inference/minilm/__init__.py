@@ -47,6 +47,12 @@ _TEST_SENTENCE: Final = "The weather is lovely today."
 _MISSING: Final = object()
 _BLAS_LOCK: Final = threading.Lock()
 """Is held while a model or its classifier limits the threads of BLAS, which is a setting of the whole process."""
+VectorCache = Callable[[Mapping[int, str], str, Callable[[Sequence[str]], list[bytes]]], list[bytes]]
+"""Takes texts by row, their purpose, and a function that embeds those which it lacks. Returns each text's vector.
+
+The purpose keeps the vectors for labels apart from those that are results, whose last digits must be repeatable.
+"""
+_STORED_FLOAT: Final = "<f4"
 
 
 class MiniLm:
@@ -78,8 +84,12 @@ class MiniLm:
         """
         return [output.value for output in self.answer(rows)]
 
-    def answer(self, rows: list[dict[str, object]]) -> list[ModelOutput]:
-        """Return what a call returns, together with the margin and the warning of each label."""
+    def answer(self, rows: list[dict[str, object]], cache: VectorCache | None = None) -> list[ModelOutput]:
+        """Return what a call returns, together with the margin and the warning of each label.
+
+        The `cache` has only the vectors of rows. Labels and examples are always embedded together, because a fit
+        magnifies the last digits of their vectors.
+        """
         groups = defaultdict[LabelSet | None, dict[int, str]](dict)
         # The labels come first. Otherwise no call could finish until the rows of all waiting calls are embedded.
         for at, row in enumerate(rows):
@@ -88,9 +98,10 @@ class MiniLm:
         outputs: dict[int, ModelOutput] = {}
         for labels, texts in groups.items():
             if labels is None:
-                outputs |= zip(texts, map(ModelOutput, _rounded(self.embed(list(texts.values())))), strict=True)
+                vectors = self._row_vectors(texts, "result", self.embed, cache)
+                outputs |= zip(texts, map(ModelOutput, _rounded(vectors)), strict=True)
             else:
-                outputs |= self._label(texts, labels)
+                outputs |= self._label(texts, labels, cache)
         return [outputs[at] for at in range(len(rows))]
 
     def count_tokens(self, row: dict[str, object]) -> int:
@@ -124,18 +135,31 @@ class MiniLm:
             label_set.fit(vectors)
         return label_set
 
-    def _label(self, texts: Mapping[int, str], labels: LabelSet) -> dict[int, ModelOutput]:
+    def _label(self, texts: Mapping[int, str], labels: LabelSet, cache: VectorCache | None) -> dict[int, ModelOutput]:
         """Return the label of each text. A near tie is computed again alone, so that no neighbour can decide it."""
         outputs = {at: known for at, text in texts.items() if (known := labels.known(text)) is not None}
         asked = {at: text for at, text in texts.items() if at not in outputs}
         embed = self._embed_packed if len(asked) > 1 else self.embed
-        choices = dict(zip(asked, _choose(labels, embed(list(asked.values()))), strict=True))
+        vectors = self._row_vectors(asked, "label", embed, cache)
+        choices = dict(zip(asked, _choose(labels, vectors), strict=True))
         for at, text in asked.items():
             choice = choices[at]
             if choice.lead < _NEARLY_TIED:
                 (choice,) = _choose(labels, self.embed([text]))
             outputs[at] = ModelOutput(choice.label, margin=labels.margin(choice), label_warning=self._warning(text))
         return outputs
+
+    def _row_vectors(
+        self,
+        texts: Mapping[int, str],
+        purpose: str,
+        embed: Callable[[Sequence[str]], Floats],
+        cache: VectorCache | None,
+    ) -> Floats:
+        if cache is None or not texts:
+            return embed(list(texts.values()))
+        stored = cache(texts, purpose, lambda missing: [row.tobytes() for row in embed(missing).astype(_STORED_FLOAT)])
+        return np.frombuffer(b"".join(stored), _STORED_FLOAT).reshape(len(texts), -1)
 
     def _warning(self, text: str) -> str:
         """Return the `label_warning` of a text."""

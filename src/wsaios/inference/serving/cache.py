@@ -29,6 +29,7 @@ ANSWERS: Final = MODEL_CACHE
 _ALSO_STORED: Final = ("thinking", "tool_calls", "logprobs", "prompt_cut")
 _FIRST_ORIGIN_FIELDS: Final = 5
 _LISTED_ORIGIN_FIELDS: Final = 7
+_InFlight = dict[str, asyncio.Future[Answer | None]]
 
 
 class AnswerCache:
@@ -50,7 +51,9 @@ class AnswerCache:
         self._scopes: list[str] = []
         self._ttl_s = ttl_s
         self._writer = JsonWriter(MAX_PAYLOAD_BYTES)
-        self._in_flight: dict[str, asyncio.Future[Answer | None]] = {}
+        self._in_flight: _InFlight = {}
+        # A row's own answer may be in flight under the key of a vector that the same call needs for a label.
+        self._vectors_in_flight: _InFlight = {}
         self.hits = 0
 
     async def answer(self, call: Call, inputs: Sequence[ModelInput], attempts: Sequence[Attempt]) -> list[Answer]:
@@ -59,40 +62,59 @@ class AnswerCache:
         A request that is already in flight is awaited rather than sent again, unless it fails. The input of a `fresh`
         attempt is always sent, and its answer replaces the stored one.
         """
-        requests = [(attempts[given.row].tenant, given) for given in inputs]
-        keys = dict(zip((given.row for given in inputs), await self._keys(requests), strict=True))
-        batches = {key: attempts[row].batch for row, key in keys.items()}
-        answers: dict[int, Answer] = {}
-        if fresh := [given for given in inputs if attempts[given.row].fresh]:
-            answers |= zip((given.row for given in fresh), await call(fresh), strict=True)
-            outputs = {keys[row]: answer for row, answer in answers.items() if isinstance(answer, ModelOutput)}
-            await self.keep(outputs, batches)
-        if others := [given for given in inputs if given.row not in answers]:
-            other_answers = await self._answer(call, others, [keys[given.row] for given in others], batches)
-            answers |= zip((given.row for given in others), other_answers, strict=True)
-        return [answers[given.row] for given in inputs]
+        answers, hits = await self._answer(call, inputs, attempts, self._in_flight)
+        self.hits += hits
+        return answers
+
+    async def vectors(
+        self, call: Call, inputs: Sequence[ModelInput], attempts: Sequence[Attempt], *, counts_hits: bool
+    ) -> list[Answer]:
+        """Do what `answer` does, for the vectors from which labels are chosen. It may be called inside `answer`."""
+        answers, hits = await self._answer(call, inputs, attempts, self._vectors_in_flight)
+        if counts_hits:
+            self.hits += hits
+        return answers
 
     async def _answer(
-        self, call: Call, inputs: Sequence[ModelInput], keys: Sequence[str], batches: Mapping[str, int]
-    ) -> list[Answer]:
-        distinct = dict(zip(keys, inputs, strict=True))
-        awaited = {key: self._in_flight[key] for key in distinct if key in self._in_flight}
-        own = {key: given for key, given in distinct.items() if key not in awaited}
-        self._in_flight |= {key: asyncio.get_running_loop().create_future() for key in own}
+        self, call: Call, inputs: Sequence[ModelInput], attempts: Sequence[Attempt], in_flight: _InFlight
+    ) -> tuple[list[Answer], int]:
+        """Return the answers and the number of hits. Several inputs may have one row, as the texts of examples do."""
+        keys = await self._keys([(attempts[given.row].tenant, given) for given in inputs])
+        batches = {key: attempts[given.row].batch for key, given in zip(keys, inputs, strict=True)}
+        answers: dict[int, Answer] = {}
+        hits = 0
+        if fresh := [at for at, given in enumerate(inputs) if attempts[given.row].fresh]:
+            answers |= zip(fresh, await call([inputs[at] for at in fresh]), strict=True)
+            outputs = {keys[at]: answer for at, answer in answers.items() if isinstance(answer, ModelOutput)}
+            await self.keep(outputs, batches)
+        if others := [at for at in range(len(inputs)) if at not in answers]:
+            distinct = {keys[at]: inputs[at] for at in others}
+            by_key, asked = await self._answer_once(call, distinct, batches, in_flight)
+            answers |= {at: by_key[keys[at]] for at in others}
+            hits = sum(isinstance(answers[at], ModelOutput) for at in others) - asked
+        return [answers[at] for at in range(len(inputs))], hits
+
+    async def _answer_once(
+        self, call: Call, inputs: Mapping[str, ModelInput], batches: Mapping[str, int], in_flight: _InFlight
+    ) -> tuple[dict[str, Answer], int]:
+        """Return the answer for each key, and how many of them `call` has answered successfully."""
+        awaited = {key: in_flight[key] for key in inputs if key in in_flight}
+        own = {key: given for key, given in inputs.items() if key not in awaited}
+        in_flight.update({key: asyncio.get_running_loop().create_future() for key in own})
         answers: dict[str, Answer] = {}
         asked: set[str] = set()
         try:
             answers = await self._find_or_ask(call, own, batches, asked)
         finally:
             for key in own:
-                self._in_flight.pop(key).set_result(answers.get(key))
+                in_flight.pop(key).set_result(answers.get(key))
         for key, future in awaited.items():
             if isinstance(answer := await asyncio.shield(future), ModelOutput) and is_reusable(answer):
                 answers[key] = answer
-        unanswered = {key: distinct[key] for key in awaited if key not in answers}
+        unanswered = {key: inputs[key] for key in awaited if key not in answers}
         answers |= await self._find_or_ask(call, unanswered, batches, asked)
-        self.hits += sum(isinstance(answers[key], ModelOutput) for key in keys) - len(asked)
-        return [shared(output) if isinstance(output := answers[key], ModelOutput) else output for key in keys]
+        marked = {key: shared(output) if isinstance(output, ModelOutput) else output for key, output in answers.items()}
+        return marked, len(asked)
 
     async def look_up(
         self, inputs: Sequence[ModelInput], tenant: str, *, fresh: bool

@@ -66,10 +66,12 @@ class EmbeddedLabels:
     def __init__(self) -> None:
         self._served_labels = lru_cache(KEPT_LABEL_SETS)(_ServedLabels)
 
-    async def answer(self, call: Call, inputs: Sequence[ModelInput], batch_size: int) -> list[Answer]:
+    async def answer(
+        self, embed_rows: Call, embed_labels: Call, inputs: Sequence[ModelInput], batch_size: int
+    ) -> list[Answer]:
         """Return the label for each input that has labels, and the vector of any other.
 
-        Examples are embedded `batch_size` at a time, however few the inputs are.
+        `embed_labels` also gets the examples, `batch_size` at a time, however few the inputs are.
         """
         groups = defaultdict[_ServedLabels, list[int]](list)
         answers: dict[int, Answer] = {}
@@ -85,10 +87,10 @@ class EmbeddedLabels:
             payer = inputs[rows[0]]
             # Labels alone are few, and a server may take no more texts than this call has.
             size = batch_size if payer.examples else len(inputs)
-            if (error := await served.fit(call, payer, size)) is not None:
+            if (error := await served.fit(embed_labels, payer, size)) is not None:
                 answers |= dict.fromkeys(rows, error)
         if asked := [at for at in range(len(inputs)) if at not in answers]:
-            answers |= zip(asked, await call([_for_vector(inputs[at]) for at in asked]), strict=True)
+            answers |= zip(asked, await embed_rows([_for_vector(inputs[at]) for at in asked]), strict=True)
         for served, rows in groups.items():
             for at in rows:
                 answers[at] = served.labelled(answers[at])

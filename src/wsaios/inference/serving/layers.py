@@ -61,7 +61,7 @@ def layers_of(
         layers.append(partial(_use_cache, cache))
     # A local backend may learn only later that it computes vectors.
     if not backend.remote or backend.kind is EMBEDDING_MODEL:
-        layers.append(partial(_read_vectors, backend, EmbeddedLabels()))
+        layers.append(partial(_read_vectors, backend, EmbeddedLabels(), cache))
     if backend.remote:
         layers.append(partial(_confine_to_tenant, stored, backend))
     layers.append(partial(_set_caller, backend))
@@ -87,7 +87,10 @@ def _use_cache(cache: AnswerCache, below: Step, call: HandlerCall, inputs: Input
     return cache.answer(partial(below, call), inputs, call.attempts)
 
 
-def _read_vectors(backend: Backend, labels: EmbeddedLabels, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
+def _read_vectors(
+    backend: Backend, labels: EmbeddedLabels, cache: AnswerCache | None, below: Step, call: HandlerCall, inputs: Inputs
+) -> Answers:
+    """Round vectors, and turn them into labels. The `cache` also keeps those vectors, for other labels and examples."""
     if backend.kind is not EMBEDDING_MODEL:
         return below(call, inputs)
 
@@ -96,7 +99,10 @@ def _read_vectors(backend: Backend, labels: EmbeddedLabels, below: Step, call: H
 
     if backend.chooses_labels or not _has_schemas(inputs):
         return rounded(inputs)
-    return labels.answer(rounded, inputs, call.batch_size)
+    if cache is None:
+        return labels.answer(rounded, rounded, inputs, call.batch_size)
+    cached = partial(cache.vectors, rounded, attempts=call.attempts)
+    return labels.answer(partial(cached, counts_hits=True), partial(cached, counts_hits=False), inputs, call.batch_size)
 
 
 def _confine_to_tenant(

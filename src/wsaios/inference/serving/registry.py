@@ -45,6 +45,7 @@ from wsaios.inference.serving.cache import AnswerCache
 from wsaios.inference.serving.conversations import Conversations
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import cache_scopes
+from wsaios.inference.serving.kept_vectors import CachingHandler
 from wsaios.inference.serving.pricing import own_price, provider_price, why_unpriced
 from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.system_one.model import SystemOneModel
@@ -162,12 +163,14 @@ class Models:
     Attributes:
         served: The models that have been added, by name.
         sources: For `find`, the objects that the configured models' settings cannot hold, by name.
+        cached_built_in: The handlers of the built-in models that have a cache, by the model's name.
     """
 
     def __init__(self, config: Config, log: Log, answers: Callable[[], Records | None]) -> None:
         self.config = config
         self.served: dict[str, ServedModel] = {}
         self.sources: Mapping[str, object] = {}
+        self.cached_built_in: dict[str, CachingHandler] = {}
         self._answers = answers
         self._log = log
         self._budget = MemoryBudget(config.model_pool.memory_mib)
@@ -180,6 +183,7 @@ class Models:
     def cache_hits(self) -> int | None:
         """The rows that the models' caches have answered; None if no model has one."""
         hits = [model.cache.hits for model in self.served.values() if model.cache is not None]
+        hits += [handler.hits for handler in self.cached_built_in.values()]
         return sum(hits) if hits else None
 
     @property

@@ -28,9 +28,11 @@ from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import Forbidden, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
+from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.task import MODEL, Batch
 from wsaios.registry.handler_info import DESCRIBED, function_stand_in, model_stand_in
+from wsaios.registry.registry import is_built_in
 from wsaios.scheduler.api.requests import A, ActOn, BatchStatusOf, HandlerOf, Request
 from wsaios.sdk.operations import Operations
 
@@ -136,6 +138,9 @@ class SharedHost(Host):
         for setting in sorted(call.given.keys() & _OF_HANDLER):
             owners = request.cheap_handlers if setting == "cheap_price" else (request.callee,)
             for name in offered.keys() & owners:
+                if setting == "cache" and is_built_in(name):
+                    reason = f"the running scheduler has {name}, and only a run that owns its ledger keeps its vectors"
+                    raise no_effect("cache", f"{reason}; leave this out, or use another " + option("ledger"))
                 where = "the scheduler's configuration, add_model or add_handler"
                 raise no_effect(call.given[setting], f"the scheduler already has {name}; set this in {where}")
         self._row_options = request.given(("lane", "max_attempts"))
