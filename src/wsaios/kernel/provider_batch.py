@@ -1,5 +1,6 @@
 """A batch at a provider's batch API, which runs many attempts of one of our batches. The code calls it a job."""
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 import msgspec
@@ -27,9 +28,8 @@ UNCONFIRMED: Final = "unconfirmed"
 """The state of a job whose creation may have been requested, and whose id is not known."""
 ABANDONED: Final = "abandoned"
 """The state that is shown for a job that had not ended when its batch did. The scheduler cancels such a job."""
-_OPEN: Final = frozenset(
-    {PREPARING, UNCONFIRMED, "validating", "in_progress", "pending", "running", "finalizing", "cancelling", "canceling"}
-)
+_RUNNING: Final = frozenset({UNCONFIRMED, "validating", "in_progress", "pending", "running", "finalizing"})
+_OPEN: Final = _RUNNING | {PREPARING, "cancelling", "canceling"}
 Ref = tuple[int, int]
 
 
@@ -97,6 +97,11 @@ class ProviderBatchView(msgspec.Struct, frozen=True):
         """Return a text such as ``batch_abc: in_progress, 40 of 100 rows done``."""
         rows = f"{self.rows:,} {'row' if self.rows == 1 else 'rows'}"
         return f"{self.id}: {self.state}, " + (f"{self.done:,} of {rows} done" if self.done else rows)
+
+
+def runs_at_provider(views: Iterable[ProviderBatchView]) -> bool:
+    """Return whether the provider was working on any of these jobs when it was last asked."""
+    return any(view.state in _RUNNING for view in views)
 
 
 def provider_batch_views(meta: dict[str, Any], *, finished: bool) -> tuple[ProviderBatchView, ...]:

@@ -28,6 +28,7 @@ from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged,
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.provider_batch import runs_at_provider
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.reuse import ANSWERED_BY, FRESH, PAYS_AGAIN, REUSED, pays_again_note
 from wsaios.kernel.states import ENDED, State
@@ -233,8 +234,11 @@ class BatchDriver:
         alike = (view.meta for view in recent if is_same_command(plan, view.meta))
         return str(next(alike, {}).get("key", plan.key))
 
-    async def announce(self, stored: FoundBatch | None, earlier: BatchView | None) -> None:
-        """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for."""
+    async def announce(self, stored: FoundBatch | None, earlier: BatchView | None, ledger: str | None = None) -> None:
+        """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for.
+
+        Suggested commands name the `ledger`.
+        """
         plan = self._plan
         ended = {} if stored is None else stored.batch.ended
         if stored is None:
@@ -243,6 +247,12 @@ class BatchDriver:
             return
         if (change := describe_change(plan, earlier)) is not None:
             self._listener.note(change)
+        if runs_at_provider(earlier.provider_batches):
+            # With another results file, both batches may well be wanted.
+            is_replaced = earlier.meta.get("out") == plan.meta().get("out")
+            tell = plan.warn if is_replaced else self._listener.note
+            cancel = f"wsaios batch cancel {earlier.id}{ledger_flag(ledger)}"
+            tell(f"{earlier.id} still runs at the provider, and is billed; if you do not need its answers: {cancel}")
         reused = ended.get(State.SUCCEEDED, 0)
         failed = 0 if plan.request.retry_failed else ended.get(State.FAILED, 0) + ended.get(State.LOST, 0)
         failed = max(failed, len(plan.table.findings.failed_rows))  # rows that cannot be read make no call

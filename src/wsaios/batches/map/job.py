@@ -172,7 +172,7 @@ class MapJob:
         self._driver = driver = BatchDriver(self.plan, host, self.listener, handler_wait_s=HANDLER_WAIT_S)
         async with alone():
             stored = await driver.find()
-            await driver.announce(stored, await self._previous(host))
+            await driver.announce(stored, await self._previous(host), self.call.run.ledger)
             batch = await driver.start(stored)
         if self._is_path and self.plan.table.earlier_count:
             self._frame = DictRows(typed_rows(self.plan.table, self.plan.checked.rows))

@@ -34,6 +34,7 @@ from wsaios.kernel.batch_progress import FoundBatch
 from wsaios.kernel.errors import LedgerBroken, LedgerUnavailable, UnknownBatch
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
+from wsaios.kernel.provider_batch import runs_at_provider
 from wsaios.kernel.reuse import mixed_models
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
@@ -191,10 +192,11 @@ class BatchRun:
         """Say what has changed. A batch records only the address and code that it started with, not later ones."""
         if earlier is not None and await self._records.is_mixed(decode(earlier.id, "batch")):
             earlier = replace(earlier, meta={**earlier.meta, "revisions": {}})
-        await self._driver.announce(stored, earlier)
+        await self._driver.announce(stored, earlier, self._url)
 
     async def _say_how_to_export(self, earlier: BatchView) -> None:
-        state = ", paused" if (await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))).paused else ""
+        view = await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))
+        state = ", paused" if view.paused and not runs_at_provider(view.provider_batches) else ""
         command = f"wsaios batch export {earlier.id} " + option("out", "FILE") + ledger_flag(self._url)
         self._listener.note(f"{earlier.id} stays in the ledger{state}; to write its results: " + command)
 
