@@ -102,6 +102,12 @@ class JoinedTable(InputTable):
         self.findings.adjusted.update(*(table.findings.adjusted for table in self._parts))
         return super().reading()
 
+    def set_used_columns(self, names: Iterable[str]) -> None:
+        """Name them for every part."""
+        super().set_used_columns(names)
+        for part in self._parts:
+            part.set_used_columns(self._used_columns)
+
     def load(self, progress: ReadingProgress) -> None:
         """Parse the workbooks among the parts."""
         for part in self._parts:

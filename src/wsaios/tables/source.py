@@ -117,6 +117,7 @@ class InputTable(Table):
         source = copy(self._source)
         source.is_legacy = True
         legacy = source.table(self.options, self.wanted, self._text_column)
+        legacy.set_used_columns(self._used_columns)
         legacy.only = self.only
         dates: dict[int, Cells] = {}
         for row, earlier in zip(super().rows(), legacy.rows(), strict=False):

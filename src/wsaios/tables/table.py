@@ -2,7 +2,7 @@
 
 import codecs
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from functools import cached_property
 from itertools import islice
@@ -18,7 +18,7 @@ from wsaios.tables.excel.sheets import ParsedSheets, Sheet
 from wsaios.tables.formats.csv_layout import CsvLayout, detect_layout
 from wsaios.tables.formats.csv_rows import completed_layout, csv_rows, text_lines, text_rows
 from wsaios.tables.formats.extra_rows import without_skipped
-from wsaios.tables.formats.header import with_wanted_keys
+from wsaios.tables.formats.header import UNNAMED_FIRST, matches, with_wanted_keys
 from wsaios.tables.formats.json_document import document_rows
 from wsaios.tables.formats.json_rows import json_rows
 from wsaios.tables.formats.json_values import decode_row
@@ -114,6 +114,7 @@ class Table:
         self._sheet: Sheet | None = None
         self._sheets = {} if sheets is None else sheets
         self._is_legacy = is_legacy
+        self._used_columns: tuple[str, ...] = ()
         self._tags: re.Pattern[str] | None = None
         self._quotes = None if self.options.quoting is None else self.options.quoting == "standard"
         self.kind: Kind = self._detect()
@@ -139,6 +140,17 @@ class Table:
     def notes(self) -> list[str]:
         """What was detected or skipped so far, as lines for the user."""
         return [f"{self.name}: " + note for note in self.findings.notes.values()]
+
+    def set_used_columns(self, names: Iterable[str]) -> None:
+        """Name the wanted columns whose values are sent, unlike ids. Call it before any row is read.
+
+        Only if an unnamed first column is among them does a value there alone make a row.
+        """
+        self._used_columns = tuple(names)
+
+    @property
+    def _uses_first(self) -> bool:
+        return bool(matches([UNNAMED_FIRST], self._used_columns))
 
     def rows(self) -> Iterator[Row]:
         """Yield the data rows in order.
@@ -171,7 +183,8 @@ class Table:
     def all_rows(self) -> Iterator[Row]:
         """Yield the rows as `rows` does, but also those that `only` and the option `skip` leave out."""
         if self.kind == "csv":
-            return csv_rows(self._chunks(), self.name, self._whole_layout, self.wanted, self.findings)
+            layout = self._whole_layout
+            return csv_rows(self._chunks(), self.name, layout, self.wanted, self.findings, uses_first=self._uses_first)
         if self.kind == "text":
             return text_rows(self._chunks(), self.name, self._text_column)
         if self.kind == "xlsx":
@@ -314,7 +327,7 @@ class Table:
 
         if self._sheet is not None:
             return self._sheet
-        key = (self._content.digest(), self.options, tuple(self.wanted), self._is_legacy)
+        key = (self._content.digest(), self.options, tuple(self.wanted), self._is_legacy, self._uses_first)
         if key in self._sheets:
             self.findings.include(self._sheets[key].findings)
         else:
@@ -330,6 +343,7 @@ class Table:
                         self._max_bytes,
                         progress=progress,
                         is_legacy=self._is_legacy,
+                        uses_first=self._uses_first,
                     )
             finally:  # the notes may explain an error
                 self.findings.include(findings)

@@ -403,6 +403,7 @@ def prepare(
     only_wanted = only_wanted and not request.store_columns
     table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
     prompt_columns = wanted_columns(columns, None, required, accepted, prompts)
+    table.set_used_columns((*prompt_columns, *request.attach))
     attachments = given.attachments or _attachments(request, file, table, folder, models, prompt_columns)
     schema = result_schema(request.stages, prompts, models.served)
     note_fields(request, models, on_note, quiet=given.quiet)

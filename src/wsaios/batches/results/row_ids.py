@@ -11,6 +11,7 @@ from wsaios.batches.rows.reader import text_column
 from wsaios.batches.trial.trial import SAMPLE
 from wsaios.kernel.errors import InputError
 from wsaios.scheduler.api.requests import BatchRowsOf
+from wsaios.tables.formats.header import ONLY_FIRST, UNNAMED_FIRST
 from wsaios.tables.formats.mapping import row_id
 from wsaios.tables.input_file import STANDARD_INPUT, InputFile
 from wsaios.tables.options import TableOptions
@@ -31,9 +32,12 @@ class OriginalInput:
         if self._source == STANDARD_INPUT:
             raise InputError("standard input", "", "it was not kept; the ids are in the errors file")
         self.id_column = column if isinstance(column, str) else None
-        options = msgspec.convert(meta.get("reading") or {}, TableOptions)
+        reading = meta.get("reading") or {}
+        options = msgspec.convert(reading, TableOptions)
         wanted = meta.get("wanted", [] if self.id_column is None else [self.id_column])
         self._table = InputFile(self._source).table(options, wanted, text_column(wanted, self.id_column))
+        if ONLY_FIRST in reading.get("adjusted", ()):
+            self._table.set_used_columns([UNNAMED_FIRST])
         self._table.verify(str(meta.get("digest")))
         self._table.only = meta.get(SAMPLE)
         self._count = count

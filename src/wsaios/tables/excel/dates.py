@@ -23,6 +23,9 @@ def has_local_dates(archive: zipfile.ZipFile) -> bool:
 def values_with_local_dates(sheet: Any, columns: set[int]) -> Iterator[Sequence[Any]]:
     """Yield the values of each row, and add the numbers of the columns that have such dates to `columns`."""
     for cells in sheet.iter_rows():
+        if not cells:  # a sheet may have a million such rows
+            yield ()
+            continue
         values = [cell.value for cell in cells]
         for index, value in enumerate(values):
             if type(value) in {int, float} and value >= 0:

@@ -47,6 +47,7 @@ def read_sheet(
     *,
     progress: ReadingProgress,
     is_legacy: bool,
+    uses_first: bool = False,
 ) -> Sheet:
     """Return the rows of the chosen sheet, or else of the first visible one that has the most wanted columns.
 
@@ -86,7 +87,8 @@ def read_sheet(
         raise _too_large(source, max_bytes)
     names = names + [""] * (width - len(names))
     data = lines[index + 1 :]
-    header = Header(Record(line, names), source, wanted, findings, filled_unnamed(names, (cells for _, cells in data)))
+    unnamed = filled_unnamed(names, (cells for _, cells in data))
+    header = Header(Record(line, names), source, wanted, findings, unnamed, uses_first=uses_first)
     used = {at + 1 for name, at in zip(header.names, header.indexes, strict=True) if not wanted or name in wanted}
     for _, cells in data:
         cells.extend([""] * (width - len(cells)))
@@ -211,6 +213,8 @@ def _lines(
         count += len(stored)
         if count > _MAX_CELLS or line > _MAX_LINES:
             raise _too_many_cells(source)
+        if not stored:
+            continue
         # Formatting alone can extend a row to the sheet's last column, or a sheet to its last row.
         filled = list(dropwhile(partial(is_, None), reversed(stored)))[::-1]
         row_bytes = sum(len(cell) for cell in filled if type(cell) is str)

@@ -49,6 +49,8 @@ def csv_rows(
     layout: CsvLayout = _PLAIN,
     wanted: Collection[str] = (),
     findings: Findings | None = None,
+    *,
+    uses_first: bool = False,
 ) -> Iterator[Row]:
     """Yield one row per record, with the values as unmodified strings. Blank lines and empty rows are skipped.
 
@@ -82,7 +84,8 @@ def csv_rows(
     try:
         for fields in reader:
             if _is_filled(fields):
-                header = Header(Record(line, fields), source, wanted, findings or Findings(), layout.unnamed)
+                record = Record(line, fields)
+                header = Header(record, source, wanted, findings or Findings(), layout.unnamed, uses_first=uses_first)
                 yield from with_headers_marked(data_rows(header), header.written)
                 return
             line = reader.line_num + first

@@ -16,6 +16,9 @@ from wsaios.tables.formats.numbers import is_number
 from wsaios.tables.formats.rows import Findings, Row
 
 SAMPLE_ROWS: Final = 200
+UNNAMED_FIRST: Final = "column 1"
+ONLY_FIRST: Final = "only_first"
+"""The topic of the rows that have a value only in an unnamed first column, and are read."""
 _HEADER_LINE: Final = option("header_line", ANY_VALUE)
 _MAX_TITLE_ROWS: Final = 20
 _MAX_KEYS: Final = 10_000
@@ -134,6 +137,10 @@ def filled_unnamed(names: Sequence[str], rows: Iterable[Sequence[Any]]) -> froze
     return frozenset(filled)
 
 
+def _is_code_fence(cells: Sequence[Any]) -> bool:
+    return len(cells) == 1 and cells[0] == "```"
+
+
 class Header:
     """The columns of a table.
 
@@ -145,9 +152,18 @@ class Header:
     """
 
     def __init__(
-        self, record: Record, source: str, wanted: Collection[str], findings: Findings, unnamed: Collection[int] = ()
+        self,
+        record: Record,
+        source: str,
+        wanted: Collection[str],
+        findings: Findings,
+        unnamed: Collection[int] = (),
+        *,
+        uses_first: bool = False,
     ) -> None:
         """Name the columns. `unnamed` is the result of `filled_unnamed`.
+
+        A row with a value only in an unnamed first column, such as a footnote, is empty unless the caller `uses_first`.
 
         Raises:
             InputError: no column has a name, or several have a wanted one.
@@ -170,6 +186,7 @@ class Header:
         _note_names(renamed, findings, adjusts=not wanted)
         self.names = [renamed.get(name, name) for name in names]
         self._empty_rows = 0
+        self._uses_first = uses_first and 0 in unnamed and bool(matches(self.names[:1], [UNNAMED_FIRST]))
 
     def _distinct_names(self, wanted: Collection[str]) -> list[str]:
         times = Counter(self.written)
@@ -203,14 +220,17 @@ class Header:
         filled = [type(cell) is not str or bool(cell.strip()) for cell in cells]
         has_index = self._named[0] > 0
         if not any(filled[has_index:]):
-            if len(cells) > 1:
-                self._empty_rows += 1
-                self._findings.add("empty", f"skipped {amount(self._empty_rows, 'empty row')}", adjusts=True)
-            return None
+            if not (self._uses_first and any(filled)) or _is_code_fence(cells):
+                if len(cells) > 1:
+                    self._empty_rows += 1
+                    self._findings.add("empty", f"skipped {amount(self._empty_rows, 'empty row')}", adjusts=True)
+                return None
+            self._findings.adjusted.add(ONLY_FIRST)
+            cells = [cells[0], *[""] * (self.width - 1)]  # its line may end after that value
         # If lines end with a separator, one inside a value moves the rest of the value into the empty last column.
         is_shifted = len(cells) > self.width and any(filled[self._named[-1] + 1 :])
         if len(cells) <= self._named[-1] or is_shifted:
-            if cells[0] == "```" and len(cells) == 1:
+            if _is_code_fence(cells):
                 return None
             reason = f"{amount(len(cells), 'field')}, but the header has {self.width}"
             if len(cells) > self.width:

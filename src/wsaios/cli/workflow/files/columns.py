@@ -34,6 +34,7 @@ class ExpectedColumns:
 
     Attributes:
         wanted: The columns that the reader looks for, the main one first.
+        used: Those of them that prompts and arguments have.
         has_numbers: Whether a column is declared as a number.
     """
 
@@ -46,7 +47,8 @@ class ExpectedColumns:
         placeholders = (column for _, prompt in prompts for column in prompt.wanted)
         fields = (column for step in steps for column in _item_fields(step, language))
         ids = (column for step in steps if isinstance(column := step.batch_options.get("id_column"), str))
-        self.wanted = tuple(dict.fromkeys((*placeholders, *fields, *self._types, *ids)))
+        self.used = (*placeholders, *fields)
+        self.wanted = tuple(dict.fromkeys((*self.used, *self._types, *ids)))
         self.has_numbers = any({"integer", "number"} & set(kinds) for kinds in self._types.values())
         # Every argument allows None, so that `values` can say how to allow an empty cell in a definition.
         self._arguments = [

@@ -101,6 +101,7 @@ class InputFiles:
     def _rows(self, name: str, columns: ExpectedColumns, *, is_sent: bool) -> list[dict[str, Any]]:
         source = self._open(name)
         table = source.table(self._reading, columns.wanted, columns.wanted[0] if columns.wanted else TEXT_COLUMN)
+        table.set_used_columns(columns.used)
         display = progress_for(quiet=False)
         progress = reading_progress(display)
         readable: list[Row] = []
