@@ -17,7 +17,8 @@ from wsaios.kernel.task import ModelSpec
 Example = tuple[str, str | list[str]]
 """A prompt and its label or, with `multi_label`, its list of labels."""
 MAX_EXAMPLES: Final = 20_000
-_MAX_BYTES: Final = 2 << 20
+MAX_EXAMPLES_BYTES: Final = 2 << 20
+_NAMED_CONTRADICTIONS: Final = 20
 _MAX_BYTES_IN_PROMPT: Final = 128 << 10
 _FORMULA_ESCAPE: Final = re.compile(r"(?<!')'+(?=[-=+@\t\r])")
 
@@ -41,17 +42,31 @@ def check_examples(field: str, value: object) -> list[Example]:
     except (msgspec.ValidationError, ValueError) as error:
         raise InvalidInput(field, f"must be a list of pairs of a prompt and its label: {error}") from None
     examples: dict[str, Example] = {}
+    contradictions = []
     for prompt, label in sorted(pairs, key=lambda pair: pair[0]):
         if any(storable(text) != text for text in (prompt, *_as_list(label))):
             raise InvalidInput(field, f"the example {prompt!a:.80} is not valid text")
         _, first_label = examples.setdefault(prompt_key(prompt), (prompt, label))
         if first_label != label:
-            raise InvalidInput(field, f"{prompt!r:.80} has both the labels {first_label!r:.80} and {label!r:.80}")
+            contradictions.append(f"{prompt!r:.80} has both the labels {first_label!r:.80} and {label!r:.80}")
+    if contradictions:
+        first, *others = dict.fromkeys(contradictions)
+        raise InvalidInput(field, first + further_contradictions(others))
     if not 0 < len(examples) <= MAX_EXAMPLES:
         raise InvalidInput(field, f"needs 1 to {MAX_EXAMPLES:,} examples, but has {len(examples):,}")
     distinct = list(examples.values())
-    _check_size(distinct, _MAX_BYTES, "the limit is")
+    _check_size(distinct, MAX_EXAMPLES_BYTES, "the limit is")
     return distinct
+
+
+def further_contradictions(others: Sequence[str]) -> str:
+    """Return the end of an error about contradicting examples, which has a line for each after the first."""
+    if not others:
+        return ""
+    lines = list(others[: _NAMED_CONTRADICTIONS - 1])
+    if unnamed := len(others) - len(lines):
+        lines.append(f"and {unnamed:,} more")
+    return "\n  ".join(["; other examples contradict each other too:", *lines])
 
 
 def labels_for_examples(options: Mapping[str, Any]) -> dict[str, str]:

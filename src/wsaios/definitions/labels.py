@@ -36,6 +36,10 @@ _BOLD: Final = re.compile(r"\*\*([^*]+)\*\*[.\u3002]?")
 _SEPARATORS: Final = tuple(map(re.compile, (r"[;\uff1b\n]", r"[,\uff0c\u3001|]|(?<=') (?=')", r"/|\s(?:and|&|\+)\s")))
 """What people put between labels. A later one applies only to a part that is no label, as a label may contain it."""
 _CHINESE_COMMAS: Final = re.compile(r"[\uff0c\u3001]")
+ONLY_ONE_LABEL: Final = (
+    "chooses exactly one label; use a language model, or one run for each label with examples that say yes or no"
+)
+"""Why an embedding model refuses `multi_label`, and what works instead."""
 NO_LABELS: Final = frozenset({"none", "(none)", "-", "\u65e0"})
 
 

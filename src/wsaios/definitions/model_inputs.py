@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from wsaios.definitions.examples import examples_instruction
 from wsaios.definitions.json_schema import check_schema, with_instruction
-from wsaios.definitions.labels import is_multi_label, labels_in
+from wsaios.definitions.labels import ONLY_ONE_LABEL, is_multi_label, labels_in
 from wsaios.kernel.batch_definition import EXAMPLES
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
@@ -94,7 +94,7 @@ def _after_system_text(messages: list[dict[str, Any]], text: str) -> list[dict[s
 def text_to_label(row: Mapping[str, Any]) -> str:
     """Return the text of a task that asks an embedding model for a label. Raises `InvalidInput`."""
     if is_multi_label(row["schema"]):
-        raise InvalidInput("multi_label", "an embedding model chooses exactly one label")
+        raise InvalidInput("multi_label", f"an embedding model {ONLY_ONE_LABEL}")
     if row.get("system"):
         raise InvalidInput("system", "an embedding model takes no system text")
     # A scheduler that does not know the model's kind yet sends `prompt`.

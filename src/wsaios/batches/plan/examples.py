@@ -1,16 +1,22 @@
 """Read the option ``examples``: a table with the prompt's columns and a label."""
 
 import re
+import sys
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from itertools import chain, tee
 from typing import Final
 
+from msgspec.structs import replace
+
+from wsaios.batches.plan.doubtful_labels import cut_label_warnings, label_warnings
 from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import RowSelection, entries
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.values import as_text, has_answer
 from wsaios.definitions.batch_options import BatchOptions
-from wsaios.definitions.examples import MAX_EXAMPLES, Example, prompt_key
+from wsaios.definitions.examples import MAX_EXAMPLES, MAX_EXAMPLES_BYTES, Example, further_contradictions, prompt_key
 from wsaios.definitions.labels import find_labels, folded_label
 from wsaios.definitions.template import Template, template_of
 from wsaios.kernel.codec.text import listed
@@ -30,8 +36,6 @@ LABEL_COLUMN: Final = "label"
 _TEXT_ARGUMENTS: Final = ("text", "prompt")
 _READING_HINT: Final = " (that option applies only to the input, so change the file of examples instead)"
 _ZERO_FRACTION: Final = re.compile(r"^(-?\d+)\.0$")
-_MISSING_VALUE: Final = re.compile(r"NA|<NA>|NaN|nan|NULL|\\N|#N/A|#(DIV/0|NUM|REF|VALUE)!|#NAME\?")
-"""What R, pandas, databases and spreadsheets write into a cell that has no value."""
 
 
 class ExampleTable:
@@ -44,7 +48,7 @@ class ExampleTable:
         options: Those of the batch, which has the `mapping` of arguments to columns.
 
     Raises:
-        InvalidInput, InputError: the table cannot be read, or has no labels.
+        InvalidInput, InputError: the table cannot be read, has no labels or is too large, or a row gives no prompt.
     """
 
     def __init__(
@@ -58,40 +62,42 @@ class ExampleTable:
             self._inputs = [mapping[name] for name in _TEXT_ARGUMENTS if name in mapping] or list(_TEXT_ARGUMENTS)
         else:
             self._inputs = list(template_of(options.prompt).wanted)
-        try:
+        with _reading_hint():
             self._table = source.table(reading, [*self._inputs, column], self._inputs[0])
+            self._table.set_used_columns(self._inputs)
             self._table.load(UNREPORTED)
             first = next(iter(self._table.rows()), None)
-            self._rows = list(self._labelled_rows())
-        except InputError as error:
-            raise (error.followed_by(_READING_HINT) if error.options else error) from None
+        self._rows: list[Row] = []
+        self._keys: list[str | None] = []
+        self._prompts: dict[str, str] = {}
+        self._read(first)
         self.notes = [note + _READING_HINT if isinstance(note, Message) else note for note in self._table.notes]
-        if not self._rows:
-            raise self._without_labels(first)
 
     def examples(self) -> list[Example]:
         """Return the prompt and the label of each row.
 
         Raises:
-            InvalidInput, InputError: a row gives no prompt, has an unknown label, or contradicts another row.
+            InputError: no row gives a prompt, or rows have an unknown label or contradict others.
         """
-        template = self._template()
-        selection = RowSelection(self._name, self._table.kind, prompts=Prompts(EMBEDDING_MODEL, template=template))
-        labels = tuple(self._options.labels or self._own_labels())
+        labels = tuple(self._options.labels or sorted(self._own_labels()))
         grader = Grader(self._column, labels, self._table.decimal_comma, several=bool(self._options.multi_label))
         examples: list[Example] = []
         first_rows: dict[str, Row] = {}
-        for row, entry in zip(self._rows, entries(map(self._as_input, self._rows), selection), strict=True):
-            if template.warning(entry.columns) == BLANK_PROMPT:
+        contradictions: list[tuple[str, str]] = []
+        for row, key in zip(self._rows, self._keys, strict=True):
+            if key is None:
                 continue
-            prompt = entry.arguments["text"]
             label = self._label_of(row, grader)
-            first = first_rows.setdefault(prompt_key(prompt), row)
+            first = first_rows.setdefault(key, row)
             if first is not row and (other := self._label_of(first, grader)) != label:
                 reason = f"its label is {label!r:.80}, but {first.place} has the same text and {other!r:.80}"
-                raise InputError(self._name, row.place, f"{reason}; correct or remove one of these examples")
-            examples.append((prompt, label))
-            self.numbers.setdefault(prompt_key(prompt), row.number)
+                contradictions.append((row.place, reason))
+            examples.append((self._prompts[key], label))
+            self.numbers.setdefault(key, row.number)
+        if contradictions:
+            (place, reason), *others = contradictions
+            further = further_contradictions([f"{place}: {reason}" for place, reason in others])
+            raise InputError(self._name, place, f"{reason}; correct or remove one of these examples{further}")
         if not examples:
             raise InputError(self._name, "", "there are no examples, because no row with a label has a text")
         if blank := len(self._rows) - len(examples):
@@ -99,21 +105,51 @@ class ExampleTable:
         return examples
 
     def warnings(self) -> Iterator[str]:
-        """Yield a warning for each of the table's own labels that probably stands for an empty cell."""
+        """Yield the warnings about the table's own labels. There are none if the options name the labels."""
         if self._options.labels:
             return
-        for label, count in self._spellings().items():
-            if _MISSING_VALUE.fullmatch(label):
-                problem = f"{label!r} is the label of {amount(count, 'example')} in {self._name}"
-                remedy = "empty those cells if they have no label, or else list the labels in " + option("labels")
-                yield f"warning: {problem}; " + remedy
+        yield from label_warnings(self._own_labels(), self._name)
+        if self._options.multi_label:
+            yield from cut_label_warnings([as_text(row.values[self._column]) for row in self._rows], self._name)
+
+    def _read(self, first: Row | None) -> None:
+        """Keep each labelled row with only its label, the `prompt_key` of each (None if blank), and each key's prompt.
+
+        Reading stops as soon as the distinct prompts and labels are certain to be too large.
+        """
+        labelled = self._labelled_rows()
+        if (first_labelled := next(labelled, None)) is None:
+            raise self._without_labels(first)
+        template = self._template(first_labelled)
+        selection = RowSelection(self._name, self._table.kind, prompts=Prompts(EMBEDDING_MODEL, template=template))
+        rows, inputs = tee(chain([first_labelled], labelled))
+        counted = set[str]()
+        size_chars = 0
+        for row, entry in zip(rows, entries(map(self._as_input, inputs), selection), strict=True):
+            cell = row.values[self._column]
+            self._rows.append(replace(row, values={self._column: cell}))
+            if template.warning(entry.columns) == BLANK_PROMPT:
+                self._keys.append(None)
+                continue
+            prompt = entry.arguments["text"]
+            key = sys.intern(prompt_key(prompt))  # equal texts take their memory once
+            self._keys.append(key)
+            self._prompts[key] = min(prompt, self._prompts.get(key, prompt))
+            new_texts = {key, as_text(cell)} - counted
+            counted |= new_texts
+            size_chars += sum(map(len, new_texts))
+            if size_chars > MAX_EXAMPLES_BYTES:
+                problem = f"their prompts and labels are too large by {row.place} of {self._name}"
+                reason = f"{problem}, and the limit is {MAX_EXAMPLES_BYTES >> 10:,} KiB; give fewer or shorter ones"
+                raise InvalidInput(option("examples"), reason)
 
     def _labelled_rows(self) -> Iterator[Row]:
-        labelled = (row for row in self._table.rows() if has_answer(row.values.get(self._column)))
-        for count, row in enumerate(labelled, 1):
-            if count > MAX_EXAMPLES:
-                raise InputError(self._name, row.place, f"there may be at most {MAX_EXAMPLES:,} examples")
-            yield row
+        with _reading_hint():
+            labelled = (row for row in self._table.rows() if has_answer(row.values.get(self._column)))
+            for count, row in enumerate(labelled, 1):
+                if count > MAX_EXAMPLES:
+                    raise InputError(self._name, row.place, f"there may be at most {MAX_EXAMPLES:,} examples")
+                yield row
 
     def _without_labels(self, first: Row | None) -> InputError:
         if first is None or self._column in first.values:
@@ -122,9 +158,8 @@ class ExampleTable:
         hint = "; name the column that has the examples' labels, as in " + option("examples_column", likely)
         return missing_column(first, self._column, self._name, hint)
 
-    def _template(self) -> Template:
+    def _template(self, first: Row) -> Template:
         """Return the batch's template, or else one that inserts the column which is sent without a template."""
-        first = self._rows[0]
         if folded(self._column) in map(folded, self._inputs) and INPUT_PREFIX + self._column not in first.values:
             reason = f"the prompt also has the column {self._column!r}, so each example would show its own label"
             raise InvalidInput(option("examples_column"), reason, code="conflict")
@@ -145,14 +180,16 @@ class ExampleTable:
         kept = {name: row.values[INPUT_PREFIX + name] for name in RESULT_COLUMNS if INPUT_PREFIX + name in row.values}
         return Row(row.number, row.line, row.values | kept, file=row.file)
 
-    def _own_labels(self) -> list[str]:
-        """Return the labels in the table, each in its commonest spelling."""
+    def _own_labels(self) -> Counter[str]:
+        """Return the labels in the table, each in its commonest spelling, with the number of their examples."""
         spellings = self._spellings()
         labels: dict[str, str] = {}
+        counts = Counter[str]()
         for spelling in sorted(spellings, key=lambda spelling: (-spellings[spelling], spelling)):
             # pandas saves 1 as 1.0 in a column with gaps, and rows that are added by hand have 1.
-            labels.setdefault(_ZERO_FRACTION.sub(r"\1", folded_label(spelling)), spelling)
-        return sorted(labels.values())
+            label = labels.setdefault(_ZERO_FRACTION.sub(r"\1", folded_label(spelling)), spelling)
+            counts[label] += spellings[spelling]
+        return counts
 
     def _spellings(self) -> Counter[str]:
         return Counter(spelling for row in self._rows for spelling in self._spellings_in(row))
@@ -175,3 +212,12 @@ class ExampleTable:
                 reason = f"the example's label {label!r:.80} is not one of {listed(grader.labels)}"
                 raise InputError(self._name, row.place, reason)
         return list(labels) if grader.several else labels[0]
+
+
+@contextmanager
+def _reading_hint() -> Iterator[None]:
+    """Add the hint to an error of the reader that suggests an option."""
+    try:
+        yield
+    except InputError as error:
+        raise (error.followed_by(_READING_HINT) if error.options else error) from None

@@ -282,9 +282,11 @@ def recall_text(label: LabelRecall) -> str:
 
 
 def aligned(table: Sequence[Sequence[str]]) -> list[str]:
-    """Return a table as lines of text."""
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-    return ["  ".join(map(str.ljust, line, widths)).rstrip() for line in table]
+    """Return a table as lines of text. A Chinese character takes two columns of a terminal."""
+    from rich.cells import cell_len, set_cell_size  # noqa: PLC0415  # slow to import
+
+    widths = [max(map(cell_len, column)) for column in zip(*table, strict=True)]
+    return ["  ".join(map(set_cell_size, line, widths)).rstrip() for line in table]
 
 
 def _interval(share: float | None, low: float | None, high: float | None) -> str:
