@@ -9,7 +9,7 @@ from typing import Annotated, ClassVar, Final, NoReturn
 import typer
 
 from wsaios.cli.exit_codes import UNEXPECTED
-from wsaios.cli.help import GroupedCommands, Groups
+from wsaios.cli.help import GroupedCommands, Groups, use_plain_help
 from wsaios.cli.terminal.streams import prepare
 
 COMMANDS: Final = {
@@ -82,6 +82,7 @@ def build_app(names: Iterable[str]) -> typer.Typer:
             app.add_typer(command, cls=GroupedCommands)
         else:
             app.command()(command)
+    use_plain_help(app)
     return app
 
 

@@ -31,7 +31,24 @@ def test_the_options_of_batch_run_are_grouped_and_a_switch_takes_no_value():
     assert re.search(r"^  --fresh +Start over", text, re.MULTILINE)
 
 
-def test_the_help_of_batch_run_shows_no_python_types():
-    text = help_of("batch", "run")
-    assert text.startswith("Usage: wsaios batch run [OPTIONS] INPUT...\n")
-    assert re.findall(r"<(?:list|str|int|float)\S*", text) == []
+def pages(command, context):
+    yield command.get_help(context)
+    for name, subcommand in getattr(command, "commands", {}).items():
+        yield from pages(subcommand, subcommand.context_class(subcommand, parent=context, info_name=name))
+
+
+def test_no_help_page_shows_python_types_or_braces_around_an_argument():
+    root = typer.main.get_command(app)
+    text = "\n".join(pages(root, root.context_class(root, info_name="wsaios")))
+    assert "Usage: wsaios compare [OPTIONS] INPUT...\n" in text
+    assert "Usage: wsaios batch status [OPTIONS] ID\n" in text
+    assert re.findall(r"<(?:list|str|int|float|path)\S*|^Usage: .*[{].*", text, re.MULTILINE) == []
+
+
+def test_the_short_help_of_batch_run_fits_on_one_screen_and_names_the_whole_help():
+    text = CliRunner().invoke(app, ["batch", "run", "-h"], terminal_width=78).stdout
+    assert len(text.splitlines()) <= 24
+    assert "wsaios batch run reviews.csv" in text
+    assert "--max-cost" in text
+    assert text.endswith("wsaios batch run --help lists all options.\n")
+    assert "--overflow" in help_of("batch", "run")

@@ -5,7 +5,7 @@ from typing import Annotated, ClassVar
 import msgspec
 import typer
 
-from wsaios.cli.help import GroupedOptions, Groups
+from wsaios.cli.help import Groups, ShortHelp
 from wsaios.cli.options import ConfigOption, LedgerOption
 from wsaios.cli.table_options import (
     DecimalOption,
@@ -417,9 +417,11 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
     as_json: Annotated[bool, typer.Option("--json", help="Print only the summary, as one JSON object.")] = False
 
 
-class RunCommand(GroupedOptions):
+class RunCommand(ShortHelp):
     """``wsaios batch run``, with the options that most runs need first."""
 
+    example = 'wsaios batch run reviews.csv -m gpt-6-luna \\\n    --prompt "Sentiment of: {review}" -o answers.csv'
+    common = ("source", "--model", "--prompt", "--labels", "--out", "--dry-run", "--sample", "--max-cost")
     groups: ClassVar[Groups] = {
         "Common": ("source", "--model", "--prompt", "--labels", "--out", "--sample", "--max-cost"),
         "Trying it first": ("--dry-run", "--expect", "--expect-file", "--folds", "--verbatim", "--limit"),
