@@ -28,6 +28,7 @@ from wsaios.engines.local.owner import LocalOwner
 from wsaios.engines.local.process.function_ref import refuse_while_loading
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.classifier import Fit
+from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
 from wsaios.kernel.ports.events import HandlerRegistered
@@ -287,6 +288,18 @@ class Wiring:
         if self._tuned:
             self._tuned = False
             TUNING.leave()
+
+    def set_tenant_quotas(self, quotas: CreatedWorkQuotas) -> None:
+        """Apply these quotas to the work that runs, triggers and events create, in this core and in later ones."""
+        self.tenant_quotas = quotas
+        if self.loop.core is not None:
+            self.loop.core.table.quotas = quotas
+
+    def new_task_id(self) -> int:
+        """Return an id for a task that is admitted later. Raises `NotRunning` while there is no core."""
+        if self.loop.core is None:
+            raise NotRunning
+        return self.loop.core.table.ids.one(self.clock.now_us())
 
     def register_handler(self, spec: HandlerSpec) -> None:
         """Register a handler with the core, if the core is running."""

@@ -24,11 +24,10 @@ async def refuse_paused(wiring: Wiring, url: str, specs: Sequence[HandlerSpec], 
     Raises:
         NotPossible: the batch, a row, its lane or the whole ledger is paused; the error says how to resume.
     """
-    core = wiring.loop.core
     name = encode(batch.id, "batch")
     targets = {"all:*": "all", **{f"lane:{spec.lane}": f"lane:{spec.lane}" for spec in specs}}
     targets[f"batch:{batch.id}"] = name
-    for key in targets.keys() & (core.table.paused if core is not None else set()):
+    for key in targets.keys() & wiring.service.work.paused_scopes():
         call = f"Client({url!r}).resume({targets[key]!r})"
         command = f"wsaios batch resume {name}{ledger_flag(url)}" if targets[key] == name else call
         raise NotPossible(

@@ -148,8 +148,7 @@ class JoinedRuns:
 
     def follow_resumed(self, run: object, batch: Batch) -> None:
         """Let a command's batch start that a client has resumed without joining, as the command of a step does."""
-        core = self._wiring.loop.core
-        if "out" in batch.meta or (core is not None and encode(batch.id, "batch") in core.table.commands.work):
+        if "out" in batch.meta or self._wiring.service.commands.is_command_batch(batch.id):
             self.follow(run, Scope("batch", batch.id))
 
     async def is_followed(self, request: requests.IsRunFollowed) -> bool:
@@ -160,8 +159,7 @@ class JoinedRuns:
         """Start the steps of a workflow run, and return the handlers whose models have changed since it last ran."""
         # The core must know the models that were registered for this command.
         await self._wiring.service.control.flush()
-        core = self._wiring.loop.core
-        changed = [] if core is None else core.table.commands.changed_models(encode(request.run, "run"))
+        changed = self._wiring.service.commands.changed_models(request.run)
         if request.variables is not None:
             variables = {os.fsdecode(name): os.fsdecode(value) for name, value in request.variables.items()}
             self._wiring.step_handlers.variables[request.run] = self._variables_of(run, with_own_parents(variables))
@@ -210,10 +208,9 @@ class JoinedRuns:
 
     def _forget_variables(self) -> None:
         """Drop the variables of finished runs. Others keep theirs, because a step may be starting just now."""
-        core = self._wiring.loop.core
         variables = self._wiring.step_handlers.variables
         for run_id in variables.keys() - {scope.number for scope in self.followed()}:
-            if core is not None and not core.runs.is_unfinished(run_id):
+            if self._wiring.service.commands.has_finished(run_id):
                 del variables[run_id]
 
     def restrict(self) -> None:

@@ -91,9 +91,9 @@ class OwnerHost(Host):
 
     async def finish_other_runs(self, note: Callable[[str], None]) -> None:
         """Start no more rows, and wait for the calls in progress if other runs have rows here."""
-        core = self.wiring.loop.core
-        if self._runs.has_run_others and core is not None:
-            if core.executor.slots.taken():
+        work = self.wiring.service.work
+        if self._runs.has_run_others and work.has_core():
+            if work.has_running_calls():
                 note("letting the running calls finish before another run takes over")
             await self.wiring.lifecycle.drain()
 

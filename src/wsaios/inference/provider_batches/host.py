@@ -41,6 +41,8 @@ from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.records import RecordService
+from wsaios.scheduler.service.views.provider_jobs import ProviderJobsView
+from wsaios.scheduler.service.views.work import WorkView
 
 FIRST_POLL_S: Final = 1.0
 LAST_POLL_S: Final = 60.0
@@ -74,6 +76,8 @@ class Host:
         self, loop: Loop, records: RecordService, models: Mapping[str, ServedModel], writer: JsonWriter, log: Log
     ) -> None:
         self.loop = loop
+        self.work = WorkView(loop)
+        self.provider_jobs = ProviderJobsView(loop)
         self.records = records
         self.writer = writer
         self.log = log
@@ -134,7 +138,7 @@ class Host:
 
     def jobs(self) -> list[Job]:
         """Return the open jobs."""
-        return [] if self.loop.core is None else list(self.loop.core.cycle.provider_rows.jobs.values())
+        return list(self.provider_jobs.open_jobs().values())
 
     def queued_tokens(self, account: str, handler: str) -> int:
         """Return the input tokens of our jobs that count against a model's queue quota."""
@@ -143,21 +147,20 @@ class Host:
 
     def definition(self, number: int) -> BatchDefinition:
         """Return the definition of an unfinished batch, and otherwise the default one."""
-        batch = None if self.loop.core is None else self.loop.core.table.batches.get(number)
+        batch = self.work.batch(number)
         return definition_of({} if batch is None else batch.meta)
 
     def cause_for(self, number: int, handler: str, error: Exception) -> Cause:
         """Return the cause of an error as a batch treats it."""
-        batch = None if self.loop.core is None else self.loop.core.table.batches.get(number)
+        batch = self.work.batch(number)
         if batch is not None and is_budget_spent(error) and stops_at_spent_budget(batch, handler):
             return Cause.ACCOUNT
         return cause_of(error)
 
-    async def core(self) -> Core:
-        """Return the core, waiting while it is being rebuilt."""
-        while self.loop.core is None:
+    async def wait_for_core(self) -> None:
+        """Wait while the core is being rebuilt."""
+        while not self.work.has_core():
             await self.sleep(_REBUILD_POLL_S)
-        return self.loop.core
 
     async def act(self, action: JobAction) -> Any:
         """Return the core's reply to an action, repeating it if its commit has failed."""
@@ -166,7 +169,8 @@ class Host:
                 return await post(self.loop, lambda token: ActOnJob(token, action))
             except Unacknowledged:
                 await self.sleep(_REBUILD_POLL_S)
-                jobs = (await self.core()).cycle.provider_rows.jobs
+                await self.wait_for_core()
+                jobs = self.provider_jobs.open_jobs()
                 if isinstance(action, UpdateJob) and action.reports and jobs.get(action.job.token) == action.job:
                     return None
 

@@ -262,8 +262,7 @@ class RunningJob:
 
     def _is_abandoned(self) -> bool:
         """Return whether no task waits for the job any more."""
-        core = self._host.loop.core
-        return core is not None and not any(core.cycle.provider_rows.is_live(row.ref) for row in self.sent.rows)
+        return self._host.provider_jobs.are_abandoned(row.ref for row in self.sent.rows)
 
     def _is_hopeless(self, error: Exception) -> bool:
         """Return whether to forget an abandoned job. During an outage its batch may go on, so it is tried again."""
@@ -273,8 +272,7 @@ class RunningJob:
         return self._failures.count >= _DELETE_TRIES or _is_gone(error)
 
     def _has_to_cancel(self) -> bool:
-        core = self._host.loop.core
-        return self._is_abandoned() or (core is not None and core.cycle.provider_rows.is_late(self.job.batch))
+        return self._is_abandoned() or self._host.provider_jobs.is_late(self.job.batch)
 
     async def _may_cancel(self) -> bool:
         """Return whether the job's rows are no longer wanted, or can be sent directly after a cancellation."""

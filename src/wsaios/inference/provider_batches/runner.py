@@ -59,29 +59,29 @@ class ProviderBatchRunner:
 
     def waits(self, batch: int) -> bool:
         """Return whether a batch has jobs, and nothing can be sent or collected until the provider has answered."""
-        core = self._host.loop.core
-        if core is None or self._adopting or core.reuse.is_busy(batch) or batch not in core.table.batches:
+        record = self._host.work.batch(batch)
+        if record is None or self._adopting:
             return False
-        awaited = core.table.batches[batch].meta.get(AWAITED_JOBS, ())
+        awaited = record.meta.get(AWAITED_JOBS, ())
         jobs = [
             running for running in self._jobs.values() if running.job.batch == batch or running.job.token in awaited
         ]
         senders = [sender for (number, _), sender in self._senders.items() if number == batch]
         if not jobs or not all(worker.waits for worker in (*jobs, *senders)):  # type: ignore[attr-defined]
             return False
-        if not senders and core.cycle.provider_rows.has_ready(batch):
+        if not senders and self._host.provider_jobs.has_ready_rows(batch):
             return False
-        return all(shard.batch != batch for shard in core.executor.slots.shards())
+        return not self._host.provider_jobs.has_other_activity(batch)
 
     async def stop(self, grace_s: float) -> None:
         """Stop following the jobs, after cancelling those whose batches have ended."""
         host = self._host
         host.stopping = True
         host.notify()
-        if host.loop.core is not None and host.loop.running() and not self._adopting:
+        if host.loop.running() and not self._adopting:
             for job in host.jobs():
                 is_open = job.id and not job.settled and job.state not in CANCELLING and job.token not in self._jobs
-                if is_open and job.batch not in host.loop.core.table.batches:
+                if is_open and host.work.batch(job.batch) is None:
                     self._spawn(self._cancel(job))
         try:
             with suppress(TimeoutError):
@@ -116,10 +116,11 @@ class ProviderBatchRunner:
 
     async def _load_jobs(self) -> None:
         host = self._host
-        core = await host.core()
-        for token in core.cycle.provider_rows.inherited_jobs - self._jobs.keys():
+        await host.wait_for_core()
+        jobs = host.provider_jobs.open_jobs()
+        for token in host.provider_jobs.inherited_tokens() - self._jobs.keys():
             records = await host.records.get(JOB_ROWS, [token])
-            job = core.cycle.provider_rows.jobs.get(token)
+            job = jobs.get(token)
             if job is not None and token not in self._jobs:
                 sent = msgspec.msgpack.decode(records[0].value, type=SentRows) if records else SentRows()
                 self._follow(RunningJob(host, job, sent), [])

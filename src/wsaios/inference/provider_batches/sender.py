@@ -168,8 +168,7 @@ class Sender:
         return model.config.backend if self._reading is model.backend else OPENAI
 
     def _needs_trial(self) -> bool:
-        core = self._host.loop.core
-        return core is not None and core.cycle.provider_rows.is_untried(self._batch, self._handler.name)
+        return self._host.provider_jobs.is_untried(self._batch, self._handler.name)
 
     async def _begin_trial(self) -> None:
         """Have a few rows answered before the others are sent: directly if possible, and otherwise in a small job."""
@@ -195,7 +194,8 @@ class Sender:
         host = self._host
         name = self._handler.name
         is_ready = await host.act(WantRows(self._batch, name, self._step_rows))
-        batch = (await host.core()).table.batches.get(self._batch)
+        await host.wait_for_core()
+        batch = host.work.batch(self._batch)
         linger_s = self._linger_s
         if batch is not None and batch.handler != name:
             linger_s = max(linger_s, min(_MAX_LINGER_S, LINGER_S * 4 ** min(len(self._own_jobs()), 5)))
@@ -214,10 +214,10 @@ class Sender:
             self._linger_s = RETRY_LINGER_S
         reports: list[Report] = []
         inputs: list[tuple[Attempt, ModelInput]] = []
-        core = await self._host.core()
+        await self._host.wait_for_core()
+        at_most_once = self._host.provider_jobs.at_most_once((attempt.task for attempt in attempts), self._handler.name)
         for attempt in attempts:
-            task = core.table.tasks.get(attempt.task)
-            once = task is not None and core.executor.options(task, self._handler.name).at_most_once
+            once = attempt.task in at_most_once
             try:
                 given = model.input_of(arguments_of(attempt, self._handler))
                 inputs.append((attempt, replace(given, at_most_once=True) if once else given))
@@ -353,8 +353,7 @@ class Sender:
             await self._report([Returned(*ref) for ref in repeats])
 
     def _may_send(self) -> bool:
-        core = self._host.loop.core
-        return core is None or core.cycle.may_send(self._batch, self._tenant, self._handler.name)
+        return self._host.provider_jobs.may_send(self._batch, self._tenant, self._handler.name)
 
     def _unsettled(self) -> list[Job]:
         return [job for job in self._host.jobs() if job.settled < job.rows and job.handler == self._handler.name]

@@ -55,8 +55,7 @@ class AnomalyWatch(Source):
                 self._detectors.run_finished(run)
 
     def _runs(self) -> Iterable[Run]:
-        core = self._wiring.loop.core
-        return () if core is None else core.runs.unfinished()
+        return self._wiring.service.work.runs()
 
     def _usage(self) -> list[Usage]:
         measured = self._process.measure()

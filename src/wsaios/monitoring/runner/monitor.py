@@ -21,10 +21,11 @@ from wsaios.monitoring.alerts.source import Condition, Sample, Source
 from wsaios.monitoring.alerts.thresholds import Thresholds
 from wsaios.monitoring.runner.anomalies import AnomalyWatch
 from wsaios.monitoring.runner.pools import check_scaling, pools_of
-from wsaios.monitoring.runner.sampler import Sampler, running_tasks
+from wsaios.monitoring.runner.sampler import Sampler
 from wsaios.monitoring.runner.webhook import Webhook, notifications, signing_keys
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.views.load import LoadView
 
 _ON: Final = AlertsConfig()
 _OFF: Final = AlertsConfig(enabled=False)
@@ -109,8 +110,8 @@ class Monitor:
     def begin(self) -> None:
         """Start to run, as the leader. With alerts off, only undo what an earlier leader's degraded mode did."""
         self._leading = True
-        core = self._wiring.loop.core
-        degraded = core is not None and core.degraded_mode.wanted is not None and not self._wiring.settings.only_client
+        load = LoadView.of(self._wiring.loop)
+        degraded = load is not None and load.degradation() is not None and not self._wiring.settings.only_client
         if self.config.enabled or degraded:
             if not self._recording:
                 self._recording = True
@@ -144,9 +145,9 @@ class Monitor:
         return {lane: 1 if size == 0 and self._runs_calls(lane) else size for lane, size in wanted.items()}
 
     def _runs_calls(self, lane: str) -> bool:
-        core = self._wiring.loop.core
-        if core is not None:
-            return any(task.lane == lane for task in running_tasks(core))
+        load = LoadView.of(self._wiring.loop)
+        if load is not None:
+            return any(attempt.lane == lane for attempt in load.running_attempts())
         # While the ledger is unavailable there is no core, but the workers continue their calls.
         remote = self._wiring.remote
         return remote is not None and any(worker.lane == lane and worker.running for worker in remote.workers().items)
@@ -164,14 +165,14 @@ class Monitor:
     async def _run(self) -> None:
         while True:
             begun_s = time.monotonic()
-            core = self._wiring.loop.core
+            load = LoadView.of(self._wiring.loop)
             pause_s = self.config.interval_s
             try:
-                if core is not None and self._wiring.loop.running():
+                if load is not None and self._wiring.loop.running():
                     is_scaled_out = self._term is not None and bool(self._term.scaling.scaled)
-                    sample = await self._sampler.sample(core, self.config.stall_s, with_running=is_scaled_out)
+                    sample = await self._sampler.sample(load, self.config.stall_s, with_running=is_scaled_out)
                     pause_s = max(pause_s, min(_MAX_PAUSE_S, (time.monotonic() - begun_s) * _PAUSE_FACTOR))
-                    term = await self._step(core, sample)
+                    term = await self._step(load, sample)
                     if not self.config.enabled and not term.log.alerts:
                         self._sampler.active = False
                         self._term = None
@@ -182,18 +183,18 @@ class Monitor:
                 self._warn("alerts could not be updated", error)
             await asyncio.sleep(pause_s)
 
-    async def _step(self, core: Core, sample: Sample) -> _Term:
+    async def _step(self, load: LoadView, sample: Sample) -> _Term:
         now_s = sample.now_s
         term = self._term = self._term or _Term(self.config, await store.load(self._wiring.service.records), now_s)
         config = term.thresholds.config = self.config
         conditions = term.log.update(self._conditions(term, sample) if config.enabled else (), now_s)
         # A scheduler that is draining starts nothing, and more workers or a hold would not change that.
-        if not core.cycle.held:
+        if not load.starts_nothing():
             term.scaling.step(config, sample, self._sizes(), conditions, list(term.thresholds.backlog(sample)))
             term.degrading.step(config, now_s, conditions, term.scaling.scaled)
             await self._check_canaries(term, config, now_s)
         await self._save(term, config, now_s)
-        await self._apply(core, term, config, now_s)
+        await self._apply(load, term, config, now_s)
         await self._save(term, config, now_s)
         return term
 
@@ -240,7 +241,7 @@ class Monitor:
         if events:
             self._webhook.wake()
 
-    async def _apply(self, core: Core, term: _Term, config: AlertsConfig, now_s: float) -> None:
+    async def _apply(self, load: LoadView, term: _Term, config: AlertsConfig, now_s: float) -> None:
         """Bring the pools, the models and the core in line with the stored decisions."""
         for lane, scaled in list(term.scaling.scaled.items()):
             pool = self._pools.get(lane)
@@ -250,7 +251,7 @@ class Monitor:
                 await pool.release()
         wanted = term.degrading.wanted(config)
         self._use_fallbacks({} if config.degrade is None else config.degrade.fallback_models, now=wanted is not None)
-        if wanted != core.degraded_mode.wanted:
+        if wanted != load.degradation():
             await post(self._wiring.loop, lambda token: Degrade(token, wanted))
 
     def _use_fallbacks(self, fallbacks: Mapping[str, str], *, now: bool) -> None:

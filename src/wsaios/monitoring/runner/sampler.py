@@ -16,7 +16,7 @@ from wsaios.kernel.task import Shard, lane_of
 from wsaios.monitoring.alerts.canaries import Canaries
 from wsaios.monitoring.alerts.source import LaneSample, RunningTask, Sample, Source
 from wsaios.monitoring.runner.batch_progress import BatchProgress
-from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.service.views.load import LoadView
 
 _CALLS_PER_COMMIT: Final = 8
 """Of a commit that starts more calls, only about this many are measured, and each stands for the others."""
@@ -53,43 +53,43 @@ class Sampler:
     def committed(self, effects: Effects, seconds: float | None) -> None:
         """Record a commit."""
         del seconds
-        core = self._wiring.loop.core
-        if not self.active or core is None:
+        if not self.active or (view := LoadView.of(self._wiring.loop)) is None:
             return
         if effects.works:
-            self._started(core, effects)
+            self._started(view, effects)
         if effects.runs:
             self.canaries.finished(effects.runs)
         if self._keeps_finished:
             self._finished.extend([Closed(closed.outcome, b"", closed.handler) for closed in effects.closed[-_KEPT:]])
 
-    async def sample(self, core: Core, stall_s: float, *, with_running: bool = False) -> Sample:
+    async def sample(self, view: LoadView, stall_s: float, *, with_running: bool = False) -> Sample:
         """Return the current load. It lists the running tasks `with_running`, or if a source reads them.
 
         Raises:
             WsaiosError: the ledger cannot be read.
         """
-        self._healthy = self._progress.healthy(core, self._wiring.clock.now_us() / 1e6, stall_s)
-        queued = await self._count(core)
+        self._healthy = self._progress.healthy(view, self._wiring.clock.now_us() / 1e6, stall_s)
+        queued = await self._count(view)
         now_us = self._wiring.clock.now_us()
-        lanes = self._lanes(core, queued, self._latencies(queued, now_us))
+        lanes = self._lanes(view, queued, self._latencies(queued, now_us))
         finished = list(self._finished)
         self._finished.clear()
         self._keeps_finished = any(source.reads_finished for source in self._sources)
-        running = running_tasks(core) if with_running or any(source.reads_running for source in self._sources) else []
+        running = []
+        if with_running or any(source.reads_running for source in self._sources):
+            running = [RunningTask(*attempt) for attempt in view.running_attempts()]
         return Sample(now_us / 1e6, lanes, finished, running)
 
     def _queue(self, lane: str, shard: Shard) -> Queue:
         return lane, shard.priority_class > 0, shard.batch in self._healthy
 
-    def _lanes(self, core: Core, queued: Counter[Queue], latency_s: dict[Queue, float]) -> dict[str, LaneSample]:
+    def _lanes(self, view: LoadView, queued: Counter[Queue], latency_s: dict[Queue, float]) -> dict[str, LaneSample]:
         """Return the load of each lane and, where healthy batches run, also its load without their rows."""
-        slots = core.executor.slots
-        running = self._running_calls(core)
+        running = self._running_calls(view)
         lanes = {}
-        for lane in core.executor.lanes:
-            size = slots.slots(lane)
-            busy = size - slots.free(lane)
+        for lane, lane_load in view.lanes().items():
+            size = lane_load.slots
+            busy = lane_load.busy
             row_queues = _queues_of(lane, healthy=True)
             other_queues = _queues_of(lane, healthy=False)
             load = _load(size, busy, other_queues + row_queues, queued, latency_s)
@@ -103,44 +103,37 @@ class Sampler:
             lanes[lane] = load
         return lanes
 
-    def _running_calls(self, core: Core) -> Counter[tuple[str, bool]]:
+    def _running_calls(self, view: LoadView) -> Counter[tuple[str, bool]]:
         """Count the running calls by lane, and by whether they are rows of a healthy batch."""
         running = Counter[tuple[str, bool]]()
         if not self._healthy:
             return running  # without such a batch nothing needs the counts
-        slots = core.executor.slots
-        for ref in slots:
-            if (reservation := slots.reservation(ref)) is not None:
-                running[reservation.lane, reservation.shard.batch in self._healthy] += 1
+        for lane, shard in view.running_calls():
+            running[lane, shard.batch in self._healthy] += 1
         return running
 
-    def _started(self, core: Core, effects: Effects) -> None:
+    def _started(self, view: LoadView, effects: Effects) -> None:
         self._commits += 1
-        table = core.table
         stride = len(effects.works) // _CALLS_PER_COMMIT or 1
         for work in effects.works[self._commits % stride :: stride]:
-            task = table.tasks.get(work.attempts[0].task)
-            if task is not None and task.state == State.RUNNING and len(history := task.body.history) > 1:
-                ready_us = max(history[-2][1], self._blocked_us.get(task.shard, 0))
-                queue = self._queue(work.lane, table.shards[task.shard])
-                self._waits.append((queue, history[-1][1] - ready_us, stride))
+            if (start := view.start_of(work.attempts[0].task)) is not None:
+                ready_us = max(start.ready_us, self._blocked_us.get(start.shard.id, 0))
+                self._waits.append((self._queue(work.lane, start.shard), start.started_us - ready_us, stride))
 
-    async def _count(self, core: Core) -> Counter[Queue]:
+    async def _count(self, view: LoadView) -> Counter[Queue]:
         """Count the ready tasks that may start, and note which shards are paused or held."""
-        executor = core.executor
         now_us = self._wiring.clock.now_us()
         queued: Counter[Queue] = Counter()
         in_ledger: dict[Queue, list[int]] = defaultdict(list)
-        self._blocked_us = {shard: at_us for shard, at_us in self._blocked_us.items() if shard in executor.windows}
-        for number, window in executor.windows.items():
-            # A remote lane without workers has not been assigned to its windows.
-            lane = window.lane or lane_of(window.shard, executor.handlers)
-            if window.parked is Parked.UPLOADING or not core.cycle.allows(window.shard, lane):
-                self._blocked_us[number] = now_us
-            elif window.complete:
-                queued[self._queue(lane, window.shard)] += window.ready(len(window))
+        shard_ids = view.shards_with_window()
+        self._blocked_us = {shard: at_us for shard, at_us in self._blocked_us.items() if shard in shard_ids}
+        for load in view.shards():
+            if load.is_blocked:
+                self._blocked_us[load.shard.id] = now_us
+            elif load.ready is not None:
+                queued[self._queue(load.lane, load.shard)] += load.ready
             else:
-                in_ledger[self._queue(lane, window.shard)].append(number)
+                in_ledger[self._queue(load.lane, load.shard)].append(load.shard.id)
         for queue, shards in in_ledger.items():
             queued[queue] += await self._wiring.reads.ahead(shards, ID_MAX, ID_MAX, ID_MAX)
         return queued
@@ -177,14 +170,3 @@ def _percentile(weighted: list[tuple[int, int]]) -> int:
     totals = list(accumulate(weight for _, weight in weighted))
     return next(value for (value, _), total in zip(weighted, totals, strict=True) if total >= _PERCENTILE * totals[-1])
 
-
-def running_tasks(core: Core) -> list[RunningTask]:
-    """Return the tasks whose calls are running, also those that have released their slots to wait."""
-    slots = core.executor.slots
-    running = []
-    for number, fence in slots:
-        task = core.table.tasks.get(number)
-        reservation = slots.reservation((number, fence))
-        if task is not None and reservation is not None and (task.state, task.fence) == (State.RUNNING, fence):
-            running.append(RunningTask(number, reservation.shard.handler, reservation.lane, task.body.history[-1][1]))
-    return running

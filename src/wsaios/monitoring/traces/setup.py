@@ -8,6 +8,7 @@ from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import Batch, Task
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.views.work import WorkView
 
 if TYPE_CHECKING:
     from wsaios.monitoring.traces.export import Exporter
@@ -37,10 +38,5 @@ def trace_loop(loop: Loop, exporter: "Exporter") -> None:
     """Record the traces of a scheduler's work."""
     from wsaios.monitoring.traces.recorder import Tracer  # noqa: PLC0415  # most schedulers have none
 
-    def task_of(number: int) -> Task | None:
-        return None if loop.core is None else loop.core.table.tasks.get(number)
-
-    def batch_of(number: int) -> Batch | None:
-        return None if loop.core is None else loop.core.table.batches.get(number)
-
-    loop.recorders.add(Tracer(exporter.emit, exporter.ratio, task_of, batch_of))
+    work = WorkView(loop)
+    loop.recorders.add(Tracer(exporter.emit, exporter.ratio, work.task, work.batch))

@@ -27,7 +27,6 @@ class Plugins:
             InvalidInput, UnknownHandler: a plugin cannot be loaded.
         """
         self.counts: HookCounts = {}
-        self._wiring = wiring
         self._hooks: Hooks | None = None
         if config.plugins is None:
             return
@@ -42,7 +41,8 @@ class Plugins:
             except Exception as error:
                 raise InvalidInput(name, f"{plugin.register} raised {type(error).__name__}: {error}") from error
         if any(plugin.hooks for plugin in plugins) and not wiring.settings.only_client:
-            self._hooks = hooks.Hooks(plugins, config.plugins, wiring.clock, wiring.log, self._tenant_of)
+            tenant_of = wiring.service.work.tenant_of_shard
+            self._hooks = hooks.Hooks(plugins, config.plugins, wiring.clock, wiring.log, tenant_of)
             self.counts = self._hooks.counts
             wiring.loop.recorders.add(self._hooks)
             alert_listeners.append(self._hooks.emit)
@@ -57,8 +57,3 @@ class Plugins:
         if self._hooks is not None:
             self._hooks.emit("scheduler.stopped", {"pid": os.getpid()})
             await self._hooks.close()
-
-    def _tenant_of(self, number: int) -> str:
-        core = self._wiring.loop.core
-        shard = None if core is None else core.table.shards.get(number)
-        return "" if shard is None else shard.tenant

@@ -38,6 +38,8 @@ from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.scheduler.service.storage.blobs import BlobService
 from wsaios.scheduler.service.storage.records import RecordService
 from wsaios.scheduler.service.submit import CheckParams, Limits, SubmitService
+from wsaios.scheduler.service.views.commands import CommandsView
+from wsaios.scheduler.service.views.work import WorkView
 from wsaios.scheduler.service.waiting.wait import WaitService
 from wsaios.scheduler.service.workflows.runs import WorkflowService
 from wsaios.scheduler.service.workflows.triggers import TriggerService
@@ -92,6 +94,8 @@ class Service:
         specs = {} if specs is None else specs
         posted = partial(post, loop)
         self._reads = reads
+        self.work = WorkView(loop)
+        self.commands = CommandsView(loop, reads)
         self.inspector = Inspector(reads, lambda: loop.core, clock)
         accounts = self.inspector.accounts
         self.records = RecordService(loop, reads, clock)

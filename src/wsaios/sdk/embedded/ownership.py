@@ -7,7 +7,6 @@ from typing import Final, Protocol
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.scheduler.api.dispatcher import Dispatcher
-from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.scheduler.service.admin.interrupted_work import log_interrupted_work
 from wsaios.sdk.embedded.run_handlers import HandlerResolver, restore_trigger_handlers
@@ -79,7 +78,7 @@ class Ownership:
         finally:
             lifecycle.waits = waits_for_server
         self.epoch = opening.epoch
-        self.interrupted_tasks = self._count_interrupted(opening)
+        self.interrupted_tasks = self._wiring.service.work.count_interrupted(opening)
         # A command may be about to resume that work, so it says this later.
         if self._dispatcher is None and not self._wiring.settings.only_client:
             log_interrupted_work(opening, self._wiring.log)
@@ -100,12 +99,6 @@ class Ownership:
             lifecycle.go()
         for duty in self.duties:
             duty.begin()
-
-    def _count_interrupted(self, opening: RecoveryState) -> int:
-        """Count the interrupted tasks. Call it before the core's first step, which queues them again."""
-        core = self._wiring.loop.core
-        assert core is not None  # noqa: S101  # the loop has just built it
-        return sum(not (at_provider(task) or core.handover.runs_on(task)) for task in opening.running)
 
     async def wait_stopped(self) -> BaseException:
         """Wait until the scheduler loop has stopped by itself, and return the cause."""

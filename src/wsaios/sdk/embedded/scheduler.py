@@ -404,7 +404,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations, A
     def _reaches_ledger(self) -> bool:
         if self.standby is not None and self.standby.waiting:
             return self.standby.reaches_ledger
-        return self._wiring.loop.running() and self._wiring.loop.core is not None
+        return self._wiring.loop.running() and self._wiring.service.work.has_core()
 
     def _role(self) -> Role | None:
         if self._started and self.on_standby:

@@ -13,7 +13,6 @@ from wsaios.kernel.intake import IntakeTask
 from wsaios.kernel.ports.events import AdmitTasks
 from wsaios.kernel.ports.ledger import IdempotencyOf, IdempotencyRow
 from wsaios.kernel.task import NewTask
-from wsaios.scheduler.core.core import Core
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.embedded.loop_binding import LoopBinding
 
@@ -39,7 +38,7 @@ class TemporaryIntake:
         self._check_dependencies(new)
         if (earlier := self._earlier_task(new)) is not None:
             return earlier, lambda: None
-        new.id = self._home.run(self._new_id)
+        new.id = self._home.run(self._wiring.new_task_id)
         if new.idempotency_key:
             new.id = self._by_key.setdefault((new.tenant, new.idempotency_key, new.digest), new.id)
         self._reserved.add(new.id)
@@ -61,15 +60,6 @@ class TemporaryIntake:
             raise IdempotencyConflict(new.idempotency_key, encode(rows[0].task))
         return rows[0].task if rows else None
 
-    def _core(self) -> Core:
-        core = self._wiring.loop.core
-        if core is None:
-            raise NotRunning
-        return core
-
-    def _new_id(self) -> int:
-        return self._core().table.ids.one(self._wiring.clock.now_us())
-
     def _commit(self, record: IntakeTask) -> None:
         """Admit a task, and wait until it is stored unless that would block the scheduler's own loop."""
         if not self._wiring.loop.running() or record.task.id in self._admitted:
@@ -82,7 +72,10 @@ class TemporaryIntake:
     def _admit(self, record: IntakeTask) -> "asyncio.Future[Any]":
         new = record.task
         now_us = self._wiring.clock.now_us()
-        spec = self._core().executor.handlers.get(new.handler)
+        work = self._wiring.service.work
+        if not work.has_core():
+            raise NotRunning
+        spec = work.handlers().get(new.handler)
         keys = []
         refused = {}
         try:

@@ -142,9 +142,7 @@ class SchedulerView:
 
     def limit_created_work(self, quotas: CreatedWorkQuotas) -> None:
         """Apply these quotas to the work that tenants' runs, triggers and events create, including child runs."""
-        self._wiring.tenant_quotas = quotas
-        if (core := self._wiring.loop.core) is not None:
-            core.table.quotas = quotas
+        self._wiring.set_tenant_quotas(quotas)
 
     def share_traces(self) -> None:
         """Export the spans of the whole process with the scheduler's own, if tracing is on."""

@@ -30,9 +30,7 @@ class WorkSharing:
 
     def has_local_calls(self) -> bool:
         """Return whether a call is running in this process, other than those that only wait for other tasks."""
-        core = self._wiring.loop.core
-        if core is None or not self._wiring.engine.count_running():
+        if not self._wiring.engine.count_running():
             return False
-        return any(
-            not self._remote.shared.on_workers(shard.handler) for shard in core.executor.slots.shards(released=False)
-        )
+        shards = self._wiring.service.work.running_shards()
+        return any(not self._remote.shared.on_workers(shard.handler) for shard in shards)

@@ -106,15 +106,12 @@ class PostponedImports:
         return postponed
 
     async def _has_run_to_start(self, version: str) -> bool:
-        if (core := self._wiring.loop.core) is None:
-            return False
-        for run in core.runs.all_unfinished():
-            if run.version == version and await self._may_start(core, run):
+        for run in self._wiring.service.commands.unfinished_runs():
+            if run.version == version and await self._may_start(run):
                 return True
         return False
 
-    async def _may_start(self, core: Core, run: Run) -> bool:
+    async def _may_start(self, run: Run) -> bool:
         """Return whether a run, with those above it, is followed or belongs to no command."""
         lineage = [run.id, *await self._wiring.service.workflows.runs_above(run.id)]
-        of_commands = (run_id for run_id in lineage if encode(run_id, "run") in core.table.commands.work)
-        return not self.followed.isdisjoint(lineage) or not any(map(core.runs.is_unfinished, of_commands))
+        return not self.followed.isdisjoint(lineage) or self._wiring.service.commands.belong_to_no_command(lineage)

@@ -21,7 +21,6 @@ from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.storage.read_retry import read_with_retry
 from wsaios.sdk.embedded.scheduler import Scheduler
-from wsaios.sdk.workflow_command.idle import has_ready_task, is_busy
 from wsaios.sdk.workflow_command.needs import WorkflowHandlers
 from wsaios.sdk.workflow_command.run_imports import ImportedVariables, PostponedImports
 from wsaios.sdk.workflow_command.step_sources import functions_of
@@ -105,14 +104,11 @@ class CommandScheduler(Scheduler):
 
     def interrupted_notes(self, ledger: str | None) -> list[str]:
         """Say which work is paused by an interrupt, and how to resume it. `ledger` is as the user has named it."""
-        core = self._wiring.loop.core
-        names = [] if core is None else sorted(filter(core.table.commands.is_interrupted, core.table.commands.work))
-        return [interrupted_note(name, ledger) for name in names]
+        return [interrupted_note(name, ledger) for name in self._wiring.service.commands.interrupted_work()]
 
     def stopping_note(self) -> str | None:
         """Say how long `stop` may wait for the running calls. Return None if there are none."""
-        core = self._wiring.loop.core
-        if core is None or not core.executor.slots.taken():
+        if not self._wiring.service.work.has_running_calls():
             return None
         return f"starting no more steps; running calls have {self._wiring.lifecycle.grace_s:g} s to finish"
 
@@ -157,19 +153,17 @@ class CommandScheduler(Scheduler):
 
     async def _hand_over(self, request: AskForLedger) -> bool:
         """Give up the ledger if the asking command has something to run, and this scheduler has not."""
-        core = self._wiring.loop.core
-        if core is None:
-            return False
+        has_ready_task = self._wiring.service.commands.has_ready_task
         if not self._only_waits():
-            if request.returns and await has_ready_task(self._wiring, core, [request.run]):
+            if request.returns and await has_ready_task([request.run]):
                 self._offered.blocked_runs.add(request.run)
             return False
         runs = [scope.number for scope in self._commands.followed()]
-        if request.run in runs or (request.returns and not await has_ready_task(self._wiring, core, [request.run])):
+        if request.run in runs or (request.returns and not await has_ready_task([request.run])):
             return False
         # Let the steps start that are only waiting for the results of earlier ones to be read.
         await self._wiring.service.control.flush()
-        if await has_ready_task(self._wiring, core, runs) or not self._only_waits():
+        if await has_ready_task(runs) or not self._only_waits():
             return False
         self._own_run = 0
         self._offered.blocked_runs.clear()
@@ -179,16 +173,15 @@ class CommandScheduler(Scheduler):
 
     def _only_waits(self) -> bool:
         """Return whether the command's run is unfinished, no task is running, and no batch has joined."""
-        if (core := self._wiring.loop.core) is None:
-            return False
         has_batch = any(scope.kind == "batch" for scope in self._commands.followed())
-        return core.runs.can_continue(self._own_run) and not has_batch and not is_busy(core)
+        return not has_batch and self._wiring.service.commands.only_waits(self._own_run)
 
     async def _drain_after_steps(self) -> None:
         """Drain, but go on starting tasks while a running step waits for a command that it has started."""
         lifecycle = self._wiring.lifecycle
-        while (core := self._wiring.loop.core) is not None and self._wiring.loop.running():
-            if any(_is_running(core, scope) for scope in self._commands.work_of_steps()):
+        service = self._wiring.service
+        while service.work.has_core() and self._wiring.loop.running():
+            if any(service.commands.is_running(scope) for scope in self._commands.work_of_steps()):
                 lifecycle.drained = False
                 lifecycle.go()
                 await asyncio.sleep(TICK_S)
@@ -205,8 +198,3 @@ def interrupted_note(name: str, ledger: str | None) -> str:
         f"scheduler with `{work_command('resume', name)}{ledger_flag(ledger)}`"
     )
 
-
-def _is_running(core: Core, scope: Scope) -> bool:
-    if scope.kind == "run":
-        return core.runs.is_running(scope.number)
-    return scope.number in core.table.batches and scope.key not in core.table.paused
