@@ -288,7 +288,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "a key counts one too few": (
         {Check.KEYS},
         "calm",
-        _patched(Slots, "key_taken", lambda self, key: self._keys.get(key, 0) - 1),
+        _patched(Slots, "key_taken", lambda self, key: self._attempts_by_key.get(key, 0) - 1),
     ),
     "a freed key wakes nobody": ({Check.IDLE}, "calm", _patched(Parking, "wake_key", lambda *_: None)),
     "timers are late": ({Check.TIMERS}, "calm", _late_timers),

@@ -4,9 +4,10 @@ Terms used in this package:
 
 - shard: the tasks that share a lane, tenant, handler, batch, concurrency key and priority class.
 - window: the first ready tasks of a shard, held in memory. Its head is the one that starts next.
-- position: a task's (sort key, id). Smaller positions start first.
+- position (also `place` in names): a task's (sort key, id). Smaller positions start first.
 - parked: a window whose tasks cannot start for now, and which its lane therefore skips.
 - call: one invocation of a handler, for one attempt or a micro-batch. A call takes one slot.
+- row: one task of a window or of a micro-batch, also outside a batch.
 - ref: the (task id, fence) that identifies an attempt.
 - priority class: an index into `PRIORITY_CLASSES`; larger is more urgent.
 """

@@ -22,10 +22,10 @@ from wsaios.scheduler.components.executor.prefetch import PrefetchAllowance
 from wsaios.scheduler.components.executor.ready_index import ReadyIndex
 from wsaios.scheduler.components.executor.yields import Yields
 
-_OPTIONS_KEPT: Final = 4096
+_MAX_CACHED_OPTIONS: Final = 4096
 _READY: Final = int(State.READY)
 _RUNNING: Final = int(State.RUNNING)
-_TIMED: Final = frozenset({State.PENDING, State.RETRYING})
+_AWAITS_DUE_TIME: Final = frozenset({State.PENDING, State.RETRYING})
 _UNSTARTED: Final = frozenset({State.PENDING, State.READY, State.PAUSED})
 
 
@@ -59,7 +59,7 @@ class Executor(ReadyIndex):
     def __init__(self, ordering: Ordering) -> None:
         super().__init__()
         self.arbiter = LimitArbiter(self.slots.limiters, self.windows, self.options, self._slot_us)
-        self._choose(ordering)
+        self._set_ordering(ordering)
         self.prefetch = PrefetchAllowance()
         self.yields = Yields(self, lambda: self.ordering)
         self.preemption = Preemption(self, self.yields, self.arbiter, self.options)
@@ -69,7 +69,7 @@ class Executor(ReadyIndex):
         self.suspects: dict[int, Task] = {}
         self.unfit: dict[int, str] = {}
         self.unmet_demands: dict[Demand, str] = {}
-        self._effective: dict[tuple[Options | None, str], Effective] = {}
+        self._options_cache: dict[tuple[Options | None, str], Effective] = {}
 
     def lane(self, spec: LaneSpec, handlers: frozenset[str] | None = None, sharing: Sharing | None = None) -> None:
         """Add a lane, or update its slots and resources. A remote lane starts only tasks of its workers' `handlers`."""
@@ -79,9 +79,9 @@ class Executor(ReadyIndex):
             self.mixed.add(spec.name)
         workers = spec.processes.count if spec.kind == "process" else None
         self.queue_slots[spec.name] = 0 if workers is None else max(0, spec.slots - workers)
-        self._own(Limit(f"lane:{spec.name}", dict(spec.resources)))
+        self._declare_limit(Limit(f"lane:{spec.name}", dict(spec.resources)))
         if spec.name not in self.lanes:
-            self._numbers[spec.name] = len(self.lanes)
+            self._lane_order[spec.name] = len(self.lanes)
             self.lanes[spec.name] = self._new_queue(spec.name)
             self.settle(*(window for window in self.windows.values() if window.parked is Parked.NO_LANE))
         if handlers is not None:
@@ -91,15 +91,15 @@ class Executor(ReadyIndex):
                 self.handler(self.handlers[name])
 
         if sharing is not None:
-            self._share(spec, sharing)
+            self._share_with_workers(spec, sharing)
 
-    def _share(self, spec: LaneSpec, sharing: Sharing) -> None:
+    def _share_with_workers(self, spec: LaneSpec, sharing: Sharing) -> None:
         could_run = {name: self.can_run(spec.name, name) for name in self.handlers}
         self.shared[spec.name] = sharing
-        # The lane has the slots of all copies, but the leader's own calls may take only those of one.
+        # The lane has the slots of all workers, but the leader's own calls may take only those of one.
         running = {TASKS: float(sharing.leader_slots)} if 0 < sharing.leader_slots < spec.slots else {}
         if self.slots.limiters.limit_leader(spec.name, running, sharing.on_workers):
-            self._clear_waits()
+            self._retry_limit_waiters()
         for name, before in could_run.items():
             if self.can_run(spec.name, name) != before:
                 self.handler(self.handlers[name])
@@ -107,10 +107,10 @@ class Executor(ReadyIndex):
     def handler(self, spec: HandlerSpec) -> None:
         """Register or update a handler, and unpark the windows that may now start."""
         self.handlers[spec.name] = spec
-        self._effective.clear()
+        self._options_cache.clear()
         name = f"handler:{spec.name}"
         self.slots.limiters.reserve(name, spec.reserved_share)
-        self._own(Limit(name) if spec.limit is None else spec.limit)
+        self._declare_limit(Limit(name) if spec.limit is None else spec.limit)
         windows = [window for window in self.windows.values() if window.shard.handler == spec.name]
         for window in windows:
             # The new spec may change what the window waits for.
@@ -121,14 +121,14 @@ class Executor(ReadyIndex):
 
     def limit(self, limits: Iterable[Limit]) -> None:
         """Add or replace limits. An empty limit removes the one with the same name."""
-        self.slots.limiters.set(limits)
-        self._clear_waits()
+        self.slots.limiters.configure(limits)
+        self._retry_limit_waiters()
 
-    def _own(self, limit: Limit) -> None:
-        if self.slots.limiters.own(limit):
-            self._clear_waits()
+    def _declare_limit(self, limit: Limit) -> None:
+        if self.slots.limiters.declare(limit):
+            self._retry_limit_waiters()
 
-    def _clear_waits(self) -> None:
+    def _retry_limit_waiters(self) -> None:
         for window in self.arbiter.clear_waits():
             self.unpark(window)
 
@@ -138,18 +138,18 @@ class Executor(ReadyIndex):
         if slots.room(lane, priority_class) > 0:
             return now_us
         reservations = (reservation for ref in slots if (reservation := slots.reservation(ref)) is not None)
-        here = [reservation for reservation in reservations if reservation.lane == lane and not reservation.away]
+        in_lane = [reservation for reservation in reservations if reservation.lane == lane and not reservation.away]
         if self.kinds[lane] != "async" and any(
-            reservation.turn is not None and reservation.turn.asked_us is not None for reservation in here
+            reservation.turn is not None and reservation.turn.asked_us is not None for reservation in in_lane
         ):
             # A preempted process ends immediately, so its slot is about to be free.
             return now_us
-        return first_end_us(here, now_us, self.timings.run_us)
+        return first_end_us(in_lane, now_us, self.timings.run_us)
 
     def order(self, ordering: Ordering) -> None:
         """Switch to another ordering. Rebuild the lane queues if the fair-share settings changed."""
         before = self.ordering
-        self._choose(ordering)
+        self._set_ordering(ordering)
         if ordering.fair == before.fair:
             return
         for name in self.lanes:
@@ -160,20 +160,20 @@ class Executor(ReadyIndex):
 
     def move(self, task: Task, shard: Shard, key: int) -> None:
         """Change the sort key of an unfinished task of the shard."""
-        was = task.key
+        old_key = task.key
         task.key = key
         if task.state == State.READY:
-            self.offer(task, shard, was)
+            self.offer(task, shard, old_key)
 
-    def _choose(self, ordering: Ordering) -> None:
+    def _set_ordering(self, ordering: Ordering) -> None:
         self.ordering = ordering
-        self._plain = plain(ordering)
+        self._fast_key = plain(ordering)
         self._ages_from_due = isinstance(ordering.policy, Priority) and ordering.policy.age_from == "due"
-        self.timings.shares = ordering.fair is not None
-        self.arbiter.waiting.share(None if ordering.fair is None else self._served)
-        self.timings.uses = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
+        self.timings.charges_tenants = ordering.fair is not None
+        self.arbiter.waiting.share(None if ordering.fair is None else self._fair_share_counters)
+        self.timings.records_shares = isinstance(ordering.policy, Multifactor) and ordering.policy.share > 0
 
-    def _served(self, lane: str) -> Callable[[str], float]:
+    def _fair_share_counters(self, lane: str) -> Callable[[str], float]:
         return (self.lanes[lane].shares or TenantShares({})).counter
 
     def _new_queue(self, name: str) -> LaneQueue:
@@ -182,12 +182,15 @@ class Executor(ReadyIndex):
 
     def place(self, shard: Shard, body: Body, now_us: int) -> int:
         """Compute a task's sort key from the policy and the measured run times."""
-        if self._plain is not None:
-            return self._plain(body.priority, body.accepted_us + (body.delay_us if self._ages_from_due else 0))
+        if self._fast_key is not None:
+            return self._fast_key(body.priority, body.accepted_us + (body.delay_us if self._ages_from_due else 0))
         timings = self.timings
         handler = shard.handler
         measured = timings.run_us(handler), timings.cost(handler), body.depth, timings.share(shard.tenant, now_us)
-        facts = Facts(body.priority, body.accepted_us, body.deadline_us, *measured, 0, body.path_us, body.elapsed_us)
+        level = 0  # only a call that has used up a time quantum has another
+        facts = Facts(
+            body.priority, body.accepted_us, body.deadline_us, *measured, level, body.path_us, body.elapsed_us
+        )
         return self.ordering.policy.key(facts)
 
     def lane_us(self, lane: str, handler: str = "") -> float | None:
@@ -203,13 +206,13 @@ class Executor(ReadyIndex):
 
     def options(self, task: Task, handler: str) -> Effective:
         """Return the task's effective options: its own, merged with the handler's defaults."""
-        pair = (task.body.options, handler)
-        options = self._effective.get(pair)
+        cache_key = (task.body.options, handler)
+        options = self._options_cache.get(cache_key)
         if options is None:
-            if len(self._effective) > _OPTIONS_KEPT:
-                self._effective.clear()
+            if len(self._options_cache) > _MAX_CACHED_OPTIONS:
+                self._options_cache.clear()
             spec = self.handlers.get(handler)
-            options = self._effective[pair] = effective(task.body.options, spec.options if spec else None)
+            options = self._options_cache[cache_key] = effective(task.body.options, spec.options if spec else None)
         return options
 
     def demand(self, task: Task, shard: Shard) -> Demand:
@@ -220,16 +223,16 @@ class Executor(ReadyIndex):
         """Return why no worker meets a task's demand, or "" unless that is known."""
         return self.unmet_demands.get(self.demand(task, shard), "")
 
-    def offer(self, task: Task, shard: Shard, was: int | None = None) -> None:
-        """Index a task that became ready, or reindex a ready task whose previous sort key was `was`."""
+    def offer(self, task: Task, shard: Shard, old_key: int | None = None) -> None:
+        """Index a task that became ready, or reindex a ready task whose previous sort key was `old_key`."""
         if (self.unfit and task.id in self.unfit) or (task.body.deaths and self.suspect(task)):
             return
         window = self.windows.get(shard.id)
         if window is None:
             window = self.open(shard, complete=True)
-        if window.add(task, was):
+        if window.add(task, old_key):
             self.touch(window)
-            if window.parked and self._ends_wait(window, task, has_moved=was is not None):
+            if window.parked and self._ends_wait(window, task, has_moved=old_key is not None):
                 window.parked = None
                 self.awake(window)
             elif window.queued is None or (task.key, task.id) < window.queued:
@@ -277,7 +280,7 @@ def plain(ordering: Ordering) -> Plain | None:
 
 def due_of(task: Task) -> int | None:
     """Return when a pending or retrying task is due, or None for any other task."""
-    return task.due_us if task.state in _TIMED else None
+    return task.due_us if task.state in _AWAITS_DUE_TIME else None
 
 
 def expiry_of(task: Task) -> int | None:

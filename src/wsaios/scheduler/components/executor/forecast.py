@@ -24,21 +24,21 @@ class Forecast:
         self,
         lane: str,
         shard: Shard,
-        place: Place,
-        own: int,
+        position: Place,
+        own_ahead: int,
         windows: Iterable[ShardWindow],
         suspended: Mapping[str, int],
     ) -> tuple[int, list[Rows]]:
         """Estimate how many tasks of other tenants start before a task under fair sharing.
 
-        Each other tenant starts tasks until its counter reaches the value that this tenant's will have after `own`
-        tasks. Between priority classes the position also counts, as in `passes`.
+        Each other tenant starts tasks until its counter reaches the value that this tenant's will have after
+        `own_ahead` tasks. Between priority classes the position also counts, as in `passes`.
 
         Args:
             lane: The task's lane.
             shard: The task's shard.
-            place: The task's position.
-            own: How many tasks of the same tenant are ahead of it.
+            position: The task's position.
+            own_ahead: How many tasks of the same tenant are ahead of it.
             windows: The windows that compete with it.
             suspended: The number of suspended calls of each tenant.
 
@@ -48,32 +48,36 @@ class Forecast:
         shares = self._ready_index.lanes[lane].shares
         if shares is None:
             return 0, []
-        mine: list[ShardWindow] = []
-        better: dict[str, list[ShardWindow]] = {}
-        tenants: dict[str, list[ShardWindow]] = {tenant: [] for tenant in suspended}
+        own_windows: list[ShardWindow] = []
+        first_by_position: dict[str, list[ShardWindow]] = {}
+        by_tenant: dict[str, list[ShardWindow]] = {tenant: [] for tenant in suspended}
         for window in windows:
-            first = window.place()
-            above = window.shard.priority_class - shard.priority_class
-            if first is None:
+            head_position = window.place()
+            classes_above = window.shard.priority_class - shard.priority_class
+            if head_position is None:
                 continue
             if window.shard.tenant == shard.tenant:
-                mine.append(window)
-            elif window.lane != lane or (above > 0 and first < place):
-                better.setdefault(window.shard.tenant, []).append(window)
-            elif above >= 0 or first < place:
-                tenants.setdefault(window.shard.tenant, []).append(window)
-        until = shares.after(shard.tenant, own * _mean([*self._calls_us(mine, place)]))
+                own_windows.append(window)
+            elif window.lane != lane or (classes_above > 0 and head_position < position):
+                first_by_position.setdefault(window.shard.tenant, []).append(window)
+            elif classes_above >= 0 or head_position < position:
+                by_tenant.setdefault(window.shard.tenant, []).append(window)
+        target_counter = shares.after(shard.tenant, own_ahead * _mean([*self._calls_us(own_windows, position)]))
         count = 0
-        to_count = [Rows([window.shard.id for windows in better.values() for window in windows], place, MANY)]
-        for tenant, theirs in tenants.items():
-            if (shares.counter(tenant), tenant) > (until, shard.tenant):
+        to_count = [
+            Rows([window.shard.id for windows in first_by_position.values() for window in windows], position, MANY)
+        ]
+        for tenant, their_windows in by_tenant.items():
+            if (shares.counter(tenant), tenant) > (target_counter, shard.tenant):
                 continue
             # Tasks that go first by position use up part of the tenant's share too.
-            left_us = shares.behind(tenant, until) - sum(self._calls_us(better.get(tenant, ()), place))
-            here, more = self._calls_within(theirs, suspended.get(tenant, 0), left_us)
-            count += here
-            if more:
-                to_count.append(Rows([window.shard.id for window in theirs], LAST, more))
+            left_us = shares.behind(tenant, target_counter) - sum(
+                self._calls_us(first_by_position.get(tenant, ()), position)
+            )
+            in_memory, in_ledger = self._calls_within(their_windows, suspended.get(tenant, 0), left_us)
+            count += in_memory
+            if in_ledger:
+                to_count.append(Rows([window.shard.id for window in their_windows], LAST, in_ledger))
         return count, [rows for rows in to_count if rows.shards]
 
     def under(self, name: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
@@ -82,20 +86,23 @@ class Forecast:
         `ahead` is the number of (tasks, calls) with the same options that start before it.
         """
         limiter = self._ready_index.slots.limiters.limiters.get(name)
-        (tasks, calls) = ahead
-        if limiter is None or limiter.never(options) is not None:
+        tasks, calls = ahead
+        if limiter is None or limiter.oversized_unit(options) is not None:
             return None
-        fit = [limiter.capacities[unit] // amount for unit, amount in options.resources if unit in limiter.capacities]
+        calls_by_resource = [
+            limiter.capacities[unit] // amount for unit, amount in options.resources if unit in limiter.capacities
+        ]
         waits = [0.0 if limiter.adaptive is None else max(0.0, limiter.adaptive.closed_us - now_us)]
         for unit, rate in limiter.rates.items():
             amount = cost_of(options, unit) * (1 + (calls if unit == REQUESTS else tasks))
             if rate.held and amount > rate.limit - rate.held:
                 return None
-            waits.append(rate.through_us(max(1, amount), now_us) - now_us)
-        places = min([limiter.most, *fit])
+            waits.append(rate.all_taken_us(max(1, amount), now_us) - now_us)
+        concurrency = min([limiter.most, *calls_by_resource])
         lacks = set(limiter.lacks(options, now_us)).difference(limiter.rates)
-        ends = calls + 1 - (0 if lacks else max(1, places - limiter.running))
-        ends_us = self._ends_us(limiter.reservations, handler, ends, places, now_us)
+        free_calls = 0 if lacks else max(1, concurrency - limiter.running)
+        calls_to_end = calls + 1 - free_calls
+        ends_us = self._until_calls_end_us(limiter.reservations, handler, calls_to_end, concurrency, now_us)
         return None if ends_us is None else max(ends_us, *waits)
 
     def keyed(self, key: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
@@ -104,45 +111,49 @@ class Forecast:
         `ahead` is the number of (tasks, calls) with the same options that start before it.
         """
         slots = self._ready_index.slots
-        places = options.concurrency_limit
+        concurrency = options.concurrency_limit
         reservations = [
             reservation
             for ref in slots
             if (reservation := slots.reservation(ref)) is not None and reservation.key == key
         ]
-        return self._ends_us(reservations, handler, ahead[0] + 1 - slots.key_room(key, places), places, now_us)
+        tasks_ahead, _ = ahead
+        calls_to_end = tasks_ahead + 1 - slots.key_room(key, concurrency)
+        return self._until_calls_end_us(reservations, handler, calls_to_end, concurrency, now_us)
 
-    def _ends_us(
-        self, reservations: Collection[Reservation], handler: str, ends: int, places: int, now_us: int
+    def _until_calls_end_us(
+        self, reservations: Collection[Reservation], handler: str, count: int, concurrency: int, now_us: int
     ) -> float | None:
-        """Estimate the µs until `ends` calls finish when `places` run at once, or return None without measurements.
+        """Estimate the µs until `count` calls finish when `concurrency` run at once; None without measurements.
 
         Calls are assumed to last as long as those in `reservations` or, if there are none, as the handler's.
         """
-        if ends <= 0:
+        if count <= 0:
             return 0.0
         run_us = self._ready_index.timings.run_us
-        took = [(run_us(reservation.shard.handler), now_us - reservation.since_us) for reservation in reservations] or [
-            (run_us(handler), 0)
-        ]
-        if not all(usual_us for usual_us, _ in took):
+        times_us = [(run_us(call.shard.handler), now_us - call.since_us) for call in reservations]
+        times_us = times_us or [(run_us(handler), 0)]
+        if not all(usual_us for usual_us, _ in times_us):
             return None
-        return ends / (places * _mean([1 / max(times_us) for times_us in took]))
+        calls_per_us = _mean([1 / max(usual_us, elapsed_us) for usual_us, elapsed_us in times_us])
+        return count / (concurrency * calls_per_us)
 
     def _calls_within(self, windows: Sequence[ShardWindow], suspended: int, left_us: float) -> tuple[int, int]:
         """Estimate how many calls a tenant starts within `left_us` of slot time.
 
         Return the count found in memory, and the most rows that the ledger must count in addition.
         """
-        known: list[float] = []
-        for us in chain(repeat(0.0, suspended), self._calls_us(windows, LAST)):
+        counted_us: list[float] = []
+        for call_us in chain(repeat(0.0, suspended), self._calls_us(windows, LAST)):
             if left_us < 0:
-                return len(known), 0
-            known.append(us)
-            left_us -= us
+                return len(counted_us), 0
+            counted_us.append(call_us)
+            left_us -= call_us
         if left_us < 0 or all(window.complete for window in windows):
-            return len(known), 0
-        return suspended, len(known) - suspended + 1 + int(left_us / max(_mean(known[suspended:]), 1.0))
+            return len(counted_us), 0
+        # The ledger counts the rows in memory too. Assume that the others take as long as those.
+        rows_us = counted_us[suspended:]
+        return suspended, len(rows_us) + 1 + int(left_us / max(_mean(rows_us), 1.0))
 
     def _calls_us(self, windows: Iterable[ShardWindow], until: Place) -> Iterator[float]:
         """Yield the expected run time of each in-memory task before position `until`, in start order."""

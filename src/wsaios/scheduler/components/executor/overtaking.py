@@ -1,4 +1,7 @@
-"""Find the waiting online calls that a task of lower priority would overtake, because it has waited much longer."""
+"""Find the waiting gateway requests that a task of lower priority would overtake, because it has waited much longer.
+
+A gateway request, or *online call*, is a task with the flag ``TRANSIENT``: its caller is waiting for the answer.
+"""
 
 from typing import NamedTuple
 
@@ -18,7 +21,8 @@ class WaitingCall(NamedTuple):
 
 def overtaken_calls(executor: Executor, window: ShardWindow, head: Task) -> list[WaitingCall]:
     """Return the online calls of higher priority that wait for the slot or a limit that `head` is about to take."""
-    if isinstance(executor.ordering.policy, Fcfs) or (window.shard.priority_class and head.body.flags & Flag.TRANSIENT):
+    head_is_online = window.shard.priority_class and head.body.flags & Flag.TRANSIENT
+    if head_is_online or isinstance(executor.ordering.policy, Fcfs):
         return []
     limiters = executor.slots.limiters.of(window.shard, window.lane)
     calls = []
@@ -27,7 +31,7 @@ def overtaken_calls(executor: Executor, window: ShardWindow, head: Task) -> list
         if task is None or not task.body.flags & Flag.TRANSIENT or other.lane != window.lane:
             continue
         competes = not other.parked or (
-            other.parked is Parked.LIMIT and executor.arbiter.waiting.at.get(shard_id) in limiters
+            other.parked is Parked.LIMIT and executor.arbiter.waiting.parked_for.get(shard_id) in limiters
         )
         if competes and task.body.priority > head.body.priority and task.key >= head.key:
             calls.append(WaitingCall(other, task))

@@ -13,7 +13,7 @@ from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref, SlotClaim, YieldState
 from wsaios.scheduler.components.executor.yields import Yields
 
-_SLACK: Final = 64
+_MAX_STALE_REFS: Final = 64
 YIELD_TIMEOUT_US: Final = 100_000
 """How long a preempted coroutine has to reach its next checkpoint before another call is preempted as well."""
 
@@ -22,11 +22,11 @@ class _Candidate(NamedTuple):
     """A call that may be preempted. Sorts in preemption order: lowest class first, then latest start."""
 
     priority_class: int
-    since: int
+    negated_start_us: int
     ref: Ref
     key: int
 
-    def below(self, claim: SlotClaim) -> bool:
+    def ranks_below(self, claim: SlotClaim) -> bool:
         """Return whether this call has both a lower class and a later sort key than `claim`."""
         return self.priority_class < claim.priority_class and self.key > claim.key
 
@@ -46,9 +46,12 @@ class Preemption:
         self._ready_index = ready_index
         self._yields = yields
         self.preemptible: dict[str, dict[Ref, None]] = {}
-        self._again_us: int | None = None
+        self._recheck_us: int | None = None
+        # This and the next two describe the lane that `waiting` was last called for.
         self._candidates: list[_Candidate] = []
-        self._pending = self._soonest_us = 0
+        # How many calls have been asked to yield and may still do so in time, and when the first of them times out.
+        self._pending_count = 0
+        self._first_timeout_us = 0
 
     def inherit(self, old: "Preemption") -> None:
         """Take over the preemptible calls of a previous executor."""
@@ -64,39 +67,39 @@ class Preemption:
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None:
             reservation.turn = YieldState(key, reservation.shard.priority_class, reservation.shard.tenant)
-        reservations = self.preemptible.setdefault(lane, {})
-        reservations[ref] = None
-        if len(reservations) > _SLACK + 2 * self._ready_index.slots.slots(lane):
-            self.preemptible[lane] = {
-                ref: None for ref in reservations if self._ready_index.slots.reservation(ref) is not None
-            }
+        refs = self.preemptible.setdefault(lane, {})
+        refs[ref] = None
+        if len(refs) > _MAX_STALE_REFS + 2 * self._ready_index.slots.slots(lane):
+            self.preemptible[lane] = {ref: None for ref in refs if self._ready_index.slots.reservation(ref) is not None}
 
     def next_us(self) -> int | None:
         """Return when to preempt another call because a preempted one has not yielded, or None."""
-        return self._again_us
+        return self._recheck_us
 
     def waiting(self, lane: str, now_us: int) -> Iterator[ShardWindow]:
         """Yield the lane's windows for which calls may have to be preempted, in start order.
 
         If the caller parks a yielded window, the windows behind it are still yielded.
         """
-        if not self._scan(lane, now_us):
+        if not self._collect_candidates(lane, now_us):
             return
         queue = self._ready_index.lanes[lane]
         first: Head | None = None
         while (head := queue.best()) is not None and head != first:
             first = head
-            yield self._ready_index.windows[head[2]]
+            _, _, shard_id = head
+            yield self._ready_index.windows[shard_id]
         # Only a class above that of the lowest candidate can preempt anything.
         if first is None or not self._candidates:
             return
         for other in sorted(queue.above(self._candidates[0].priority_class)):
             if other != first:
-                yield self._ready_index.windows[other[2]]
+                _, _, shard_id = other
+                yield self._ready_index.windows[shard_id]
 
     def begin(self) -> None:
         """Reset the recheck time before a new pass over all lanes."""
-        self._again_us = None
+        self._recheck_us = None
 
     def victims(self, lane: str, window: ShardWindow, ahead: int, calls: int, now_us: int) -> tuple[list[Ref], bool]:
         """Select the calls to preempt so that `calls` calls at the front of the window can start.
@@ -119,14 +122,18 @@ class Preemption:
         if claim.suspended and ahead:
             return [], False
         room = max(0, self._ready_index.slots.room(lane, claim.priority_class))
-        wanted = ahead + (1 if claim.suspended else calls) - room - self._pending
-        chosen = self._choose(claim, wanted)
-        certain = self._ready_index.kinds[lane] != "async"
-        self._pending += len(chosen)
+        wanted = ahead + (1 if claim.suspended else calls) - room - self._pending_count
+        chosen = self._take_candidates(claim, wanted)
+        ends_at_once = self._ready_index.kinds[lane] != "async"
+        self._pending_count += len(chosen)
         if chosen:
-            self._soonest_us = min(self._soonest_us or now_us + YIELD_TIMEOUT_US, now_us + YIELD_TIMEOUT_US)
-        if not certain and self._soonest_us and any(candidate.below(claim) for candidate in self._candidates):
-            self._again_us = min(self._again_us or self._soonest_us, self._soonest_us)
+            self._first_timeout_us = min(self._first_timeout_us or now_us + YIELD_TIMEOUT_US, now_us + YIELD_TIMEOUT_US)
+        if (
+            not ends_at_once
+            and self._first_timeout_us
+            and any(candidate.ranks_below(claim) for candidate in self._candidates)
+        ):
+            self._recheck_us = min(self._recheck_us or self._first_timeout_us, self._first_timeout_us)
         return [candidate.ref for candidate in chosen], not claim.suspended and len(chosen) >= wanted
 
     def displaced(self, now_us: int, is_eligible: IsEligible) -> tuple[ShardWindow, list[tuple[str, Ref]]] | None:
@@ -139,14 +146,10 @@ class Preemption:
         arbiter = self._arbiter
         refs = (ref for lane, calls in self.preemptible.items() if ready_index.kinds[lane] != "async" for ref in calls)
         reservations = [reservation for ref in refs if (reservation := ready_index.slots.reservation(ref)) is not None]
-        for limiter in dict.fromkeys(
-            limiter
-            for reservation in reservations
-            for limiter in arbiter.limiters.of(reservation.shard, reservation.lane)
-        ):
-            firsts = [
-                waiter for queue in arbiter.waiting.lines(limiter) for waiter in islice(filter(is_eligible, queue), 1)
-            ]
+        held_limits = (limiter for call in reservations for limiter in arbiter.limiters.of(call.shard, call.lane))
+        for limiter in dict.fromkeys(held_limits):
+            groups = arbiter.waiting.groups(limiter)
+            firsts = [waiter for group in groups for waiter in islice(filter(is_eligible, group), 1)]
             window = min(firsts, key=lambda waiter: waiter.place() or waiter.bound, default=None)
             if window is not None and (victims := self._blockers(window, reservations, now_us)):
                 return window, [(reservation.lane, reservation.refs[0]) for reservation in victims]
@@ -164,58 +167,58 @@ class Preemption:
             return []
         options = self._options(head, shard.handler)
         key = shard.concurrency_key
-        turns = [(reservation, reservation.turn) for reservation in reservations if reservation.turn is not None]
-        ending = [reservation for reservation, turn in turns if turn.asked_us is not None]
-        below = [
+        states = [(reservation, reservation.turn) for reservation in reservations if reservation.turn is not None]
+        ending = [reservation for reservation, state in states if state.asked_us is not None]
+        lower = [
             reservation
-            for reservation, turn in turns
-            if turn.priority_class < shard.priority_class and turn.key > head.key
+            for reservation, state in states
+            if state.priority_class < shard.priority_class and state.key > head.key
         ]
 
-        def enough(victims: list[Reservation]) -> bool:
-            over = {*ending, *victims}
+        def frees_enough(victims: list[Reservation]) -> bool:
+            ended = {*ending, *victims}
             room = slots.room(window.lane, shard.priority_class) + sum(
-                reservation.lane == window.lane for reservation in over
+                reservation.lane == window.lane for reservation in ended
             )
-            return room > 0 and self._arbiter.fits(shard, window.lane, options, now_us, after=over)
+            return room > 0 and self._arbiter.fits(shard, window.lane, options, now_us, after=ended)
 
-        if not below or (key and slots.key_room(key, options.concurrency_limit) <= 0) or not enough(below):
+        if not lower or (key and slots.key_room(key, options.concurrency_limit) <= 0) or not frees_enough(lower):
             return []
-        for spared in sorted(below, key=lambda reservation: (-reservation.shard.priority_class, reservation.since_us)):
-            others = [reservation for reservation in below if reservation is not spared]
-            below = others if enough(others) else below
-        return below
+        for spared in sorted(lower, key=lambda reservation: (-reservation.shard.priority_class, reservation.since_us)):
+            others = [reservation for reservation in lower if reservation is not spared]
+            lower = others if frees_enough(others) else lower
+        return lower
 
-    def _scan(self, lane: str, now_us: int) -> bool:
+    def _collect_candidates(self, lane: str, now_us: int) -> bool:
         """Collect the lane's candidates and count its pending preemptions; return whether it has preemptible calls."""
-        reservations = self.preemptible.get(lane, {})
+        refs = self.preemptible.get(lane, {})
         candidates = list[_Candidate]()
         slots = self._ready_index.slots
         # A preempted process is certain to end, but a coroutine may take long to reach its next checkpoint.
-        certain = self._ready_index.kinds[lane] != "async"
-        pending = list[int]()
-        for ref in list(reservations):
+        ends_at_once = self._ready_index.kinds[lane] != "async"
+        timeouts_us = list[int]()
+        for ref in list(refs):
             reservation = slots.reservation(ref)
             if reservation is None:
-                del reservations[ref]
-            elif (turn := reservation.turn) is None or reservation.away:
+                del refs[ref]
+            elif (state := reservation.turn) is None or reservation.away:
                 continue
-            elif turn.asked_us is None:
-                candidates.append(_Candidate(turn.priority_class, -reservation.since_us, ref, turn.key))
-            elif certain or turn.asked_us + YIELD_TIMEOUT_US > now_us:
-                pending.append(turn.asked_us + YIELD_TIMEOUT_US)
+            elif state.asked_us is None:
+                candidates.append(_Candidate(state.priority_class, -reservation.since_us, ref, state.key))
+            elif ends_at_once or state.asked_us + YIELD_TIMEOUT_US > now_us:
+                timeouts_us.append(state.asked_us + YIELD_TIMEOUT_US)
         self._candidates = sorted(candidates)
-        self._pending = len(pending)
-        self._soonest_us = min(pending, default=0)
-        return bool(reservations)
+        self._pending_count = len(timeouts_us)
+        self._first_timeout_us = min(timeouts_us, default=0)
+        return bool(refs)
 
-    def _choose(self, claim: SlotClaim, wanted: int) -> "list[_Candidate]":
+    def _take_candidates(self, claim: SlotClaim, wanted: int) -> "list[_Candidate]":
         """Remove and return up to `wanted` candidates that `claim` may preempt."""
         chosen = list[_Candidate]()
-        at = 0
-        while len(chosen) < wanted and at < len(self._candidates):
-            if self._candidates[at].below(claim):
-                chosen.append(self._candidates.pop(at))
+        index = 0
+        while len(chosen) < wanted and index < len(self._candidates):
+            if self._candidates[index].ranks_below(claim):
+                chosen.append(self._candidates.pop(index))
             else:
-                at += 1
+                index += 1
         return chosen

@@ -8,27 +8,29 @@ class PrefetchAllowance:
 
     def __init__(self) -> None:
         self._rows: dict[str, dict[str, int]] = {}
-        self._most: dict[str, int] = {}
+        self._largest: dict[str, int] = {}
 
     def set_allowance(self, lane: str, handler: str, rows: int) -> None:
         """Set the handler's allowance in the lane, replacing the previous one."""
-        known = self._rows.setdefault(lane, {})
-        known[handler] = rows
+        by_handler = self._rows.setdefault(lane, {})
+        by_handler[handler] = rows
         if not rows:
-            del known[handler]
-        self._most.pop(lane, None)
+            del by_handler[handler]
+        self._largest.pop(lane, None)
 
     def rows(self, lane: str, handler: str) -> int:
         """Return the handler's allowance in the lane."""
-        known = self._rows.get(lane)
-        return known.get(handler, 0) if known else 0
+        by_handler = self._rows.get(lane)
+        return by_handler.get(handler, 0) if by_handler else 0
 
     def all(self) -> Iterator[tuple[str, str, int]]:
         """Return every non-zero allowance as (lane, handler, rows)."""
-        return ((lane, handler, rows) for lane, known in self._rows.items() for handler, rows in known.items())
+        return (
+            (lane, handler, rows) for lane, by_handler in self._rows.items() for handler, rows in by_handler.items()
+        )
 
     def most(self, lane: str) -> int:
         """Return the largest allowance of any handler in the lane."""
-        if lane not in self._most:
-            self._most[lane] = max(self._rows.get(lane, {}).values(), default=0)
-        return self._most[lane]
+        if lane not in self._largest:
+            self._largest[lane] = max(self._rows.get(lane, {}).values(), default=0)
+        return self._largest[lane]

@@ -15,7 +15,9 @@ from wsaios.scheduler.components.executor.suspended import SuspendedCalls
 from wsaios.scheduler.components.executor.values import Span
 
 ROOM: Final = 4096
+"""The most tasks that one window holds."""
 ROWS_IN_MEMORY: Final = 65_536
+"""About how many tasks all windows hold together."""
 
 
 class ReadyIndex:
@@ -24,7 +26,7 @@ class ReadyIndex:
     Attributes:
         handlers: The registered handlers by name.
         windows: The windows by shard id.
-        online_windows: Those of them that can hold online calls above the bulk class.
+        online_windows: Those of them that can hold gateway requests above the bulk class.
         lanes: The queue of each registered lane.
         timings: Measured run times.
         slots: Reservations of slots, concurrency keys and limits.
@@ -50,13 +52,15 @@ class ReadyIndex:
         self.shared: dict[str, Sharing] = {}
         self.mixed: set[str] = set()
         self._touched: dict[int, ShardWindow] = {}
-        self._awake: set[str] = set()
-        self._numbers: dict[str, int] = {}
+        self._lanes_with_work: set[str] = set()
+        self._lane_order: dict[str, int] = {}
 
     def is_remote(self, lane: str, handler: str) -> bool:
         """Return whether the handler's calls in this lane run on workers."""
         sharing = self.shared.get(lane)
-        return lane in self.remote if sharing is None else handler in sharing.on_workers
+        if sharing is None:
+            return lane in self.remote
+        return handler in sharing.on_workers
 
     def runs_on_event_loop(self, lane: str, handler: str) -> bool:
         """Return whether the handler's calls in this lane are coroutines in the scheduler's process."""
@@ -86,7 +90,7 @@ class ReadyIndex:
         """Queue a window in its lane because it may have a task to start. Parked windows are ignored."""
         if window.lane and not window.parked:
             self.lanes[window.lane].push(window)
-            self._awake.add(window.lane)
+            self._lanes_with_work.add(window.lane)
 
     def unpark(self, window: ShardWindow) -> None:
         """Make a parked window eligible to start tasks again."""
@@ -107,10 +111,11 @@ class ReadyIndex:
     def lanes_awake(self) -> list[str]:
         """Return the lanes that may have a task to start or a call to resume, in order of registration."""
         # There may be many idle lanes, and they must not add to the cost of a step.
-        self._awake = awake = set(filter(self.lanes.__getitem__, self._awake))
+        non_empty = filter(self.lanes.__getitem__, self._lanes_with_work)
+        self._lanes_with_work = awake = set(non_empty)
         if self.suspended:
             awake.update(self.suspended.lanes())
-        return sorted(awake, key=self._numbers.__getitem__) if len(awake) > 1 else list(awake)
+        return sorted(awake, key=self._lane_order.__getitem__) if len(awake) > 1 else list(awake)
 
     def choose(self, lane: str) -> ShardWindow | None:
         """Return the window whose head starts next in the lane, or None."""
@@ -119,7 +124,10 @@ class ReadyIndex:
             head = queue.sole.best()
         else:
             head = queue.best(self.room_of(lane))
-        return None if head is None else self.windows[head[2]]
+        if head is None:
+            return None
+        _, _, shard_id = head
+        return self.windows[shard_id]
 
     def span(self, lane: str, handler: str) -> Span:
         """Return how many tasks the window just chosen may start before another window comes first, as a `Span`.

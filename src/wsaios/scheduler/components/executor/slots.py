@@ -10,6 +10,7 @@ from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import AWAITING, LENT
 
 Ref = tuple[int, int]
+"""The (task id, fence) of an attempt."""
 
 
 class Slots:
@@ -24,19 +25,20 @@ class Slots:
     def __init__(self, timings: Timings) -> None:
         """Start with no lanes. Slot usage is reported to `timings`."""
         self.timings = timings
-        self._limits: dict[str, int] = {}
+        self._sizes: dict[str, int] = {}
         self._taken: dict[str, int] = {}
         self._taken_by_class: dict[str, list[int]] = {}
         self.reserved: dict[str, list[int]] = {}
         self.lent = Counter[str]()
-        self._keys: dict[str, int] = {}
+        self._attempts_by_key: dict[str, int] = {}
+        # By concurrency key, the concurrency limit that each running call was submitted with.
         self._key_limits: dict[str, list[int]] = {}
         self._reservations: dict[Ref, Reservation] = {}
         self.limiters = Limiters(self._reservations, timings.run_us)
 
     def limit(self, lane: str, slots: int, reserved: Mapping[str, int]) -> None:
         """Set the lane's number of slots, and how many are reserved for each priority class and those above it."""
-        self._limits[lane] = slots
+        self._sizes[lane] = slots
         self._taken.setdefault(lane, 0)
         self.reserved.pop(lane, None)
         if any(reserved.values()):
@@ -47,11 +49,11 @@ class Slots:
 
     def slots(self, lane: str) -> int:
         """Return the lane's number of slots."""
-        return self._limits[lane]
+        return self._sizes[lane]
 
     def free(self, lane: str, prefetch: int = 0) -> int:
         """Return the lane's number of free slots, counting `prefetch` extra ones. Never negative."""
-        return max(0, self._limits[lane] + prefetch - self._taken[lane])
+        return max(0, self._sizes[lane] + prefetch - self._taken[lane])
 
     def room(self, lane: str, priority_class: int) -> int:
         """Return how many free slots the priority class may take, excluding those reserved for higher classes."""
@@ -66,7 +68,7 @@ class Slots:
         )
 
     def room_beside_lent(self, lane: str, priority_class: int) -> int:
-        """Return how many calls other than those of models can start at least, without taking a lent slot."""
+        """Return a lower bound on how many calls can start without taking a slot that is lent to models."""
         room = self.room(lane, priority_class) - self.lent[lane]
         if room > 0:
             return room
@@ -88,7 +90,7 @@ class Slots:
 
     def key_taken(self, key: str) -> int:
         """Return how many attempts are running under the concurrency key."""
-        return self._keys.get(key, 0)
+        return self._attempts_by_key.get(key, 0)
 
     def key_room(self, key: str, limit: int) -> int:
         """Return how many more attempts may run under the concurrency key.
@@ -101,16 +103,15 @@ class Slots:
         """Reserve one slot, the concurrency key and the limit amounts for a call of these attempts."""
         size = len(refs)
         taken = self._taken[lane]
-        reservation = Reservation(
-            lane, shard, shard.concurrency_key, refs, size, size, options, now_us, taken >= self._limits[lane]
-        )
-        if self.timings.shares:
+        prefetched = taken >= self._sizes[lane]
+        reservation = Reservation(lane, shard, shard.concurrency_key, refs, size, size, options, now_us, prefetched)
+        if self.timings.charges_tenants:
             reservation.charged = self.timings.began(lane, shard)
         self._taken[lane] = taken + 1
         if self.reserved and lane in self.reserved:
             self._taken_by_class[lane][shard.priority_class] += 1
         if reservation.key:
-            self._count_key(reservation)
+            self._acquire_key(reservation)
         for ref in refs:
             self._reservations[ref] = reservation
         if self.limiters.any:
@@ -135,13 +136,13 @@ class Slots:
         if self.limiters.any:
             self.limiters.leave(reservation, now_us)
         if reservation.left == 0:
-            self._count(reservation, now_us, ran_us)
+            self._finish_call(reservation, now_us, ran_us)
         if reservation.key:
-            self._keys[reservation.key] -= 1
+            self._attempts_by_key[reservation.key] -= 1
             if reservation.left == 0:
                 self._key_limits[reservation.key].remove(reservation.options.concurrency_limit)
-            if not self._keys[reservation.key]:
-                del self._keys[reservation.key], self._key_limits[reservation.key]
+            if not self._attempts_by_key[reservation.key]:
+                del self._attempts_by_key[reservation.key], self._key_limits[reservation.key]
         return reservation
 
     def set_released(self, ref: Ref, *, released: bool, now_us: int, why: int = AWAITING) -> None:
@@ -153,22 +154,22 @@ class Slots:
         reservation = self._reservations.get(ref)
         if reservation is None:
             return
-        was = reservation.away
-        now = was | why if released else was & ~why
-        self.limiters.set_waiting(reservation, away=now, blocked=reservation.blocked)
-        if was == LENT:
+        old_reasons = reservation.away
+        new_reasons = old_reasons | why if released else old_reasons & ~why
+        self.limiters.set_waiting(reservation, away=new_reasons, blocked=reservation.blocked)
+        if old_reasons == LENT:
             self.lent -= Counter([reservation.lane])
-        if now == LENT:
+        if new_reasons == LENT:
             self.lent[reservation.lane] += 1
-        if bool(was) is bool(now):
+        if bool(old_reasons) is bool(new_reasons):
             return
-        if now:
+        if new_reasons:
             self._accrue(reservation, now_us)
         reservation.since_us = now_us
-        step = -1 if now else 1
-        self._taken[reservation.lane] += step
+        change = -1 if new_reasons else 1
+        self._taken[reservation.lane] += change
         if reservation.lane in self.reserved:
-            self._taken_by_class[reservation.lane][reservation.shard.priority_class] += step
+            self._taken_by_class[reservation.lane][reservation.shard.priority_class] += change
 
     def set_overdue(self, ref: Ref) -> Reservation | None:
         """Record that a call runs on after its timeout, and return its reservation."""
@@ -178,14 +179,14 @@ class Slots:
         return reservation
 
     def release_key(self, reservation: Reservation) -> str:
-        """Take its concurrency key from a call that has one row. Return the key, or "" if it holds none."""
+        """Free the concurrency key that a call of one row holds. Return the key, or "" if it holds none."""
         key = reservation.key
         reservation.key = ""
         if key:
-            self._keys[key] -= 1
+            self._attempts_by_key[key] -= 1
             self._key_limits[key].remove(reservation.options.concurrency_limit)
-            if not self._keys[key]:
-                del self._keys[key], self._key_limits[key]
+            if not self._attempts_by_key[key]:
+                del self._attempts_by_key[key], self._key_limits[key]
         return key
 
     def retake_key(self, reservation: Reservation) -> bool:
@@ -195,11 +196,11 @@ class Slots:
             if self.key_room(key, reservation.options.concurrency_limit) <= 0:
                 return False
             reservation.key = key
-            self._count_key(reservation)
+            self._acquire_key(reservation)
         return True
 
-    def _count_key(self, reservation: Reservation) -> None:
-        self._keys[reservation.key] = self._keys.get(reservation.key, 0) + reservation.left
+    def _acquire_key(self, reservation: Reservation) -> None:
+        self._attempts_by_key[reservation.key] = self._attempts_by_key.get(reservation.key, 0) + reservation.left
         self._key_limits.setdefault(reservation.key, []).append(reservation.options.concurrency_limit)
 
     def set_blocked(self, ref: Ref, *, blocked: bool) -> None:
@@ -211,10 +212,10 @@ class Slots:
     def _accrue(self, reservation: Reservation, now_us: int) -> None:
         """Charge the slot time used so far: a call may release and retake its slot for hours before it finishes."""
         reservation.used_us += max(0, now_us - reservation.since_us)
-        more = reservation.used_us - reservation.charged
-        if self.timings.shares and more > 0:
-            reservation.charged += more
-            self.timings.undo(reservation.lane, reservation.shard, -more)
+        uncharged_us = reservation.used_us - reservation.charged
+        if self.timings.charges_tenants and uncharged_us > 0:
+            reservation.charged += uncharged_us
+            self.timings.refund(reservation.lane, reservation.shard, -uncharged_us)
 
     def inherit(self, old: "Slots") -> None:
         """Take over the reservations, rate usage and timings of a previous executor, but not its capacities."""
@@ -232,7 +233,7 @@ class Slots:
             if reservation.turn is not None:
                 reservation.turn.asked_us = None
             if reservation.key:
-                self._count_key(reservation)
+                self._acquire_key(reservation)
         if isinstance(old, Slots):
             self.limiters.inherit(old.limiters)
             self.timings.inherit(old.timings)
@@ -242,7 +243,7 @@ class Slots:
         """Iterate over all attempts that hold a reservation."""
         return iter(self._reservations)
 
-    def _count(self, reservation: Reservation, now_us: int | None, ran_us: int | None) -> None:
+    def _finish_call(self, reservation: Reservation, now_us: int | None, ran_us: int | None) -> None:
         """Free the slot of a finished call and record its run time.
 
         Prefetched calls shared the lane's slots, so their slot time is scaled down in proportion.
@@ -250,7 +251,7 @@ class Slots:
         lane = reservation.lane
         used_us = reservation.used_us
         if not reservation.away:
-            slots = self._limits[lane]
+            slots = self._sizes[lane]
             taken = self._taken[lane]
             self._taken[lane] = taken - 1
             if self.reserved and lane in self.reserved:
@@ -261,7 +262,7 @@ class Slots:
         elif reservation.away == LENT:
             self.lent -= Counter([lane])
         if now_us is None:
-            self.timings.undo(lane, reservation.shard, reservation.charged)
+            self.timings.refund(lane, reservation.shard, reservation.charged)
         else:
-            own_us = used_us if ran_us is None else reservation.ran(now_us, ran_us)
-            self.timings.ended(lane, reservation.shard, used_us, own_us, reservation.charged, now_us)
+            run_us = used_us if ran_us is None else reservation.ran(now_us, ran_us)
+            self.timings.ended(lane, reservation.shard, used_us, run_us, reservation.charged, now_us)

@@ -36,14 +36,14 @@ class SuspendedCalls:
         return self._current.pop(ref, None) is not None
 
     def firsts(
-        self, lane: str, room: Callable[[int], int] | None = None, served: Callable[[str], float] | None = None
+        self, lane: str, room: Callable[[int], int] | None = None, counter_of: Callable[[str], float] | None = None
     ) -> dict[int, SuspendedCall]:
         """Return the next call to resume in each priority class.
 
         Args:
             lane: The lane.
             room: Returns how many slots a class may take now. Classes with none are left out.
-            served: Returns a tenant's fair-share counter. The tenant with the smallest goes first.
+            counter_of: Returns a tenant's fair-share counter. The tenant with the smallest goes first.
         """
         firsts: dict[int, tuple[float, SuspendedCall]] = {}
         groups = self._lanes.get(lane, {})
@@ -53,15 +53,15 @@ class SuspendedCalls:
             if not heap:
                 del groups[priority_class, tenant]
             elif room is None or room(priority_class) > 0:
-                first = (0.0 if served is None else served(tenant), heap[0])
-                firsts[priority_class] = min(first, firsts.get(priority_class, first))
+                candidate = (0.0 if counter_of is None else counter_of(tenant), heap[0])
+                firsts[priority_class] = min(candidate, firsts.get(priority_class, candidate))
         return {priority_class: call for priority_class, (_, call) in firsts.items()}
 
     def best(
-        self, lane: str, room: Callable[[int], int] | None = None, served: Callable[[str], float] | None = None
+        self, lane: str, room: Callable[[int], int] | None = None, counter_of: Callable[[str], float] | None = None
     ) -> SuspendedCall | None:
         """Return the next call to resume, or None. Between priority classes the smallest position wins."""
-        return min(self.firsts(lane, room, served).values(), default=None)
+        return min(self.firsts(lane, room, counter_of).values(), default=None)
 
     def refs(self) -> list[Ref]:
         """Return the refs of all suspended calls."""

@@ -3,6 +3,7 @@
 from typing import Final, NamedTuple
 
 Ref = tuple[int, int]
+"""The (task id, fence) of an attempt."""
 
 
 class Span(NamedTuple):

@@ -26,29 +26,29 @@ class Yields:
     def suspend(self, ref: Ref, task: Task, shard: Shard, now_us: int, *, used_up: bool) -> None:
         """Suspend a call that stopped at a checkpoint: release its slot and queue it for another.
 
-        A call that `used_up` its time quantum drops one level; a preempted call keeps its sort key. `task` is the first
-        task that the call still runs for.
+        A call that `used_up` its time quantum drops one level of the ``mlfq`` policy; a preempted call keeps its sort
+        key. `task` is the first task that the call still runs for.
         """
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is None or reservation.away & SUSPENDED:
             return
-        turn = reservation.turn
-        if turn is None:
-            turn = reservation.turn = YieldState(task.key, shard.priority_class, shard.tenant)
+        state = reservation.turn
+        if state is None:
+            state = reservation.turn = YieldState(task.key, shard.priority_class, shard.tenant)
         if used_up and self.quantum_us() is not None:
-            turn.level += 1
+            state.level += 1
             body = task.body
             handler = shard.handler
             facts = Facts(
-                body.priority, now_us, body.deadline_us, self._ready_index.timings.run_us(handler), level=turn.level
+                body.priority, now_us, body.deadline_us, self._ready_index.timings.run_us(handler), level=state.level
             )
-            turn.key = self._ordering().policy.key(facts)
-            turn.priority_class = shard.priority_class
+            state.key = self._ordering().policy.key(facts)
+            state.priority_class = shard.priority_class
             self.lifted.pop(ref, None)
-        turn.asked_us = None
+        state.asked_us = None
         self.newly_suspended = True
         self._ready_index.slots.set_released(ref, released=True, now_us=now_us, why=SUSPENDED)
-        self._enqueue(ref, turn)
+        self._enqueue(ref, state)
 
     def resume(self, ref: Ref, now_us: int) -> int | None:
         """Give a suspended call a slot again; return its time quantum in µs, or None if it has none."""
@@ -66,9 +66,9 @@ class Yields:
     def renew(self, ref: Ref, key: int) -> None:
         """Give a running call a new sort key, and reset it to the top level."""
         self.lifted.pop(ref, None)
-        turn = self._reposition(ref, key)
-        if turn is not None:
-            turn.level = 0
+        state = self._reposition(ref, key)
+        if state is not None:
+            state.level = 0
 
     def lift(self, ref: Ref, key: int, priority_class: int, tenant: str) -> None:
         """Let a call inherit the sort key, priority class and tenant of a more urgent task until `unlift`."""
@@ -86,13 +86,13 @@ class Yields:
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is None or reservation.turn is None:
             return None
-        turn = reservation.turn
-        turn.key = key
-        turn.priority_class = max(priority_class, reservation.shard.priority_class)
-        turn.tenant = tenant or reservation.shard.tenant
+        state = reservation.turn
+        state.key = key
+        state.priority_class = max(priority_class, reservation.shard.priority_class)
+        state.tenant = tenant or reservation.shard.tenant
         if ref in self._ready_index.suspended:
-            self._enqueue(ref, turn)
-        return turn
+            self._enqueue(ref, state)
+        return state
 
     def inherit(self, old: "Yields") -> None:
         """Take over the suspended calls of a previous executor and queue them by the current ordering."""
@@ -112,33 +112,36 @@ class Yields:
 
         Within a priority class another tenant may go first. Between classes the position decides.
         """
-        firsts = self._firsts(lane)
-        return self._next(lane, self._ready_index.choose(lane) if firsts else None, firsts)
+        firsts = self._first_per_class(lane)
+        return self._resumes_before(lane, self._ready_index.choose(lane) if firsts else None, firsts)
 
-    def _next(self, lane: str, window: ShardWindow | None, firsts: dict[int, SuspendedCall]) -> SuspendedCall | None:
-        place = None if window is None else window.place()
-        if window is None or place is None:
+    def _resumes_before(
+        self, lane: str, window: ShardWindow | None, firsts: dict[int, SuspendedCall]
+    ) -> SuspendedCall | None:
+        """Return which of `firsts`, the first call of each class, resumes before the window's head starts, if any."""
+        position = None if window is None else window.place()
+        if window is None or position is None:
             return min(firsts.values(), default=None)
-        own = firsts.pop(window.shard.priority_class, None)
-        if own is not None and self._precedes(own, place, window.shard.tenant, lane):
-            return min((own, *firsts.values()))
-        other = min(firsts.values(), default=None)
-        return other if other is not None and other.place < place else None
+        same_class = firsts.pop(window.shard.priority_class, None)
+        if same_class is not None and self._precedes(same_class, position, window.shard.tenant, lane):
+            return min((same_class, *firsts.values()))
+        other_class = min(firsts.values(), default=None)
+        return other_class if other_class is not None and other_class.place < position else None
 
-    def _precedes(self, call: SuspendedCall, place: tuple[int, int], tenant: str, lane: str) -> bool:
-        """Return whether a suspended call resumes before a task of the same class at `place` starts."""
+    def _precedes(self, call: SuspendedCall, position: tuple[int, int], tenant: str, lane: str) -> bool:
+        """Return whether a suspended call resumes before a task of the same class at `position` starts."""
         reservation = self._ready_index.slots.reservation(call.ref)
         shares = self._ready_index.lanes[lane].shares
         if shares is not None and reservation is not None and reservation.turn is not None:
-            served = shares.counter(reservation.turn.tenant)
-            other_served = shares.counter(tenant)
-            if served != other_served:
-                return served < other_served
-        return call.place < place
+            call_counter = shares.counter(reservation.turn.tenant)
+            task_counter = shares.counter(tenant)
+            if call_counter != task_counter:
+                return call_counter < task_counter
+        return call.place < position
 
     def within(self, lane: str, span: Span) -> Span:
         """Shorten a span so that it ends where the lane's first suspended call resumes."""
-        call = min(self._firsts(lane).values(), default=None)
+        call = min(self._first_per_class(lane).values(), default=None)
         if call is None:
             return span
         until, most = span
@@ -148,30 +151,27 @@ class Yields:
 
     def claim(self, lane: str, window: ShardWindow) -> SlotClaim:
         """Return the candidate for the lane's next slot: a suspended call, or the window's head."""
-        call = self._next(lane, window, self._firsts(lane, free=False))
+        call = self._resumes_before(lane, window, self._first_per_class(lane, free=False))
         head = window.head()
         if call is None:
             return SlotClaim(window.shard.priority_class, 0 if head is None else head.key, suspended=False)
         reservation = self._ready_index.slots.reservation(call.ref)
-        return SlotClaim(
-            0 if reservation is None or reservation.turn is None else reservation.turn.priority_class,
-            call.key,
-            suspended=True,
-        )
+        state = None if reservation is None else reservation.turn
+        return SlotClaim(0 if state is None else state.priority_class, call.key, suspended=True)
 
-    def _firsts(self, lane: str, *, free: bool = True) -> dict[int, SuspendedCall]:
+    def _first_per_class(self, lane: str, *, free: bool = True) -> dict[int, SuspendedCall]:
         """Return the next call to resume in each class; with `free`, only in classes that have a free slot."""
         shares = self._ready_index.lanes[lane].shares
-        served = None if shares is None else shares.counter
-        return self._ready_index.suspended.firsts(lane, self._ready_index.room_of(lane) if free else None, served)
+        counter_of = None if shares is None else shares.counter
+        return self._ready_index.suspended.firsts(lane, self._ready_index.room_of(lane) if free else None, counter_of)
 
-    def _enqueue(self, ref: Ref, turn: YieldState) -> None:
+    def _enqueue(self, ref: Ref, state: YieldState) -> None:
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None:
-            tenant = turn.tenant if self._ordering().fair is not None else ""
-            self._ready_index.suspended.add(
-                reservation.lane, turn.priority_class, tenant, SuspendedCall(turn.key, ref[0], ref)
-            )
+            tenant = state.tenant if self._ordering().fair is not None else ""
+            task_id, _ = ref
+            call = SuspendedCall(state.key, task_id, ref)
+            self._ready_index.suspended.add(reservation.lane, state.priority_class, tenant, call)
 
     def quantum_us(self, level: int = 0) -> int | None:
         """Return how long a call at this level runs before it yields, or None if it yields only on request."""

@@ -16,6 +16,14 @@ from wsaios.kernel.views import moment
 
 MAX_STRATEGIES: Final = 1000
 _STRATEGY_KEYS: Final = ("actions", "workflow", "params")
+_HINTS: Final = {
+    "confirm": "a number of trials, up to 100",
+    "direction": "up or down",
+    "sampler": "ga, tpe, bandit or random",
+    "budget": "a mapping with seconds, tokens or cost",
+    "deadline": "a datetime with a time zone, or a Unix timestamp",
+    "strategies": "a list such as [{'actions': ['fetch']}]",
+}
 
 
 def options_of(given: Mapping[str, Any], expressions: Expressions | None) -> GoalOptions:
@@ -27,8 +35,8 @@ def options_of(given: Mapping[str, Any], expressions: Expressions | None) -> Goa
     """
     if unknown := given.keys() - set(GoalOptions.__struct_fields__):
         raise InvalidInput(f"goal {min(unknown)}", f"unknown option; valid: {', '.join(GoalOptions.__struct_fields__)}")
-    plain = {name: _plain(name, value) for name, value in given.items() if value is not None}
-    options = msgspec.convert(plain, GoalOptions)
+    validated = {name: _validated_json(name, value) for name, value in given.items() if value is not None}
+    options = msgspec.convert(validated, GoalOptions)
     if options.target is not None and options.metric is None:
         raise InvalidInput("goal target", "needs a metric")
     if options.confirm and (options.target is None or options.cumulative):
@@ -49,7 +57,7 @@ def options_of(given: Mapping[str, Any], expressions: Expressions | None) -> Goa
     return options
 
 
-def _plain(name: str, value: object) -> object:
+def _validated_json(name: str, value: object) -> object:
     """Return the JSON form of an option, after checking its type and range."""
     where = f"goal {name}"
     if name == "deadline" and isinstance(value, int | float) and 0 <= value <= LONGEST_WAIT_S:
@@ -61,13 +69,3 @@ def _plain(name: str, value: object) -> object:
         hint = _HINTS.get(name, "")
         raise InvalidInput(where, str(error).removesuffix(f" - at `$.{name}`") + (hint and f"; give {hint}")) from None
     return plain
-
-
-_HINTS: Final = {
-    "confirm": "a number of trials, up to 100",
-    "direction": "up or down",
-    "sampler": "ga, tpe, bandit or random",
-    "budget": "a mapping with seconds, tokens or cost",
-    "deadline": "a datetime with a time zone, or a Unix timestamp",
-    "strategies": "a list such as [{'actions': ['fetch']}]",
-}

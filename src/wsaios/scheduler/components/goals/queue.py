@@ -59,7 +59,8 @@ class GoalQueue:
         self._progress: dict[str, Progress] = {}
         self._loaded = False
         self._goals: dict[str, Goal] = {}
-        self._order: list[tuple[int, int, str]] = []
+        self._heap: list[tuple[int, int, str]] = []
+        # The unknown ids that were passed to `finish` before `load`, as an ordered set.
         self._finish_on_load: dict[str, None] = {}
         # The goals that were added before `load` with only a budget or a deadline, each with the given priority.
         self._extensions_on_load: dict[str, int | None] = {}
@@ -103,13 +104,13 @@ class GoalQueue:
                 not valid for a task.
         """
         new_priority = DEFAULT_PRIORITY if priority is None else priority
-        _check(desc, new_priority, cadence_s, tenant)
+        _check_arguments(desc, new_priority, cadence_s, tenant)
         parsed = options_of(options, self._expressions)
         key = goal_id(desc, tenant)
         self._finish_on_load.pop(key, None)
         wanted = Goal(key, desc, new_priority, cadence_s, tenant, done=False, seq=0, options=parsed)
         if only_extends(options):
-            wanted = self._extended(wanted, priority)
+            wanted = self._merged_with_existing(wanted, priority)
             self._note_extension(key, priority)
         else:
             self._extensions_on_load.pop(key, None)
@@ -118,11 +119,12 @@ class GoalQueue:
 
     def get_next(self) -> NextGoal | None:
         """Return the first active goal without removing it, or None if no goal is active."""
-        while self._order:
-            goal = self._goals.get(self._order[0][2])
-            if goal is not None and goal.state == "active" and _rank(goal) == self._order[0]:
+        while self._heap:
+            _, _, key = self._heap[0]
+            goal = self._goals.get(key)
+            if goal is not None and goal.state == "active" and _rank(goal) == self._heap[0]:
                 return {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "done": goal.done}
-            heapq.heappop(self._order)
+            heapq.heappop(self._heap)
         return None
 
     def finish(self, goal: str) -> None:
@@ -137,7 +139,7 @@ class GoalQueue:
         known = self._goals.get(goal)
         if known is not None:
             if not known.done:
-                self._put(msgspec.structs.replace(known, done=True, status="active", reason=""))
+                self._store(msgspec.structs.replace(known, done=True, status="active", reason=""))
         elif self._sink is not None and not self._loaded:
             self._finish_on_load[goal] = None
         else:
@@ -168,7 +170,7 @@ class GoalQueue:
         Raises:
             UnknownGoal: no goal has this id.
         """
-        return _view(self._known(goal), self._progress.get(goal) or Progress())
+        return _view(self._get_or_raise(goal), self._progress.get(goal) or Progress())
 
     def all(self) -> list[GoalView]:
         """Return every goal as `get` does, in queue order, with the finished ones last."""
@@ -180,9 +182,9 @@ class GoalQueue:
 
     def mark(self, goal: str, state: GoalState, reason: str = "") -> None:
         """Set the state of an open goal and its reason. The goal loop calls this."""
-        known = self._known(goal)
+        known = self._get_or_raise(goal)
         if not known.done and (known.status, known.reason) != (state, reason):
-            self._put(
+            self._store(
                 msgspec.structs.replace(known, done=state in {"expired", "abandoned"}, status=state, reason=reason)
             )
 
@@ -210,7 +212,7 @@ class GoalQueue:
         self._loaded = True
         for goal in pending:
             is_extension = goal.id in self._extensions_on_load
-            wanted = self._extended(goal, self._extensions_on_load.pop(goal.id)) if is_extension else goal
+            wanted = self._merged_with_existing(goal, self._extensions_on_load.pop(goal.id)) if is_extension else goal
             self._upsert(wanted, emit=True)
             if goal.done:
                 self.finish(goal.id)
@@ -221,20 +223,23 @@ class GoalQueue:
         for key in finish:
             self.finish(key)
 
-    def _known(self, goal: str) -> Goal:
+    def _get_or_raise(self, goal: str) -> Goal:
         known = self._goals.get(goal)
         if known is None:
             raise UnknownGoal(goal)
         return known
 
     def _unfinished(self, goal: str, verb: str) -> Goal:
-        known = self._known(goal)
+        known = self._get_or_raise(goal)
         if known.done:
             raise NotPossible(verb, goal, known.state, "add it again to reopen it")
         return known
 
     def _note_extension(self, key: str, priority: int | None) -> None:
-        """Let `load` complete a goal from the stored one, unless the program has already given it other options."""
+        """Before `load`, note a goal that was given only a budget or a deadline, so that it keeps its stored options.
+
+        That does not apply if the program has already given the goal other options.
+        """
         if self._loaded:
             return
         if key in self._extensions_on_load:
@@ -243,7 +248,7 @@ class GoalQueue:
         elif key not in self._goals or self._goals[key].options == GoalOptions():
             self._extensions_on_load[key] = priority
 
-    def _extended(self, wanted: Goal, priority: int | None) -> Goal:
+    def _merged_with_existing(self, wanted: Goal, priority: int | None) -> Goal:
         """Complete a goal that was given only a budget or a deadline, if it exists and was not abandoned."""
         existing = self._goals.get(wanted.id)
         if existing is None or existing.state == "abandoned":
@@ -253,6 +258,7 @@ class GoalQueue:
         return msgspec.structs.replace(wanted, priority=kept_priority, options=msgspec.convert(options, GoalOptions))
 
     def _upsert(self, wanted: Goal, *, emit: bool = False) -> None:
+        """Add or reopen a goal, or update an unfinished one. With `emit`, store it even if nothing has changed."""
         existing = self._goals.get(wanted.id)
         cadence_s = existing.cadence_s if existing and wanted.cadence_s is None else wanted.cadence_s
         seq = existing.seq if existing and not existing.done else self._next_seq
@@ -263,21 +269,21 @@ class GoalQueue:
             wanted, cadence_s=cadence_s, done=False, seq=seq, options=options, status=status, reason=reason
         )
         if emit or goal != existing:
-            self._put(goal)
+            self._store(goal)
 
-    def _put(self, goal: Goal) -> None:
+    def _store(self, goal: Goal) -> None:
         self._goals[goal.id] = goal
         if not goal.done:
-            heapq.heappush(self._order, _rank(goal))
-            if len(self._order) > 2 * len(self._goals) + _COMPACT_ABOVE:
+            heapq.heappush(self._heap, _rank(goal))
+            if len(self._heap) > 2 * len(self._goals) + _COMPACT_ABOVE:
                 self._compact()
         if self._sink is not None:
             self._sink(Change(self.component, goal.id, msgspec.to_builtins(goal)))
 
     def _compact(self) -> None:
         # Stale entries stay in the heap until they reach the top, so goals that change often would fill it.
-        self._order = [_rank(goal) for goal in self._goals.values() if not goal.done]
-        heapq.heapify(self._order)
+        self._heap = [_rank(goal) for goal in self._goals.values() if not goal.done]
+        heapq.heapify(self._heap)
 
 
 def _view(goal: Goal, progress: Progress) -> GoalView:
@@ -311,10 +317,11 @@ def _view(goal: Goal, progress: Progress) -> GoalView:
 
 
 def _rank(goal: Goal) -> tuple[int, int, str]:
+    """Return a goal's entry in the heap: the highest priority sorts first, and then the earliest arrival."""
     return (-goal.priority, goal.seq, goal.id)
 
 
-def _check(desc: object, priority: object, cadence_s: object, tenant: object) -> None:
+def _check_arguments(desc: object, priority: object, cadence_s: object, tenant: object) -> None:
     for name, text in (("desc", desc), ("tenant", tenant)):
         if not isinstance(text, str) or not text.strip():
             raise InvalidInput(f"goal {name}", f"must be a non-blank string, not {text!r}")

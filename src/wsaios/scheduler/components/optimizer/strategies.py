@@ -1,4 +1,4 @@
-"""Selection of the next strategy from a list of templates."""
+"""Selection of the next strategy from a list of templates. A *template* is a dict with a list of actions to run."""
 
 import hashlib
 import math
@@ -73,7 +73,7 @@ class ParamOptimizer:
     component: Final = "optimizer"
 
     def __init__(self, size: int = DEFAULT_SIZE, *, sink: Sink | None = None) -> None:
-        self._size = _size(size)
+        self._size = _checked_size(size)
         self._sink = sink
         self._loaded = False
         self._templates: list[tuple[str, Template]] | None = None
@@ -86,8 +86,10 @@ class ParamOptimizer:
             InvalidInput: a template is not JSON, or is not a dict with a list of ``actions`` (names or dicts). The
                 message names the template.
         """
-        self._take([_template(template, f"template {number}") for number, template in enumerate(templates, start=1)])
-        self._forget()
+        self._set_templates(
+            [_checked_template(template, f"template {number}") for number, template in enumerate(templates, start=1)]
+        )
+        self._drop_old_outcomes()
 
     def optimize(
         self,
@@ -104,16 +106,18 @@ class ParamOptimizer:
         `state` and `rules_result` do not affect the choice.
         """
         del goal, state, rules_result  # Part of the interface, but one fitness measure serves all goals.
-        best: tuple[float, Template] | None = None
+        best: Template | None = None
+        best_fitness = 0.0
         for key, template in self._templates or ():
             if feasible is not None and not feasible(_copy(template)):
                 continue
             measured = self._measured.get(key)
             if measured is None:
                 return {"params": _copy(template), "fitness": 0.0}
-            if best is None or measured.fitness > best[0]:
-                best = measured.fitness, template
-        return None if best is None else {"params": _copy(best[1]), "fitness": best[0]}
+            if best is None or measured.fitness > best_fitness:
+                best = template
+                best_fitness = measured.fitness
+        return None if best is None else {"params": _copy(best), "fitness": best_fitness}
 
     def tell(self, actions: Sequence[object], *, ok: bool, duration_s: float) -> None:
         """Record whether a run of these actions succeeded and how long it took.
@@ -123,9 +127,9 @@ class ParamOptimizer:
         """
         if not 0 <= duration_s < math.inf:
             raise InvalidInput("duration_s", f"{duration_s!r} is not a finite, non-negative number of seconds")
-        names = _actions(actions, "actions")
-        self._add(Measurement(names, int(ok), int(not ok), duration_s if ok else 0.0))
-        self._forget()
+        names = _checked_actions(actions, "actions")
+        self._record_outcome(Measurement(names, int(ok), int(not ok), duration_s if ok else 0.0))
+        self._drop_old_outcomes()
 
     @property
     def size(self) -> int:
@@ -159,14 +163,15 @@ class ParamOptimizer:
         ones, and outcomes are added up. It sends these to the sink again, superseding the changes sent before. Later
         calls replace everything with `facts`.
         """
-        pending, outcomes = (None, []) if self._loaded else (self._templates, list(self._measured.values()))
+        pending = None if self._loaded else self._templates
+        outcomes = [] if self._loaded else list(self._measured.values())
         self._loaded = True
         self._restore(facts)
         if pending is not None:
-            self._take([template for _, template in pending])
+            self._set_templates([template for _, template in pending])
         for outcome in outcomes:
-            self._add(outcome)
-        self._forget()
+            self._record_outcome(outcome)
+        self._drop_old_outcomes()
 
     def _restore(self, facts: Iterable[tuple[str, object]]) -> None:
         self._templates = None
@@ -178,11 +183,12 @@ class ParamOptimizer:
                 measured.append((key.removeprefix(_MEASURED), msgspec.convert(value, Measurement)))
         self._measured = dict(sorted(measured, key=lambda row: row[1].told))
 
-    def _take(self, templates: list[Template]) -> None:
+    def _set_templates(self, templates: list[Template]) -> None:
         self._templates = [_keyed(template) for template in templates]
         self._emit(_TEMPLATES, list(templates))
 
-    def _add(self, outcome: Measurement) -> None:
+    def _record_outcome(self, outcome: Measurement) -> None:
+        """Add an outcome to the measurement of its actions, which becomes the last one in `_measured`."""
         key = _key(outcome.actions)
         known = self._measured.pop(key, None) or Measurement(outcome.actions)
         latest = next(reversed(self._measured.values()), known)
@@ -195,10 +201,11 @@ class ParamOptimizer:
         )
         self._emit(_MEASURED + key, msgspec.to_builtins(self._measured[key]))
 
-    def _forget(self) -> None:
+    def _drop_old_outcomes(self) -> None:
+        """Forget the outcomes of removed templates, except those of the `size` most recently tried ones."""
         kept = {key for key, _ in self._templates or ()}
-        left = [key for key in self._measured if key not in kept]
-        for key in left[: -self._size]:
+        removed = [key for key in self._measured if key not in kept]
+        for key in removed[: -self._size]:
             del self._measured[key]
             self._emit(_MEASURED + key, None)
 
@@ -207,7 +214,7 @@ class ParamOptimizer:
             self._sink(Change(self.component, key, value))
 
 
-def _size(size: object) -> int:
+def _checked_size(size: object) -> int:
     if isinstance(size, bool) or not isinstance(size, int) or size < 1:
         raise InvalidInput("optimizer size", f"{size!r} is not an int of at least 1")
     return size
@@ -226,17 +233,17 @@ def _copy(template: Template) -> Template:
     return {name: copied(value) for name, value in template.items()}
 
 
-def _template(template: object, where: str) -> Template:
+def _checked_template(template: object, where: str) -> Template:
     plain = checked(template, where)
     if not isinstance(plain, dict) or "actions" not in plain:
         raise InvalidInput(
             where, f"{template!r} is not a dict with a list of actions, such as {{'actions': ['fetch']}}"
         )
-    _actions(plain["actions"], f"{where}['actions']")
+    _checked_actions(plain["actions"], f"{where}['actions']")
     return plain
 
 
-def _actions(actions: object, where: str) -> list[JsonValue]:
+def _checked_actions(actions: object, where: str) -> list[JsonValue]:
     plain = checked(actions, where)
     if not isinstance(plain, list) or not plain:
         raise InvalidInput(where, f"{actions!r} is not a list of at least one action")

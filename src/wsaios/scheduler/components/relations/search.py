@@ -27,28 +27,31 @@ def hops_from(start: str, adjacent: Adjacent, depth: int) -> dict[str, int]:
 
 
 def simple_paths(
-    start: str, adjacent: Adjacent, remaining: Mapping[str, int], max_depth: int, limit: int
+    start: str, adjacent: Adjacent, distances_to_end: Mapping[str, int], max_depth: int, limit: int
 ) -> list[list[str]]:
-    """Return the shortest paths without cycles, by iterative deepening. `remaining` has the distances to their end.
+    """Return up to `limit` shortest paths without cycles, by iterative deepening.
+
+    `distances_to_end` has each entity's number of links to the paths' end, which therefore has the distance 0.
 
     Raises:
         InvalidInput: the search exceeds `MAX_STEPS`.
     """
     steps = count()
 
-    def extended(path: list[str], links: int) -> Iterator[list[str]]:
-        if remaining[path[-1]] == 0:
-            if links == 0:
+    def extended(path: list[str], links_left: int) -> Iterator[list[str]]:
+        """Yield the continuations of `path` that reach the end in exactly `links_left` more links."""
+        if distances_to_end[path[-1]] == 0:
+            if links_left == 0:
                 yield path
             return
-        following = []
+        next_entities = []
         for neighbour in adjacent(path[-1]):
             if next(steps) == MAX_STEPS:
                 raise InvalidInput("paths", f"the search follows over {MAX_STEPS:,} links; lower max_depth or limit")
-            if remaining.get(neighbour, links) < links and neighbour not in path:
-                following.append(neighbour)
-        for neighbour in dict.fromkeys(following):
-            yield from extended([*path, neighbour], links - 1)
+            if distances_to_end.get(neighbour, links_left) < links_left and neighbour not in path:
+                next_entities.append(neighbour)
+        for neighbour in dict.fromkeys(next_entities):
+            yield from extended([*path, neighbour], links_left - 1)
 
-    lengths = range(remaining[start], max_depth + 1) if remaining.get(start) else ()
-    return list(islice((path for links in lengths for path in extended([start], links)), limit))
+    lengths = range(distances_to_end[start], max_depth + 1) if distances_to_end.get(start) else ()
+    return list(islice((path for length in lengths for path in extended([start], length)), limit))

@@ -87,7 +87,7 @@ class RelationStore:
         """
         _check_string(eid, "entity id")
         _check_string(etype, "entity type")
-        self._put_entity(eid, etype, _object(attrs, f"attributes of entity {eid!r}"))
+        self._put_entity(eid, etype, _checked_dict(attrs, f"attributes of entity {eid!r}"))
 
     def update_entity(self, eid: str, /, **attrs: object) -> bool:
         """Set these attributes of an entity, keep its others, and return True. If it is unknown, return False.
@@ -97,7 +97,7 @@ class RelationStore:
         """
         _check_string(eid, "entity id")
         known = self._entities.get(eid)
-        merged = _object({**(known.attrs if known else {}), **attrs}, f"attributes of entity {eid!r}")
+        merged = _checked_dict({**(known.attrs if known else {}), **attrs}, f"attributes of entity {eid!r}")
         if known is not None:
             self._put_entity(eid, known.type, merged)
         return known is not None
@@ -138,7 +138,7 @@ class RelationStore:
         """
         _check_string(ltype, "link type")
         where = f"properties of link {src!r} → {dst!r}"
-        plain = _object({} if props is None else props, where)
+        plain = _checked_dict({} if props is None else props, where)
         if src not in self._entities or dst not in self._entities:
             return False
         self._put_link(src, dst, ltype, plain)
@@ -151,7 +151,8 @@ class RelationStore:
         argument matches everything, and with no arguments the whole graph is returned. The entity `eid` is included
         even if it has no matching links. An unknown id or type matches nothing.
         """
-        links = [self._links[key] for key in self._candidates(eid, ltype) if ltype is None or key[2] == ltype]
+        candidates = (self._links[key] for key in self._candidates(eid, ltype))
+        links = [link for link in candidates if ltype is None or link.type == ltype]
         if eid is None and ltype is None:
             seen = dict.fromkeys(self._entities)
         else:
@@ -244,7 +245,7 @@ class RelationStore:
         for _, eid, entity in sorted(entities, key=lambda row: row[0]):
             self._entities[eid] = entity
         for _, link in sorted(links, key=lambda row: row[0]):
-            # A standby may have linked an entity that the owner removed.
+            # A standby may have linked an entity that the leader removed.
             if link.src in self._entities and link.dst in self._entities:
                 self._index(link)
         self._next_seq = max([seq + 1 for seq, *_ in entities] + [seq + 1 for seq, _ in links], default=0)
@@ -255,8 +256,9 @@ class RelationStore:
 
     def _adjacent(self, ltype: str | None, direction: str, eid: str) -> Iterator[str]:
         for src, dst, kind in self._by_entity.get(eid, ()):
-            if ltype in {None, kind} and direction != ("in" if src == eid else "out"):
-                yield dst if src == eid else src
+            is_outgoing = src == eid
+            if ltype in {None, kind} and direction != ("in" if is_outgoing else "out"):
+                yield dst if is_outgoing else src
 
     def _candidates(self, eid: str | None, ltype: str | None) -> Iterable[_LinkKey]:
         if eid is not None:
@@ -311,20 +313,20 @@ def _check_string(value: object, what: str) -> None:
     checked(value, what)
 
 
-def _object(value: object, where: str) -> dict[str, Any]:
+def _checked_dict(value: object, where: str) -> dict[str, Any]:
     plain = bounded(checked(value, where), where)
     if not isinstance(plain, dict):
         raise InvalidInput(where, f"{type(value).__name__} is not a dict")
     return plain
 
 
-def _own(value: dict[str, Any]) -> dict[str, Any]:
+def _copied_dict(value: dict[str, Any]) -> dict[str, Any]:
     return {name: copied(item) for name, item in value.items()}
 
 
 def _entity_view(entity: _Entity) -> EntityView:
-    return {"type": entity.type, "attrs": _own(entity.attrs)}
+    return {"type": entity.type, "attrs": _copied_dict(entity.attrs)}
 
 
 def _link_view(link: _Link) -> LinkView:
-    return {"src": link.src, "dst": link.dst, "type": link.type, "props": _own(link.props)}
+    return {"src": link.src, "dst": link.dst, "type": link.type, "props": _copied_dict(link.props)}

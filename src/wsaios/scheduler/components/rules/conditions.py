@@ -11,6 +11,7 @@ from wsaios.kernel.ports.rules import RelationReader, StateReader
 from wsaios.scheduler.components.rules.rule import Rule
 
 TRANSITIVE_WEIGHT: Final = 0.7
+"""The factor by which each further link weakens an indirect relation."""
 _Path = tuple[str, ...]
 
 
@@ -32,6 +33,7 @@ class Conditions:
 
     def __init__(self, rules: Iterable[Rule]) -> None:
         self._rules = {rule.name: rule for rule in rules}
+        # By path, the names of the rules that read exactly that path, and of those that read something below it.
         self._reading_at: dict[_Path, list[str]] = {}
         self._reading_below: dict[_Path, list[str]] = {}
         self._results: dict[str, Results] = {}
@@ -57,11 +59,11 @@ class Conditions:
         if results is None or results.state is not state or results.relations is not relations:
             results = self._results[key] = Results(state, relations)
             stale.update(self._rules)
-        for path in _advance(results, msgspec.to_builtins(dict(goal)), msgspec.to_builtins(list(outcomes))):
+        for path in _update_inputs(results, msgspec.to_builtins(dict(goal)), msgspec.to_builtins(list(outcomes))):
             stale.update(self._reading_below.get(path, ()))
             for length in range(1, len(path) + 1):
                 stale.update(self._reading_at.get(path[:length], ()))
-        graph = _Graph(relations)
+        graph = _RelationsView(relations)
         for name in stale:
             _evaluate(self._rules[name], results, graph)
         return results
@@ -71,28 +73,30 @@ class Conditions:
         self._results.pop(goal, None)
 
 
-class _Graph:
+class _RelationsView:
     """Builds the part of ``relations`` that a rule reads. Rules that read the same part share one query."""
 
     def __init__(self, relations: RelationReader) -> None:
         self._relations = relations
-        self._whole: dict[str, Any] | None = None
+        self._whole_graph: dict[str, Any] | None = None
         self._reach: dict[str, dict[str, float]] = {}
 
     def view(self, paths: Iterable[_Path]) -> dict[str, Any]:
+        """Return the parts of the graph at these paths, such as ``("reach", "site")`` or ``("links",)``."""
         view: dict[str, Any] = {"entities": {}, "reach": {}}
-        for part, *rest in paths:
+        for part, *keys in paths:
             if part == "reach":
-                view[part][rest[0]] = self._reached(rest[0])
-            elif part == "entities" and rest:
-                if (entity := self._relations.entity(rest[0])) is not None:
-                    view[part][rest[0]] = entity
+                view[part][keys[0]] = self._reach_from(keys[0])
+            elif part == "entities" and keys:
+                if (entity := self._relations.entity(keys[0])) is not None:
+                    view[part][keys[0]] = entity
             else:
-                self._whole = self._whole or self._relations.query()
-                view[part] = self._whole[part]
+                self._whole_graph = self._whole_graph or self._relations.query()
+                view[part] = self._whole_graph[part]
         return view
 
-    def _reached(self, start: str) -> dict[str, float]:
+    def _reach_from(self, start: str) -> dict[str, float]:
+        """Return the entities that can be reached from `start`, each with a weight that falls with its distance."""
         if start not in self._reach:
             closure = self._relations.closure(start)
             # Round, so that 0.7 × 0.7 compares equal to the 0.49 that a rule is written with.
@@ -100,7 +104,7 @@ class _Graph:
         return self._reach[start]
 
 
-def _advance(results: Results, goal: dict[str, JsonValue], outcomes: JsonValue) -> Iterator[_Path]:
+def _update_inputs(results: Results, goal: dict[str, JsonValue], outcomes: JsonValue) -> Iterator[_Path]:
     """Store the current inputs in `results`, and yield the paths at which they differ from the last ones."""
     last = results.goal
     for name in last.keys() | goal.keys():
@@ -120,7 +124,7 @@ def _advance(results: Results, goal: dict[str, JsonValue], outcomes: JsonValue) 
         yield from (("state", *key.split(".")) for key in set(keys))
 
 
-def _evaluate(rule: Rule, results: Results, graph: _Graph) -> None:
+def _evaluate(rule: Rule, results: Results, graph: _RelationsView) -> None:
     context: dict[str, Any] = {
         "goal": results.goal,
         "outcomes": results.outcomes,

@@ -163,7 +163,7 @@ class RuleEngine:
             if not isinstance(value, Mapping):
                 raise InvalidInput(name, f"must be a mapping, as {_SOURCES[name]} returns, not {type(value).__name__}")
         del state  # Part of the interface, but no built-in rule reads it.
-        matches, truncated = _transitive(_targets(relations))
+        matches, truncated = _transitive_matches(_destinations(relations))
         actions: list[ActionProposal] = [{"name": name, "priority": "high"} for name in _keyword_actions(goal)]
         strongest = max((match["weight"] for match in matches), default=0.0)
         score = (0.5 if actions else 0.0) + strongest / 2
@@ -178,7 +178,7 @@ def _keyword_actions(goal: Mapping[str, object]) -> list[str]:
     return [name for words, name in _PROPOSALS if any(word in desc for word in words)]
 
 
-def _targets(relations: Mapping[str, object]) -> dict[str, dict[str, None]]:
+def _destinations(relations: Mapping[str, object]) -> dict[str, dict[str, None]]:
     """Return the destinations of each source entity, ignoring link types and self-links."""
     targets: dict[str, dict[str, None]] = {}
     links = relations.get("links")
@@ -191,9 +191,10 @@ def _targets(relations: Mapping[str, object]) -> dict[str, dict[str, None]]:
     return targets
 
 
-def _transitive(targets: dict[str, dict[str, None]]) -> tuple[list[Match], bool]:
+def _transitive_matches(targets: dict[str, dict[str, None]]) -> tuple[list[Match], bool]:
+    """Return the pairs of entities that two links connect, and whether a limit cut the list short."""
     # Many paths may lead to few pairs, so limit the number of paths as well as the number of pairs.
-    paths = ((src, dst) for src, middles in targets.items() for dst in _beyond(middles, targets))
+    paths = ((src, dst) for src, middles in targets.items() for dst in _second_hops(middles, targets))
     pairs: dict[tuple[str, str], None] = {}
     for src, dst in islice(paths, MAX_STEPS):
         if src != dst:
@@ -207,6 +208,6 @@ def _transitive(targets: dict[str, dict[str, None]]) -> tuple[list[Match], bool]
     return matches, truncated
 
 
-def _beyond(middles: dict[str, None], targets: dict[str, dict[str, None]]) -> Iterator[str]:
+def _second_hops(middles: dict[str, None], targets: dict[str, dict[str, None]]) -> Iterator[str]:
     for middle in middles:
         yield from targets.get(middle, ())

@@ -30,7 +30,7 @@ class _Then(msgspec.Struct, forbid_unknown_fields=True):
     emit: str | _Emit | None = None
 
 
-class _Given(msgspec.Struct, forbid_unknown_fields=True):
+class _RuleInput(msgspec.Struct, forbid_unknown_fields=True):
     name: str
     when: str | bool
     then: _Then
@@ -59,14 +59,14 @@ def compile_rule(given: object, source: str, number: int, expressions: Expressio
     name = given.get("name") if isinstance(given, dict) else None
     where = f"rule {name!r:.80}" if name else f"rule {number}"
     try:
-        return _compiled(msgspec.convert(bounded(checked(given, "it"), "it"), _Given), source, expressions)
+        return _compiled(msgspec.convert(bounded(checked(given, "it"), "it"), _RuleInput), source, expressions)
     except msgspec.ValidationError as error:
         raise InvalidInput(where, str(error).replace("`$.", "`")) from None
     except InvalidInput as error:
         raise InvalidInput(where, str(error)) from None
 
 
-def _compiled(given: _Given, source: str, expressions: Expressions) -> Rule:
+def _compiled(given: _RuleInput, source: str, expressions: Expressions) -> Rule:
     then = given.then
     if then == _Then():
         raise InvalidInput("then", f"needs at least one of {', '.join(_Then.__struct_fields__)}")
@@ -75,20 +75,20 @@ def _compiled(given: _Given, source: str, expressions: Expressions) -> Rule:
     for parameter, narrowing in then.narrow.items():
         _check_narrowing(f"then.narrow.{parameter}", narrowing)
     emit = _Emit(then.emit) if isinstance(then.emit, str) else then.emit
-    _names("name", given.name)
-    _names("then.rank", then.rank)
-    _names("then.emit", () if emit is None else emit.event)
+    _checked_names("name", given.name)
+    _checked_names("then.rank", then.rank)
+    _checked_names("then.emit", () if emit is None else emit.event)
     when = expressions.compile(given.when if isinstance(given.when, str) else str(given.when).lower())
     reads = tuple(dict.fromkeys(reference.path for reference in when.references))
     for path in reads:
         _check_path(path)
-    propose = _names("then.propose", then.propose)
-    forbid = _names("then.forbid", then.forbid)
+    propose = _checked_names("then.propose", then.propose)
+    forbid = _checked_names("then.forbid", then.forbid)
     event = None if emit is None else RuleEvent(given.name, emit.event, emit.data)
     return Rule(given.name, source, when, reads, propose, forbid, then.rank, then.narrow, event)
 
 
-def _names(field: str, given: Iterable[str]) -> list[str]:
+def _checked_names(field: str, given: Iterable[str]) -> list[str]:
     names = [given] if isinstance(given, str) else list(given)
     for name in names:
         if not 0 < len(name) <= NAME_LENGTH or not name.isprintable():
@@ -106,10 +106,10 @@ def _check_narrowing(field: str, narrowing: Narrowing) -> None:
 
 
 def _check_path(path: tuple[str, ...]) -> None:
-    root, *rest = path
+    root, *keys = path
     if root not in _ROOTS:
         raise InvalidInput("when", f"there is no {root!r}; a rule can read {', '.join(_ROOTS)}")
-    if root == "relations" and (not rest or rest[0] not in _RELATIONS):
+    if root == "relations" and (not keys or keys[0] not in _RELATIONS):
         raise InvalidInput("when", f"read one of {', '.join(f'relations.{name}' for name in _RELATIONS)}")
     if path == ("relations", "reach"):
         raise InvalidInput("when", 'name the entity to start from, as in relations.reach["site"]')

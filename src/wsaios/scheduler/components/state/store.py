@@ -20,6 +20,7 @@ _Edit = tuple[list[str], JsonValue | Absent]
 
 FAILURES_KEPT: Final = 100
 MAX_CHAIN: Final = 16
+"""How deeply watchers may trigger each other by writing to the state."""
 _RECENT_KEYS: Final = 4096
 
 
@@ -55,10 +56,10 @@ class StateStore:
         self._tree = FactTree()
         self._watches: list[Watch] = []
         self._loaded = False
-        self._chain = 0
+        self._watcher_depth = 0
         self._delete_on_load: dict[str, None] = {}
-        self._recent: deque[str] = deque(maxlen=_RECENT_KEYS)
-        self._mark = 0
+        self._recent_keys: deque[str] = deque(maxlen=_RECENT_KEYS)
+        self._write_count = 0
         self.watch_failures: deque[WatchFailure] = deque(maxlen=FAILURES_KEPT)
 
     def get(self, key: str, default: JsonValue = None) -> JsonValue:
@@ -89,9 +90,9 @@ class StateStore:
             InvalidInput: the key is invalid, or `value` is not JSON; the message names the offending part.
             VersionConflict: the key's version is not `expected_version`. Pass 0 to require that the key has no value.
         """
-        edit = _edit(key, value)
+        edit = _checked_edit(key, value)
         if expected_version is not None:
-            self._expect(key, expected_version)
+            self._check_version(key, expected_version)
         self._apply([edit])
 
     def delete(self, key: str, *, expected_version: int | None = None) -> bool:
@@ -123,14 +124,14 @@ class StateStore:
         for name, given in (("values", values), ("expected_versions", expected_versions)):
             _check_type(name, given, (Mapping, NoneType), "a dict by state key")
         _check_type("delete", delete, (list, tuple), "a list of state keys")
-        edits = [_edit(key, value) for key, value in (values or {}).items()]
+        edits = [_checked_edit(key, value) for key, value in (values or {}).items()]
         edits += [(parts_of(key), ABSENT) for key in delete]
         for one, other in pairwise(sorted(parts for parts, _ in edits)):
             if other[: len(one)] == one:
                 reason = f"{'.'.join(one)!r} and {'.'.join(other)!r} overlap; write only one of them"
                 raise InvalidInput("state keys", reason)
         for key, version in (expected_versions or {}).items():
-            self._expect(key, version)
+            self._check_version(key, version)
         if self._sink is not None and not self._loaded:
             self._delete_on_load |= dict.fromkeys(delete)
         self._apply(edits)
@@ -146,9 +147,9 @@ class StateStore:
         Pass the returned marker to the next call. If `mark` is None or too old, the keys are None, which means that any
         key may have changed.
         """
-        if mark is None or not 0 <= self._mark - mark <= len(self._recent):
-            return self._mark, None
-        return self._mark, list(islice(reversed(self._recent), self._mark - mark))
+        if mark is None or not 0 <= self._write_count - mark <= len(self._recent_keys):
+            return self._write_count, None
+        return self._write_count, list(islice(reversed(self._recent_keys), self._write_count - mark))
 
     def snapshot(self) -> dict[str, JsonValue]:
         """Return a deep copy of the whole state."""
@@ -188,8 +189,8 @@ class StateStore:
             tree.restore(
                 key.split("."), Fact(checked(fact.value, f"stored state {key!r}"), fact.version, fact.revision)
             )
-        self._recent.clear()
-        self._mark += 1
+        self._recent_keys.clear()
+        self._write_count += 1
         deleted = self._delete_on_load
         self._delete_on_load = {}
         for key in deleted:
@@ -198,7 +199,7 @@ class StateStore:
         for key, value in pending:
             self._emit(tree.write([(key.split("."), value)], bound=False))
 
-    def _expect(self, key: str, version: object) -> None:
+    def _check_version(self, key: str, version: object) -> None:
         if isinstance(version, bool) or not isinstance(version, int) or not 0 <= version < 1 << 63:
             raise InvalidInput(
                 f"expected version of {key!r}", f"must be an integer from 0 to 2^63 - 1, not {version!r:.80}"
@@ -208,26 +209,28 @@ class StateStore:
             raise VersionConflict(key, version, actual)
 
     def _apply(self, edits: Iterable[_Edit]) -> None:
+        """Write the edits that change something, record their keys for `changes_since`, and notify the watchers."""
         tree = self._tree
-        needed: list[_Edit] = []
+        to_store: list[_Edit] = []
         writes: list[StateWrite] = []
         for parts, new in edits:
             old = tree.read(parts)
             changed = not equal(old, new)
             if changed:
                 writes.append(StateWrite(".".join(parts), old, new))
+            # An equal value still replaces a branch, because it is then stored as one fact instead of several.
             if changed or tree.is_branch(parts):
-                needed.append((parts, new))
-        if not needed:
+                to_store.append((parts, new))
+        if not to_store:
             return
-        above = {watch.stem for watch in self._watches for write in writes if watch.is_above(write.key)}
-        before = {stem: tree.read(parts_of(stem)) for stem in above}
-        extents = [tree.extent(parts) for parts, _ in needed]
-        self._emit(tree.write(needed))
-        for (parts, _), extent in zip(needed, extents, strict=True):
+        watched_ancestors = {watch.stem for watch in self._watches for write in writes if watch.is_above(write.key)}
+        before = {stem: tree.read(parts_of(stem)) for stem in watched_ancestors}
+        extents = [tree.extent(parts) for parts, _ in to_store]
+        self._emit(tree.write(to_store))
+        for (parts, _), extent in zip(to_store, extents, strict=True):
             # A write that creates or removes the dicts above its key changes those too.
-            self._recent.append(".".join(parts[: min(extent, tree.extent(parts))]))
-        self._mark += len(needed)
+            self._recent_keys.append(".".join(parts[: min(extent, tree.extent(parts))]))
+        self._write_count += len(to_store)
         self._notify_all(writes, before)
 
     def _emit(self, changes: FactChanges) -> None:
@@ -240,6 +243,7 @@ class StateStore:
             self._sink(Change(self.component, LAST_DELETION, {"value": self._tree.deleted_at}))
 
     def _notify_all(self, writes: list[StateWrite], before: dict[str, JsonValue | Absent]) -> None:
+        """Notify the watchers of these writes. `before` has the earlier values of watched keys above them."""
         for watch in tuple(self._watches):
             if any(watch.is_above(write.key) for write in writes):
                 current = self._tree.read(parts_of(watch.stem))
@@ -247,26 +251,26 @@ class StateStore:
             else:
                 events = [event for write in writes for event in watch.matches(write)]
             for key, old, new in events:
-                self._notify(watch.callback, key, _shown(old), _shown(new))
+                self._notify(watch.callback, key, _for_watcher(old), _for_watcher(new))
 
     def _notify_now(self, callback: Callback, key: str, old: JsonValue, new: JsonValue) -> None:
         try:
-            self._call(callback, key, old, new)
+            self._call_watcher(callback, key, old, new)
         except Exception as error:  # noqa: BLE001 - watchers are user code; one failure must not stop the others
             self.watch_failures.append(WatchFailure(callback, key, error))
 
-    def _call(self, callback: Callback, key: str, old: JsonValue, new: JsonValue) -> None:
-        if self._chain == MAX_CHAIN:
+    def _call_watcher(self, callback: Callback, key: str, old: JsonValue, new: JsonValue) -> None:
+        if self._watcher_depth == MAX_CHAIN:
             msg = f"watcher not called: watchers triggered each other {MAX_CHAIN} times in a row"
             raise RecursionError(msg)
-        self._chain += 1
+        self._watcher_depth += 1
         try:
             callback(key, old, new)
         finally:
-            self._chain -= 1
+            self._watcher_depth -= 1
 
 
-def _edit(key: str, value: object) -> _Edit:
+def _checked_edit(key: str, value: object) -> _Edit:
     parts = parts_of(key)
     # The key's segments count towards the depth limit, because a value set below a fact becomes part of it.
     return parts, bounded(checked(value, f"state {key!r}", len(parts) - 1), f"state {key!r}")
@@ -277,5 +281,5 @@ def _check_type(name: str, value: object, kind: tuple[type, ...], wanted: str) -
         raise InvalidInput(name, f"must be {wanted}, not {type(value).__name__}")
 
 
-def _shown(value: JsonValue | Absent) -> JsonValue:
+def _for_watcher(value: JsonValue | Absent) -> JsonValue:
     return None if isinstance(value, Absent) else copied(value)

@@ -1,4 +1,4 @@
-"""A tree of facts under dotted keys."""
+"""A tree of facts under dotted keys. A *fact* is one stored value; `parts` are the segments of a key."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
@@ -54,26 +54,31 @@ class FactTree:
 
     def read(self, parts: Sequence[str]) -> JsonValue | Absent:
         """Return a deep copy of the value at this path, or `ABSENT`. An empty path returns the whole tree."""
-        depth, node = self._deepest(parts)
-        return _plain(node) if depth == len(parts) else ABSENT
+        depth, node = self._last_value(parts)
+        return _to_json(node) if depth == len(parts) else ABSENT
 
     def version(self, parts: Sequence[str]) -> int:
         """Return the version of the value at this path, or 0 if there is none."""
-        return self._holder(parts)[1].version if self._deepest(parts)[0] == len(parts) else 0
+        depth, _ = self._last_value(parts)
+        if depth < len(parts):
+            return 0
+        _, node = self._last_node(parts)
+        return node.version
 
     def view(self, paths: Iterable[Sequence[str]]) -> dict[str, JsonValue]:
         """Return a copy of the values at these paths, nested as in the tree. A missing one keeps its ancestors."""
+        # The result is built under the key "", so that an empty path needs no special case.
         root: dict[str, Any] = {}
         for path in paths:
-            depth, node = self._deepest(path)
-            inside = root
-            above = ("", *path[:depth])
-            for part in above[:-1]:
-                inside = inside.setdefault(part, {})
+            depth, node = self._last_value(path)
+            parent = root
+            keys = ("", *path[:depth])
+            for part in keys[:-1]:
+                parent = parent.setdefault(part, {})
             if depth < len(path) and isinstance(node, dict):
-                inside.setdefault(above[-1], {})
+                parent.setdefault(keys[-1], {})
             else:
-                inside[above[-1]] = _plain(node)
+                parent[keys[-1]] = _to_json(node)
         whole: dict[str, JsonValue] = root.get("", {})
         return whole
 
@@ -82,12 +87,12 @@ class FactTree:
 
         If there is no such key, return the length of the whole path.
         """
-        depth, node = self._deepest(parts)
+        depth, node = self._last_value(parts)
         return min(len(parts), depth + isinstance(node, dict))
 
     def is_branch(self, parts: Sequence[str]) -> bool:
         """Return whether the path is a branch: there are facts below it, and none at or above it."""
-        depth, node = self._holder(parts)
+        depth, node = self._last_node(parts)
         return depth == len(parts) and isinstance(node, _Branch)
 
     def write(self, edits: Iterable[tuple[Sequence[str], JsonValue | Absent]], *, bound: bool = True) -> FactChanges:
@@ -98,35 +103,39 @@ class FactTree:
         Raises:
             InvalidInput: `bound` is set and an enclosing fact would become too large. Nothing is changed.
         """
-        whole: dict[tuple[str, ...], JsonValue | Absent] = {}
+        new_facts: dict[tuple[str, ...], JsonValue | Absent] = {}
         enclosing: dict[tuple[str, ...], JsonValue] = {}
         for parts, value in edits:
-            depth, node = self._holder(parts)
+            depth, node = self._last_node(parts)
             if isinstance(node, Fact) and depth < len(parts):
                 path = tuple(parts[:depth])
-                enclosing[path] = _with(enclosing.get(path, node.value), parts[depth:], value)
+                enclosing[path] = _with_value(enclosing.get(path, node.value), parts[depth:], value)
             else:
-                whole[tuple(parts)] = value
+                new_facts[tuple(parts)] = value
         for path, value in enclosing.items():
-            whole[path] = bounded(value, f"state {'.'.join(path)!r}") if bound else value
+            new_facts[path] = bounded(value, f"state {'.'.join(path)!r}") if bound else value
         self.revision += 1
-        return [change for path, value in whole.items() for change in self._replace(path, value)]
+        return [change for path, value in new_facts.items() for change in self._replace(path, value)]
 
     def restore(self, parts: Sequence[str], fact: Fact) -> None:
         """Put back a stored fact."""
         self.revision = max(self.revision, fact.revision)
-        depth, node = self._holder(parts)
+        depth, node = self._last_node(parts)
         if isinstance(node, Fact) and depth < len(parts):
-            # A standby's write and the owner's may overlap.
-            parts, fact = parts[:depth], Fact(_with(node.value, parts[depth:], fact.value), *[self.revision] * 2)
+            # A standby's write and the leader's may overlap. Merge this fact into the one that encloses it.
+            merged = _with_value(node.value, parts[depth:], fact.value)
+            fact = Fact(merged, version=self.revision, revision=self.revision)
+            parts = parts[:depth]
         # Which branch lost the deleted fact is not stored, so every branch counts as changed by it.
-        self._descend(parts, max(fact.revision, self.deleted_at))[-1][parts[-1]] = fact
+        *_, parent = self._descend(parts, max(fact.revision, self.deleted_at))
+        parent[parts[-1]] = fact
 
     def facts(self) -> list[tuple[str, JsonValue]]:
         """Return all facts as (key, value). No fact is below another."""
         return [(key, fact.value) for key, fact in _facts(self._root, "")]
 
     def _replace(self, parts: Sequence[str], value: JsonValue | Absent) -> FactChanges:
+        """Set or delete the node at a path, and return the facts that this has changed or removed."""
         key = ".".join(parts)
         branches = self._descend(parts, self.revision)
         before = branches[-1].get(parts[-1])
@@ -134,6 +143,7 @@ class FactTree:
         changes: FactChanges = [(below, None) for below, _ in gone]
         if isinstance(value, Absent):
             self.deleted_at = self.revision
+            # Delete the node, and each branch above it that becomes empty.
             for branch, part in reversed(list(zip(branches, parts, strict=True))):
                 del branch[part]
                 if branch:
@@ -156,7 +166,7 @@ class FactTree:
             branches.append(branch)
         return branches
 
-    def _holder(self, parts: Sequence[str]) -> tuple[int, _Branch | Fact]:
+    def _last_node(self, parts: Sequence[str]) -> tuple[int, _Branch | Fact]:
         """Return the last branch or fact along a path, and how many segments lead to it."""
         node: _Branch | Fact = self._root
         for depth, part in enumerate(parts):
@@ -165,9 +175,9 @@ class FactTree:
             node = node[part]
         return len(parts), node
 
-    def _deepest(self, parts: Sequence[str]) -> tuple[int, _Branch | JsonValue]:
+    def _last_value(self, parts: Sequence[str]) -> tuple[int, _Branch | JsonValue]:
         """Return the last branch or value along a path, also inside a fact, and how many segments lead to it."""
-        depth, node = self._holder(parts)
+        depth, node = self._last_node(parts)
         if isinstance(node, _Branch):
             return depth, node
         value = node.value
@@ -185,16 +195,17 @@ def _facts(branch: _Branch, prefix: str) -> Iterator[tuple[str, Fact]]:
             yield from _facts(node, f"{prefix}{name}.")
 
 
-def _plain(node: _Branch | Fact | JsonValue) -> JsonValue:
+def _to_json(node: _Branch | Fact | JsonValue) -> JsonValue:
     if isinstance(node, _Branch):
-        return {name: _plain(item) for name, item in node.items()}
+        return {name: _to_json(item) for name, item in node.items()}
     return copied(node.value if isinstance(node, Fact) else node)
 
 
-def _with(value: JsonValue, parts: Sequence[str], new: JsonValue | Absent) -> JsonValue:
+def _with_value(value: JsonValue, parts: Sequence[str], new: JsonValue | Absent) -> JsonValue:
+    """Return a copy of `value` in which the path `parts` is set to `new`, or deleted if that is `ABSENT`."""
     altered = dict(value) if isinstance(value, dict) else {}
     if len(parts) > 1:
-        altered[parts[0]] = _with(altered.get(parts[0]), parts[1:], new)
+        altered[parts[0]] = _with_value(altered.get(parts[0]), parts[1:], new)
     elif isinstance(new, Absent):
         del altered[parts[0]]
     else:

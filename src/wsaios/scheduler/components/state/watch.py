@@ -21,7 +21,12 @@ class StateWrite(NamedTuple):
 
 
 class Watch:
-    """A callback and the pattern that it watches: ``*``, ``prefix*`` or an exact key."""
+    """A callback and the pattern that it watches: ``*``, ``prefix*`` or an exact key.
+
+    Attributes:
+        exact: Whether the pattern has no ``*``.
+        stem: The pattern without its ``*``.
+    """
 
     def __init__(self, pattern: str, callback: Callback) -> None:
         self.callback = callback
@@ -46,16 +51,18 @@ class Watch:
         if write.key == self.stem or (not self.exact and write.key.startswith(self.stem)):
             yield write
         elif self.stem.startswith(f"{write.key}."):
-            rest = self.stem[len(write.key) + 1 :]
-            yield from self._found(write, rest) if self.exact else self._leaves(write)
+            key_below = self.stem[len(write.key) + 1 :]
+            yield from self._change_of_exact_key(write, key_below) if self.exact else self._changes_of_leaves(write)
 
-    def _found(self, write: StateWrite, rest: str) -> Iterator[StateWrite]:
-        old, new = (_dig(value, rest.split(".")) for value in write[1:])
+    def _change_of_exact_key(self, write: StateWrite, key_below: str) -> Iterator[StateWrite]:
+        old = _value_at(write.old, key_below.split("."))
+        new = _value_at(write.new, key_below.split("."))
         if not equal(old, new):
             yield StateWrite(self.stem, old, new)
 
-    def _leaves(self, write: StateWrite) -> Iterator[StateWrite]:
-        old, new = (dict(_leaves(value, write.key)) for value in write[1:])
+    def _changes_of_leaves(self, write: StateWrite) -> Iterator[StateWrite]:
+        old = dict(_leaves(write.old, write.key))
+        new = dict(_leaves(write.new, write.key))
         for key in old | new:
             before = old.get(key, ABSENT)
             after = new.get(key, ABSENT)
@@ -70,7 +77,7 @@ def equal(old: JsonValue | Absent, new: JsonValue | Absent) -> bool:
     return same(old, new)
 
 
-def _dig(value: JsonValue | Absent, parts: list[str]) -> JsonValue | Absent:
+def _value_at(value: JsonValue | Absent, parts: list[str]) -> JsonValue | Absent:
     for part in parts:
         if not isinstance(value, dict) or part not in value:
             return ABSENT

@@ -60,7 +60,7 @@ class OversizedTasks:
     def lanes_changed(self) -> None:
         """Begin to resume the tasks whose lanes have become large enough."""
         for need, first_id in self._first_ids.items():
-            capacity = self._executor.slots.limiters.declared(f"lane:{need.lane}", need.unit)
+            capacity = self._executor.slots.limiters.declared_capacity(f"lane:{need.lane}", need.unit)
             if need not in self._scanning and capacity is not None and capacity >= need.amount:
                 self._scanning.add(need)
                 self._added_during_scan.discard(need)
@@ -75,7 +75,7 @@ class OversizedTasks:
         if not executor.is_remote(lane, shard.handler):
             return None
         for unit, amount in executor.options(task, shard.handler).resources:
-            capacity = limiters.declared(f"lane:{lane}", unit)
+            capacity = limiters.declared_capacity(f"lane:{lane}", unit)
             if capacity is not None and amount > capacity and not limiters.is_overridden(f"lane:{lane}", unit):
                 return _Need(lane, unit, amount)
         return None

@@ -144,7 +144,7 @@ def test_a_long_call_with_its_own_slot_counts_fully_beside_prefetched_short_ones
 
 def test_a_tenant_is_charged_for_run_time_and_not_for_time_waiting_behind_others() -> None:
     timings = Timings(lambda _: None)
-    timings.uses = True
+    timings.records_shares = True
     one = Slots(timings)
     one.limit("thread", 1, {})
     long, short = (Shard(number, "thread", name, name, 0, "") for number, name in ((1, "long"), (2, "short")))
@@ -160,7 +160,7 @@ def test_a_tenant_is_charged_for_run_time_and_not_for_time_waiting_behind_others
 
 def test_a_tenant_is_not_charged_for_the_time_its_callback_receivers_take() -> None:
     timings = Timings(lambda _: None)
-    timings.uses = True
+    timings.records_shares = True
     one = Slots(timings)
     one.limit("thread", 9, {})
     for number, (tenant, handler) in enumerate([("a", "work"), ("a", CALLBACK_HANDLER), ("b", "work")]):
@@ -172,10 +172,10 @@ def test_a_tenant_is_not_charged_for_the_time_its_callback_receivers_take() -> N
 
 @pytest.mark.parametrize("limit", [Limit("key:*", {"tasks": 3}), Limit("key:*", rates={"requests": Rate(3, 1.0)})])
 def test_limits_of_keys_that_are_met_once_do_not_stay(limit: Limit, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limiters, "_KEPT", 64)
+    monkeypatch.setattr(limiters, "_MAX_CACHED_SCOPES", 64)
     here, now_us = slots(), 1_700_000_000_000_000
     here.limit("default", 1, {})
-    here.limiters.set([limit])
+    here.limiters.configure([limit])
     for number in range(1000):
         here.take("default", Shard(number, "", "t", "echo", 0, f"customer {number}"), [(number, 1)], options(1), now_us)
         here.limiters.usage.kept(now_us)

@@ -69,7 +69,7 @@ def test_a_task_that_preempted_a_process_keeps_its_position_under_a_key() -> Non
 
 
 def test_a_task_waiting_for_a_key_is_not_compared_with_every_other_waiter(monkeypatch: pytest.MonkeyPatch) -> None:
-    looks, never = Counter[int](), Limiter.never
+    looks, never = Counter[int](), Limiter.oversized_unit
 
     def counted(self: Limiter, options: Effective) -> str | None:
         looks[many] += 1
@@ -81,7 +81,7 @@ def test_a_task_waiting_for_a_key_is_not_compared_with_every_other_waiter(monkey
             options = Options(resources=amounts({"gpu": 1 + number % 3}))
             rig.submit(NewTask("embed", b"{}", tenant=f"{number}", concurrency_key="model", options=options))
         with monkeypatch.context() as patched:
-            patched.setattr(Limiter, "never", counted)
+            patched.setattr(Limiter, "oversized_unit", counted)
             rig.end()
     # In proportion it is four times as many, and sixteen times with each beside all others.
     assert looks[200] < 6 * looks[50]

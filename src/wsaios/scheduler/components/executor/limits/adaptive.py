@@ -5,14 +5,15 @@ from typing import Final, NamedTuple
 from wsaios.kernel.limit import Learn
 
 _PAUSE_US: Final = 1_000_000
+"""The wait after a refusal that cannot cut the limit, if the service names no wait itself."""
 _PROBE_US: Final = 1_000_000
 """In an outage, one call starts after each pause. The others follow if it is not refused within this time."""
-_ROOM_LEFT: Final = 2.0
+_GROWTH_MARGIN: Final = 2.0
 """The limit grows only while usage is within this margin: 1 for a round's growth, 1 for the limit's fractional part."""
-_NEAR: Final = 0.75
+_NEAR_FRACTION: Final = 0.75
 _NEAR_GROWTH: Final = 0.125
-"""The growth per round, from `_NEAR` times the limit at the last cut until that limit is passed."""
-_REPORT_AGAIN_US: Final = 60_000_000
+"""The slower growth per round near the limit that was last refused: from `_NEAR_FRACTION` of it until it is passed."""
+_LOG_AGAIN_US: Final = 60_000_000
 
 
 class _BeforeOverload(NamedTuple):
@@ -36,19 +37,20 @@ class AdaptiveLimit:
     A service that reports an overload although it serves none of our calls has an outage, as while it loads a model.
     That says nothing about its capacity, so the cuts since its first overload are undone.
 
-    Reserved calls that are `unused` put no load on the service, so cuts and rounds count only the rest of the limit.
+    The argument `unused` is the number of calls that are reserved for the interactive class but not running. They put
+    no load on the service, so cuts and rounds count only the rest of the limit.
     """
 
     __slots__ = (
         "_allowed",
-        "_before",
+        "_before_overload",
         "_cut_us",
         "_in_outage",
         "_least",
+        "_logged_limit",
+        "_logged_us",
         "_probing_until_us",
         "_refused_level",
-        "_reported",
-        "_reported_us",
         "closed_us",
         "how",
     )
@@ -57,13 +59,14 @@ class AdaptiveLimit:
         self.how = how
         self._least = how.least
         self._allowed = float(min(how.most, max(how.least, how.start)))
+        # When the limit was last cut or an outage began, and what the limit was before that cut.
         self._cut_us = -1
         self._refused_level = 0.0
-        self._before: _BeforeOverload | None = None
+        self._before_overload: _BeforeOverload | None = None
         self._in_outage = False
         self._probing_until_us = 0
-        self._reported = 0
-        self._reported_us = -_REPORT_AGAIN_US
+        self._logged_limit = 0
+        self._logged_us = -_LOG_AGAIN_US
         self.closed_us = 0
 
     @property
@@ -87,10 +90,10 @@ class AdaptiveLimit:
     def succeeded(self, running: int, began_us: int, *, unused: int) -> None:
         """Record that a call which started at `began_us` succeeded while `running` calls were in flight."""
         # A service that shuts down still finishes its older calls, so those do not end a series of overloads.
-        if self._before is not None and began_us >= self._before.since_us:
+        if self._before_overload is not None and began_us >= self._before_overload.since_us:
             self._end_overloads()
-        if running + unused + _ROOM_LEFT >= self._allowed:
-            near_level = unused + _NEAR * (self._refused_level - unused)
+        if running + unused + _GROWTH_MARGIN >= self._allowed:
+            near_level = unused + _NEAR_FRACTION * (self._refused_level - unused)
             growth = _NEAR_GROWTH if near_level <= self._allowed < self._refused_level + 1 else 1.0
             self._allowed = min(float(self.how.most), self._allowed + growth / max(1, self.allowed - unused))
 
@@ -101,8 +104,8 @@ class AdaptiveLimit:
 
     def overloaded(self, began_us: int, now_us: int, wait_us: int, *, unused: int, alone: bool) -> None:
         """Record a refusal such as status 503. It is `alone` if the service is serving no other call of this limit."""
-        if self._before is None:
-            self._before = _BeforeOverload(now_us, self._allowed, self._refused_level)
+        if self._before_overload is None:
+            self._before_overload = _BeforeOverload(now_us, self._allowed, self._refused_level)
         if not (alone or self._in_outage):
             self._cut(began_us, now_us, wait_us, unused)
             return
@@ -114,15 +117,15 @@ class AdaptiveLimit:
             self._in_outage = True
             self._cut_us = now_us
         self.closed_us = max(self.closed_us, now_us + wait_us)
-        self._allowed = max(self._allowed, self._before.allowed)
-        self._refused_level = self._before.refused_level
+        self._allowed = max(self._allowed, self._before_overload.allowed)
+        self._refused_level = self._before_overload.refused_level
 
     def report_cut(self, now_us: int) -> bool:
-        """Return whether to log a cut, and note that. Cuts recur, so only a new low is logged twice in a minute."""
-        if self.allowed >= self._reported and now_us < self._reported_us + _REPORT_AGAIN_US:
+        """Return whether to log this cut, and remember if so. Within a minute, only a new lowest limit is logged."""
+        if self.allowed >= self._logged_limit and now_us < self._logged_us + _LOG_AGAIN_US:
             return False
-        self._reported = self.allowed
-        self._reported_us = now_us
+        self._logged_limit = self.allowed
+        self._logged_us = now_us
         return True
 
     def inherit(self, old: "AdaptiveLimit") -> None:
@@ -131,6 +134,7 @@ class AdaptiveLimit:
             setattr(self, name, getattr(old, name))
 
     def _cut(self, began_us: int, now_us: int, wait_us: int, unused: int) -> None:
+        """Make calls wait `wait_us`, and lower the limit unless the refused call began before the previous cut."""
         if not wait_us and self._allowed <= self._least:
             # The limit is already at its minimum. Pause instead, or each waiting task would be refused in turn.
             wait_us = _PAUSE_US
@@ -141,6 +145,6 @@ class AdaptiveLimit:
             self._cut_us = now_us
 
     def _end_overloads(self) -> None:
-        self._before = None
+        self._before_overload = None
         self._in_outage = False
         self._probing_until_us = 0

@@ -28,18 +28,19 @@ class LimitWait:
     Attributes:
         since_us: When the wait began.
         promised_us: When the missing resources were expected to be free; None if unknown.
-        passed: A later task was allowed to backfill because it was expected to finish in time.
-        caution: The factor applied to the run times of backfill candidates. It doubles whenever one finishes late.
+        backfilled: A later task was allowed to backfill because it was expected to finish in time.
+        run_time_factor: Multiplies the run times of backfill candidates. It doubles whenever one finishes late.
         rows: How many rows are to start in one call.
     """
 
-    __slots__ = ("caution", "passed", "promised_us", "rows", "since_us")
+    __slots__ = ("backfilled", "promised_us", "rows", "run_time_factor", "since_us")
 
     def __init__(self, since_us: int) -> None:
         self.since_us = since_us
         self.promised_us: int | None = None
-        self.passed = False
-        self.caution = self.rows = 1
+        self.backfilled = False
+        self.run_time_factor = 1
+        self.rows = 1
 
 
 class Limiter:
@@ -49,12 +50,14 @@ class Limiter:
         running: The number of calls that count as running.
         reserved: How many calls are kept free for the interactive class; never all of them.
         used: The amount in use of each resource in `capacities`.
+        capacities: The limit's total of each resource, by unit.
+        reservations: The calls that hold this limit, as an ordered set.
         rates: The counter of each rate, by unit.
         adaptive: The adaptive concurrency limit, if there is one.
         queue: The shards that began to wait for this limit and have not started since, by id.
-        loose: The shards in `queue` that are not currently parked for this limit.
-        varied: Tasks may need different amounts of this limit.
-        returns: A call frees capacity when it finishes.
+        unparked: The shards in `queue` that are not currently parked for this limit.
+        needs_differ: Tasks may need different amounts of this limit.
+        frees_on_finish: A call frees capacity when it finishes.
         keyed: This is the limit of a concurrency key.
         of_tenant: This is the limit of a tenant.
     """
@@ -64,16 +67,18 @@ class Limiter:
         self.limit = Limit(name)
         self.running = 0
         self.reserved = 0
+        # The number of calls of the bulk and default classes.
         self._below_interactive = 0
         self.used: dict[str, int] = {}
         self.rates: dict[str, SlidingWindow | TokenBucket] = {}
         self.adaptive: AdaptiveLimit | None = None
         self.reservations: dict[Reservation, None] = {}
         self.queue: dict[int, LimitWait] = {}
-        self.loose: dict[int, None] = {}
-        self.varied = self.returns = False
+        self.unparked: dict[int, None] = {}
+        self.needs_differ = False
+        self.frees_on_finish = False
         self.capacities: dict[str, int] = {}
-        self._tasks = MANY
+        self._max_calls = MANY
         self.keyed = name.startswith("key:")
         self.of_tenant = name.startswith("tenant:")
 
@@ -81,25 +86,25 @@ class Limiter:
         """Apply a new definition of the limit. `stored` returns the ledger's usage for a newly added rate, by unit."""
         if limit == self.limit:
             return
-        was = self.limit
+        old_limit = self.limit
         self.limit = limit
         self.capacities = {unit: millionths(most) for unit, most in limit.running.items() if unit != TASKS}
-        self.varied = bool(self.capacities) or bool(limit.rates.keys() - {REQUESTS})
-        self._tasks = int(limit.running.get(TASKS, MANY))
-        before = self.rates
+        self.needs_differ = bool(self.capacities) or bool(limit.rates.keys() - {REQUESTS})
+        self._max_calls = int(limit.running.get(TASKS, MANY))
+        old_rates = self.rates
         self.rates = {}
         for unit, rate in limit.rates.items():
-            used = before[unit].used() if unit in before else stored(unit)
-            self.rates[unit] = before[unit] if was.rates.get(unit) == rate else _counter(rate, used)
+            used = old_rates[unit].used() if unit in old_rates else stored(unit)
+            self.rates[unit] = old_rates[unit] if old_limit.rates.get(unit) == rate else _new_rate_counter(rate, used)
         adaptive = None if limit.learn is None else AdaptiveLimit(limit.learn)
         if adaptive is not None and self.adaptive is not None:
             adaptive.inherit(self.adaptive)
         self.adaptive = adaptive
-        self.returns = self._tasks < MANY or adaptive is not None or bool(self.capacities)
+        self.frees_on_finish = self._max_calls < MANY or adaptive is not None or bool(self.capacities)
 
     def reserve(self, share: float) -> None:
         """Keep a share of the calls free for the interactive class. An adaptive limit cannot take those away."""
-        calls = self._tasks if self.adaptive is None else min(self._tasks, self.adaptive.how.most)
+        calls = self._max_calls if self.adaptive is None else min(self._max_calls, self.adaptive.how.most)
         self.reserved = max(0, min(int(calls * share + _ROUNDING), calls - 1))
         if self.adaptive is not None:
             self.adaptive.keep_at_least(self.reserved + 1)
@@ -115,19 +120,19 @@ class Limiter:
 
     def forget(self, shard_id: int) -> bool:
         """Remove a shard from the queue; return whether it was in it."""
-        self.loose.pop(shard_id, None)
+        self.unparked.pop(shard_id, None)
         return self.queue.pop(shard_id, None) is not None
 
     @property
     def most(self) -> int:
         """The number of calls that may run at once."""
         if self.adaptive is None:
-            return self._tasks
+            return self._max_calls
         allowed = self.adaptive.allowed
         if self.reserved:
             # After a cut, the other classes may still run more calls than their part of the new limit.
             allowed = max(allowed, self._below_interactive + self.reserved)
-        return min(self._tasks, allowed)
+        return min(self._max_calls, allowed)
 
     @property
     def unused_reserve(self) -> int:
@@ -139,7 +144,7 @@ class Limiter:
     @property
     def online_reserve(self) -> int:
         """The number of calls that a model with a reserve leaves to the interactive class, also of a tenant's quota."""
-        return default_reserve(self._tasks) if self.of_tenant and self._tasks < MANY else self.reserved
+        return default_reserve(self._max_calls) if self.of_tenant and self._max_calls < MANY else self.reserved
 
     def running_handlers(self) -> set[str]:
         """Return the handlers of the calls that count as running."""
@@ -182,9 +187,9 @@ class Limiter:
         lacking += [unit for unit, rate in self.rates.items() if rate.room(now_us) < max(1, cost_of(options, unit))]
         return lacking
 
-    def never(self, options: Effective) -> str | None:
+    def oversized_unit(self, options: Effective) -> str | None:
         """Return a unit of which a task with these options needs more than the total capacity, or None."""
-        if self._tasks < 1:
+        if self._max_calls < 1:
             return TASKS
         for unit, amount in options.resources:
             if amount > self.capacities.get(unit, amount):
@@ -200,7 +205,10 @@ class Limiter:
         if self.adaptive is not None:
             times.append(self.adaptive.opens_us(self.running))
         known = [time for time in times if time is not None]
-        return max(known) if known and len(known) == len(times) and max(known) > now_us else None
+        if not known or len(known) < len(times):
+            return None
+        latest_us = max(known)
+        return latest_us if latest_us > now_us else None
 
     def acquire(self, reservation: Reservation) -> None:
         """Count a call and its resources against the limit."""
@@ -251,7 +259,7 @@ class Limiter:
         return _counted(self, reservation) if reservation in self.reservations else 0
 
 
-def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
+def _new_rate_counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
     amount = millionths(rate.amount)
     per_us = round(rate.per_s * MILLION)
     return (
@@ -263,16 +271,18 @@ def _counter(rate: Rate, used: Used | None) -> SlidingWindow | TokenBucket:
 
 def _counted(limiter: Limiter, reservation: Reservation) -> int:
     """Return 1 if the call counts as running under this limit, else 0."""
+    # A call that awaits other tasks must leave room for them, even while it keeps its slot.
     if reservation.blocked and limiter.of_tenant:
         return 0
     if limiter.keyed or not reservation.away:
         return 1
-    # The model that a call waits for may be under any of its other limits.
+    # A call that lends its slot to a model stops counting too, because the model's call may fall under the same
+    # limit. Only the limit of the call's own handler cannot cover the model.
     released_by = AWAITING if limiter.name.startswith("handler:") else AWAITING | LENT
     return 0 if reservation.away & released_by else 1
 
 
-def gathered(limiter: Limiter, options: Effective, rows: int) -> Effective:
+def with_micro_batch_costs(limiter: Limiter, options: Effective, rows: int) -> Effective:
     """Return the options with token bucket costs multiplied for a micro-batch of up to `rows` rows.
 
     Without this, each row would start alone as soon as the bucket covered its own cost. The other rows may cost less or
@@ -281,14 +291,14 @@ def gathered(limiter: Limiter, options: Effective, rows: int) -> Effective:
     if rows == 1 or not options.costs:
         return options
     costs = dict(options.costs)
-    buckets = {
+    rows_by_bucket = {
         unit: min(rate.limit - rate.held, rate.amount * GATHER_US // rate.per_us) // costs[unit]
         for unit, rate in limiter.rates.items()
         if isinstance(rate, TokenBucket) and costs.get(unit)
     }
-    rows = max(1, min([rows, *buckets.values()]))
+    rows = max(1, min([rows, *rows_by_bucket.values()]))
     return msgspec.structs.replace(
-        options, costs=tuple((unit, cost * rows if unit in buckets else cost) for unit, cost in options.costs)
+        options, costs=tuple((unit, cost * rows if unit in rows_by_bucket else cost) for unit, cost in options.costs)
     )
 
 
@@ -299,15 +309,15 @@ def cost_of(options: Effective, unit: str) -> int:
     return next((amount for name, amount in options.costs if name == unit), 0)
 
 
-def fits_after(limiter: Limiter, options: Effective, over: Collection[object]) -> bool:
-    """Return whether a task with these options fits the limit once the calls in `over` have finished."""
-    stay = [reservation for reservation in limiter.reservations if reservation not in over]
-    kept = Counter[str]()
-    for reservation in stay:
-        kept.update(dict(reservation.options.resources))
-    enough = all(kept[unit] + amount <= limiter.capacities.get(unit, MANY) for unit, amount in options.resources)
+def fits_after(limiter: Limiter, options: Effective, finished: Collection[object]) -> bool:
+    """Return whether a task with these options fits the limit once the calls in `finished` have finished."""
+    remaining = [reservation for reservation in limiter.reservations if reservation not in finished]
+    in_use = Counter[str]()
+    for reservation in remaining:
+        in_use.update(dict(reservation.options.resources))
+    enough = all(in_use[unit] + amount <= limiter.capacities.get(unit, MANY) for unit, amount in options.resources)
     return (
         enough
-        and limiter.never(options) is None
-        and sum(_counted(limiter, reservation) for reservation in stay) < limiter.most
+        and limiter.oversized_unit(options) is None
+        and sum(_counted(limiter, reservation) for reservation in remaining) < limiter.most
     )

@@ -11,14 +11,16 @@ from wsaios.scheduler.components.executor.limits.usage import Usage
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 
-_KEPT: Final = 4096
-Under = tuple[str, str, str, str]
+_MAX_CACHED_SCOPES: Final = 4096
+Scope = tuple[str, str, str, str]
+"""The lane, handler, tenant and concurrency key of a task, which together determine its limits."""
 
 
 class Limiters:
     """Holds all limits and applies each call to those that cover it.
 
-    Call and resource counts are exact: `recount` can rebuild them from the reservations at any time.
+    A limit is *configured* by a user, or *declared* by a lane or handler for itself. Call and resource counts
+    are exact: `recount` can rebuild them from the reservations at any time.
 
     Attributes:
         any: At least one limit is defined.
@@ -36,62 +38,63 @@ class Limiters:
         self.dirty: dict[str, None] = {}
         self._reservations = reservations
         self.run_us = run_us
-        self._set: dict[str, Limit] = {}
-        self._own: dict[str, Limit] = {}
+        self._configured: dict[str, Limit] = {}
+        self._declared: dict[str, Limit] = {}
+        # For each lane that workers share, the handlers that run on those workers.
         self._on_workers: dict[str, frozenset[str]] = {}
-        self._former: dict[str, Limiter] = {}
-        self._of: dict[Under, tuple[Limiter, ...]] = {}
+        self._inherited: dict[str, Limiter] = {}
+        self._by_scope: dict[Scope, tuple[Limiter, ...]] = {}
         self.usage = Usage(self.limiters)
         self._reserved_shares: dict[str, float] = {}
 
-    def set(self, limits: Iterable[Limit]) -> None:
+    def configure(self, limits: Iterable[Limit]) -> None:
         """Add or replace limits. An empty limit removes the one with the same name."""
         for limit in limits:
             if limit.bounds:
-                self._set[limit.on] = limit
+                self._configured[limit.on] = limit
             else:
-                self._set.pop(limit.on, None)
-        self._changed()
+                self._configured.pop(limit.on, None)
+        self._apply_definitions()
 
-    def own(self, limit: Limit) -> bool:
+    def declare(self, limit: Limit) -> bool:
         """Set the limit that a lane or handler declares for itself; return whether it changed.
 
-        A limit of the same name passed to `set` overrides it unit by unit.
+        A limit of the same name passed to `configure` overrides it unit by unit.
         """
-        if self._own.get(limit.on, Limit(limit.on)) == limit:
+        if self._declared.get(limit.on, Limit(limit.on)) == limit:
             return False
-        self._own[limit.on] = limit
+        self._declared[limit.on] = limit
         if not limit.bounds:
-            del self._own[limit.on]
-        self._changed()
+            del self._declared[limit.on]
+        self._apply_definitions()
         return True
 
-    def declared(self, name: str, unit: str) -> int | None:
+    def declared_capacity(self, name: str, unit: str) -> int | None:
         """Return the capacity in millionths that a lane or handler declares for itself, or None if it declares none."""
-        limit = self._own.get(name)
+        limit = self._declared.get(name)
         return millionths(limit.running[unit]) if limit is not None and unit in limit.running else None
 
     def is_overridden(self, name: str, unit: str) -> bool:
-        """Return whether a limit that was passed to `set` replaces that capacity."""
-        return name in self._set and unit in self._set[name].running
+        """Return whether a limit that was passed to `configure` replaces that capacity."""
+        return name in self._configured and unit in self._configured[name].running
 
     def limit_leader(self, lane: str, running: dict[str, float], on_workers: frozenset[str]) -> bool:
         """Limit the calls of a shared lane that run in the scheduler's process; return whether anything changed."""
-        moved = self._on_workers.get(lane) != on_workers
+        handlers_changed = self._on_workers.get(lane) != on_workers
         self._on_workers[lane] = on_workers
-        if moved:
-            self._changed()
-        return self.own(Limit(f"leader:{lane}", running)) or moved
+        if handlers_changed:
+            self._apply_definitions()
+        return self.declare(Limit(f"leader:{lane}", running)) or handlers_changed
 
     def of(self, shard: Shard, lane: str) -> tuple[Limiter, ...]:
         """Return the limiters that apply to the shard's tasks in the lane.
 
         Callbacks are exempt from their tenant's limit; otherwise a receiver that hangs would block the tenant's tasks.
         """
-        under = lane, shard.handler, shard.tenant, shard.concurrency_key
-        applying = self._of.get(under)
+        scope = lane, shard.handler, shard.tenant, shard.concurrency_key
+        applying = self._by_scope.get(scope)
         if applying is None:
-            if len(self._of) >= _KEPT:
+            if len(self._by_scope) >= _MAX_CACHED_SCOPES:
                 self._prune()
             names = [f"lane:{lane}", f"handler:{shard.handler}"]
             if shard.handler != CALLBACK_HANDLER:
@@ -101,7 +104,7 @@ class Limiters:
             if shard.concurrency_key:
                 names.append(f"key:{shard.concurrency_key}")
             limiters = [self._limiter(name) for name in names]
-            applying = self._of[under] = tuple(limiter for limiter in limiters if limiter is not None)
+            applying = self._by_scope[scope] = tuple(limiter for limiter in limiters if limiter is not None)
         return applying
 
     def of_handler(self, handler: str) -> Limiter | None:
@@ -119,10 +122,10 @@ class Limiters:
         return bool(self._reserved_shares.get(f"handler:{handler}"))
 
     def unreserved_calls(self, limiter: Limiter, model: str) -> int:
-        """Return how many calls below the interactive class may start, of a model that reserves calls.
+        """Return how many more calls of a model may start under a limit without using its interactive reserve.
 
-        A tenant has no reserve while it runs a task that could be waiting for these calls. Otherwise more such tasks
-        would start in their place, until they fill the quota and none can finish.
+        A tenant's limit keeps no reserve while the tenant runs a task that could be waiting for these calls. Otherwise
+        more such tasks would start in their place, until they fill the quota and none can finish.
         """
         free = limiter.most - limiter.running
         unreserved = free - limiter.online_reserve
@@ -133,7 +136,7 @@ class Limiters:
 
     def _reserves_on_server(self, handler: str) -> bool:
         # Of all models, only those on a server declare an adaptive limit.
-        limit = self._own.get(f"handler:{handler}")
+        limit = self._declared.get(f"handler:{handler}")
         return self.has_reserve(handler) and limit is not None and limit.learn is not None
 
     def timed(self, shard: Shard, lane: str) -> bool:
@@ -147,7 +150,7 @@ class Limiters:
             limiter.acquire(reservation)
             if limiter.rates:
                 limiter.pay(reservation, now_us)
-                self.usage.paid[limiter.name] = None
+                self.usage.changed[limiter.name] = None
 
     def delay(self, ref: Ref, begins_us: int | None) -> None:
         """Record that a call waits for a worker (`begins_us` is None) or starts at `begins_us`.
@@ -160,27 +163,27 @@ class Limiters:
         if not reservation.delayed:
             for limiter in self.of(reservation.shard, reservation.lane):
                 limiter.settle(reservation, None)
-                _hold(limiter, reservation, 1)
+                _set_aside(limiter, reservation, 1)
                 if limiter.queue:
                     self.dirty[limiter.name] = None
             reservation.delayed = True
             reservation.paid = None
         if begins_us is not None:
-            self._release(reservation, begins_us)
+            self._end_delay(reservation, begins_us)
 
     def leave(self, reservation: Reservation, now_us: int | None) -> None:
         """Release one attempt of a call. Pass `now_us=None` if it never started."""
         if reservation.delayed and not reservation.left:
-            self._release(reservation, None)
+            self._end_delay(reservation, None)
         for limiter in self.of(reservation.shard, reservation.lane):
             limiter.release(reservation)
             if limiter.rates and not reservation.left and limiter.settle(reservation, now_us):
-                self.usage.paid[limiter.name] = None
-            if limiter.queue and (limiter.returns or now_us is None or reservation.spent):
+                self.usage.changed[limiter.name] = None
+            if limiter.queue and (limiter.frees_on_finish or now_us is None or reservation.spent):
                 self.dirty[limiter.name] = None
 
     def set_waiting(self, reservation: Reservation, *, away: int, blocked: bool) -> None:
-        """Set these two attributes of a reservation, and count its call under each limit accordingly."""
+        """Record why a call waits (see `Reservation`), and update the running count of each of its limits."""
         limiters = self.of(reservation.shard, reservation.lane) if self.any else ()
         counted = [limiter.counts(reservation) for limiter in limiters]
         reservation.away = away
@@ -188,7 +191,7 @@ class Limiters:
         for limiter, before in zip(limiters, counted, strict=True):
             change = limiter.counts(reservation) - before
             limiter.running += change
-            if change < 0 and limiter.queue and limiter.returns:
+            if change < 0 and limiter.queue and limiter.frees_on_finish:
                 self.dirty[limiter.name] = None
 
     def learning(self, reservation: Reservation) -> Iterator[tuple[Limiter, AdaptiveLimit]]:
@@ -207,13 +210,13 @@ class Limiters:
             for limiter in self.of(reservation.shard, reservation.lane):
                 limiter.acquire(reservation)
                 if reservation.delayed:
-                    _hold(limiter, reservation, 1)
+                    _set_aside(limiter, reservation, 1)
 
     def views(self, now_us: int) -> list[LimitView]:
         """Return a view of each defined limit and of each active instance of a wildcard limit, sorted by name."""
         names = {
-            *self._set,
-            *self._own,
+            *self._configured,
+            *self._declared,
             *(name for name, limiter in self.limiters.items() if limiter.reservations or limiter.queue),
         }
         return [self._view(name, now_us) for name in sorted(names)]
@@ -222,55 +225,57 @@ class Limiters:
         """Take over the rate usage and learned limits of a previous executor. `recount` rebuilds the rest."""
         self.usage.inherit(old.usage, self._per_us)
         # Handler limits are not registered yet, so keep the old limiters until they are.
-        self._former = {name: limiter for name, limiter in old.limiters.items() if limiter.reservations}
+        self._inherited = {name: limiter for name, limiter in old.limiters.items() if limiter.reservations}
         for name, limiter in old.limiters.items():
-            own = self._limiter(name)
-            if own is not None and own.adaptive is not None and limiter.adaptive is not None:
-                own.adaptive.inherit(limiter.adaptive)
+            current = self._limiter(name)
+            if current is not None and current.adaptive is not None and limiter.adaptive is not None:
+                current.adaptive.inherit(limiter.adaptive)
 
-    def _release(self, reservation: Reservation, now_us: int | None) -> None:
+    def _end_delay(self, reservation: Reservation, now_us: int | None) -> None:
         """Charge the cost set aside for a delayed call or, if `now_us` is None, free it."""
         reservation.delayed = False
         for limiter in self.of(reservation.shard, reservation.lane):
-            _hold(limiter, reservation, -1)
+            _set_aside(limiter, reservation, -1)
             if now_us is not None:
                 limiter.pay(reservation, now_us)
             if limiter.rates:
-                self.usage.paid[limiter.name] = None
+                self.usage.changed[limiter.name] = None
             if limiter.queue:
                 self.dirty[limiter.name] = None
 
     def _view(self, name: str, now_us: int) -> LimitView:
-        limit = self._limit(name) or Limit(name)
+        limit = self._effective_limit(name) or Limit(name)
         limiter = None if name.endswith(f":{EACH}") else self._limiter(name)
         if limiter is None:
             return LimitView(limit)
-        counted = {
+        resources = {
             unit: limiter.used.get(unit, 0) / MILLION for unit in limit.running if limiter.capacity(unit) is not None
         }
-        used = {unit: (rate.limit - rate.room(now_us)) / MILLION for unit, rate in limiter.rates.items()}
+        rates = {unit: (rate.limit - rate.room(now_us)) / MILLION for unit, rate in limiter.rates.items()}
         adaptive = limiter.adaptive
-        closed_us = 0 if adaptive is None else max(0, adaptive.closed_us - now_us)
+        wait_us = 0 if adaptive is None else max(0, adaptive.closed_us - now_us)
         allowed = None if adaptive is None else adaptive.allowed
         return LimitView(
-            limit, {TASKS: limiter.running, **counted}, used, allowed, closed_us / MILLION, len(limiter.queue)
+            limit, {TASKS: limiter.running, **resources}, rates, allowed, wait_us / MILLION, len(limiter.queue)
         )
 
-    def _limit(self, name: str) -> Limit | None:
-        own = self._own.get(name)
-        chosen = self._set.get(name)
-        if chosen is not None:
-            return chosen.over(own)
-        every = self._set.get(f"{name.partition(':')[0]}:{EACH}")
-        return every if own is None else own.over(every)
+    def _effective_limit(self, name: str) -> Limit | None:
+        """Merge a limit's definitions. A configured one overrides a declared one, which overrides a wildcard."""
+        declared = self._declared.get(name)
+        configured = self._configured.get(name)
+        if configured is not None:
+            return configured.over(declared)
+        wildcard = self._configured.get(f"{name.partition(':')[0]}:{EACH}")
+        return wildcard if declared is None else declared.over(wildcard)
 
     def _per_us(self, name: str, unit: str) -> int | None:
-        limit = self._limit(name)
+        limit = self._effective_limit(name)
         rate = None if limit is None else limit.rates.get(unit)
         return None if rate is None else round(rate.per_s * MILLION)
 
     def _limiter(self, name: str) -> Limiter | None:
-        limit = self._limit(name)
+        """Return the limiter of this name, created or brought up to date, or None if no limit applies."""
+        limit = self._effective_limit(name)
         limiter = self.limiters.get(name)
         if limit is None:
             return None
@@ -278,17 +283,17 @@ class Limiters:
             limiter = self.limiters[name] = Limiter(name)
         limiter.change(limit, lambda unit: self.usage.take(f"{name} {unit}"))
         limiter.reserve(self._reserved_shares.get(name, 0.0))
-        if (former := self._former.pop(name, None)) is not None:
-            _take_over(limiter, former)
+        if (former := self._inherited.pop(name, None)) is not None:
+            _reuse_token_buckets(limiter, former)
         return limiter
 
-    def _changed(self) -> None:
+    def _apply_definitions(self) -> None:
         """Apply changed limit definitions and recount the running calls against them."""
-        self._of.clear()
-        for name in [name for name in self.limiters if self._limit(name) is None]:
+        self._by_scope.clear()
+        for name in [name for name in self.limiters if self._effective_limit(name) is None]:
             del self.limiters[name]
             self.dirty.pop(name, None)
-        limits = (*self._set.values(), *self._own.values())
+        limits = (*self._configured.values(), *self._declared.values())
         self.any = bool(limits)
         self.learns = any(limit.learn is not None for limit in limits)
         self.recount()
@@ -296,14 +301,14 @@ class Limiters:
 
     def _prune(self) -> None:
         """Drop the limiters that have no usage and no waiters. They are recreated on demand."""
-        self._of.clear()
+        self._by_scope.clear()
         for name, limiter in list(self.limiters.items()):
             idle = not limiter.reservations and not limiter.queue and limiter.adaptive is None
             if idle and not any(rate.used() for rate in limiter.rates.values()):
                 del self.limiters[name]
 
 
-def _take_over(limiter: Limiter, former: Limiter) -> None:
+def _reuse_token_buckets(limiter: Limiter, former: Limiter) -> None:
     """Reuse unchanged token buckets: their stored form omits how much each running call may give back."""
     for unit, rate in former.limit.rates.items():
         if rate.burst is not None and limiter.limit.rates.get(unit) == rate:
@@ -311,6 +316,7 @@ def _take_over(limiter: Limiter, former: Limiter) -> None:
             limiter.rates[unit] = former.rates[unit]
 
 
-def _hold(limiter: Limiter, reservation: Reservation, times: int) -> None:
+def _set_aside(limiter: Limiter, reservation: Reservation, sign: int) -> None:
+    """Set a delayed call's cost aside in each rate (`sign` 1), or free it again (`sign` -1)."""
     for unit, rate in limiter.rates.items():
-        rate.held += times * cost_of(reservation.options, unit)
+        rate.held += sign * cost_of(reservation.options, unit)

@@ -12,13 +12,14 @@ def blocked_reason(limiter: Limiter, options: Effective, now_us: int) -> str:
     if limiter.adaptive is not None and limiter.adaptive.closed_us > now_us:
         wait_s = (limiter.adaptive.closed_us - now_us) / MILLION
         return f"limit {limiter.name!r} is closed for {about(wait_s)} more: the service asked to wait"
-    parts = [_lack(limiter, options, unit, now_us) for unit in limiter.lacks(options, now_us)]
+    parts = [_describe_lack(limiter, options, unit, now_us) for unit in limiter.lacks(options, now_us)]
     return f"limit {limiter.name!r} {'; '.join(parts)}" if parts else ""
 
 
 def behind_reason(limiter: Limiter, lack: str) -> str:
     """Describe a wait behind an earlier task; `lack` is what that task itself waits for."""
-    return f"another task goes first under limit {limiter.name!r}{lack and f', and is itself waiting: {lack}'}"
+    reason = f"another task goes first under limit {limiter.name!r}"
+    return f"{reason}, and is itself waiting: {lack}" if lack else reason
 
 
 def oversized_reason(limiter: Limiter, options: Effective, unit: str) -> str:
@@ -29,7 +30,7 @@ def oversized_reason(limiter: Limiter, options: Effective, unit: str) -> str:
     return f"asks for {shown(asked)} {unit} of limit {limiter.name!r}, which has {shown(most)}: {TOO_MUCH}"
 
 
-def _lack(limiter: Limiter, options: Effective, unit: str, now_us: int) -> str:
+def _describe_lack(limiter: Limiter, options: Effective, unit: str, now_us: int) -> str:
     capacity = limiter.capacity(unit)
     if unit == TASKS:
         learned = limiter.adaptive is not None and limiter.most == limiter.adaptive.allowed

@@ -30,11 +30,12 @@ class SlidingWindow:
 
     def room(self, now_us: int) -> int:
         """Return how much may be taken now; negative if calls used more than they requested."""
-        self.leave(now_us)
+        self.drop_expired(now_us)
         return self.limit - self.held - self.total
 
     def take(self, amount: int, now_us: int) -> int:
         """Take `amount`, and return the cell to pass to `give_back`."""
+        # A cell is named by its end: the first multiple of per_us / CELLS after now_us. `-(-a // b)` rounds up.
         cell = -(-(now_us + 1) * CELLS // self.per_us) * self.per_us // CELLS
         # Keep the cells in order even if the last one has another size.
         cell = max(cell, now_us + 1, next(reversed(self._cells), 0))
@@ -44,33 +45,33 @@ class SlidingWindow:
 
     def give_back(self, amount: int, cell: int) -> bool:
         """Refund an unused amount; return False if its cell has already expired."""
-        there = self._cells.get(cell)
-        if there is None:
+        in_cell = self._cells.get(cell)
+        if in_cell is None:
             return False
-        back = min(amount, there)
-        self._cells[cell] = there - back
-        self.total -= back
+        refund = min(amount, in_cell)
+        self._cells[cell] = in_cell - refund
+        self.total -= refund
         return True
 
     def when_us(self, amount: int, now_us: int) -> int | None:
         """Return when `amount` is available if nothing else is taken, or None if waiting alone is not enough."""
         if amount > self.limit:
             return None
-        left = self.room(now_us) - amount
-        if left >= 0:
+        spare = self.room(now_us) - amount
+        if spare >= 0:
             return now_us
-        for cell, there in self._cells.items():
-            left += there
-            if left >= 0:
+        for cell, in_cell in self._cells.items():
+            spare += in_cell
+            if spare >= 0:
                 return cell + self.per_us
         return None
 
-    def through_us(self, amount: int, now_us: int) -> int:
+    def all_taken_us(self, amount: int, now_us: int) -> int:
         """Return when all of `amount` will have been taken, if each part is taken as soon as there is room."""
-        windows, last = divmod(amount - 1, self.limit)
-        return (self.when_us(last + 1, now_us) or now_us) + windows * (self.per_us + self.per_us // CELLS)
+        full_periods, last = divmod(amount - 1, self.limit)
+        return (self.when_us(last + 1, now_us) or now_us) + full_periods * (self.per_us + self.per_us // CELLS)
 
-    def leaves_us(self, now_us: int) -> int:
+    def expires_us(self, now_us: int) -> int:
         """Return the latest time at which an amount taken now expires."""
         return now_us + 1 + self.per_us + -(-self.per_us // CELLS)
 
@@ -78,16 +79,17 @@ class SlidingWindow:
         """Return the current usage in the form that the ledger stores."""
         return [(cell, amount) for cell, amount in self._cells.items() if amount]
 
-    def leave(self, now_us: int) -> None:
+    def drop_expired(self, now_us: int) -> None:
         """Drop the expired cells."""
         cells = self._cells
-        latest_us = self.leaves_us(now_us) - self.per_us
+        latest_us = self.expires_us(now_us) - self.per_us
         # Cells inherited from a longer window end long after their amounts were taken, so move them forward.
-        later = 0
+        moved = 0
         while next(reversed(cells), 0) > latest_us:
-            later += cells.popitem()[1]
-        if later:
-            cells[latest_us] = cells.get(latest_us, 0) + later
+            _, amount = cells.popitem()
+            moved += amount
+        if moved:
+            cells[latest_us] = cells.get(latest_us, 0) + moved
         while cells:
             cell = next(iter(cells))
             if cell + self.per_us > now_us:

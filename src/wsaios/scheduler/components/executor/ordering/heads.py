@@ -6,7 +6,7 @@ from typing import Final
 
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 
-_SLACK: Final = 64
+_MAX_STALE_ENTRIES: Final = 64
 
 Head = tuple[int, int, int]
 """The first task of a shard as (sort key, task id, shard id). Smaller tuples start first."""
@@ -25,12 +25,12 @@ class Heads:
 
     def push(self, window: ShardWindow) -> None:
         """Queue a window that was unparked or whose head may have moved forward."""
-        place = window.place()
-        if place is None or (window.queued is not None and window.queued <= place):
+        position = window.place()
+        if position is None or (window.queued is not None and window.queued <= position):
             return
-        window.queued = place
-        heappush(self._heap, (*place, window.shard.id))
-        if len(self._heap) > _SLACK + 2 * len(self._windows):
+        window.queued = position
+        heappush(self._heap, (*position, window.shard.id))
+        if len(self._heap) > _MAX_STALE_ENTRIES + 2 * len(self._windows):
             self._shrink()
 
     def best(self) -> Head | None:
@@ -39,20 +39,20 @@ class Heads:
         windows = self._windows
         while heap:
             head = heap[0]
-            key, task_id, shard = head
-            window = windows.get(shard)
+            key, task_id, shard_id = head
+            window = windows.get(shard_id)
             if window is None or window.queued != (key, task_id) or window.lane != self._lane:
                 heappop(heap)
                 continue
-            place = None if window.parked else window.place()
-            if place is None:
+            position = None if window.parked else window.place()
+            if position is None:
                 window.queued = None
                 heappop(heap)
-            elif place == window.queued:
+            elif position == window.queued:
                 return head
             else:
-                window.queued = place
-                heapreplace(heap, (*place, shard))
+                window.queued = position
+                heapreplace(heap, (*position, shard_id))
         return None
 
     def after_best(self) -> tuple[int, int] | None:
@@ -61,7 +61,8 @@ class Heads:
         while len(heap) > 1:
             second = heap[1] if len(heap) == 2 or heap[1] < heap[2] else heap[2]  # noqa: PLR2004  # root's children
             if second != heap[0]:
-                return second[0], second[1]
+                key, task_id, _ = second
+                return key, task_id
             # A head that moved back and then forward again has two equal entries.
             heappop(heap)
         return None
@@ -70,10 +71,11 @@ class Heads:
         """Iterate over the heads that may start, once each and in no particular order."""
         # A head that moved back may duplicate one of its own older entries.
         for head in set(self._heap):
-            window = self._windows.get(head[2])
+            key, task_id, shard_id = head
+            window = self._windows.get(shard_id)
             if window is None or window.parked or window.lane != self._lane:
                 continue
-            if window.queued == head[:2] == window.place():
+            if window.queued == (key, task_id) == window.place():
                 yield head
 
     def __len__(self) -> int:
@@ -85,8 +87,9 @@ class Heads:
         windows = self._windows
         valid = {}
         for head in self._heap:
-            window = windows.get(head[2])
-            if window is not None and window.queued == head[:2] and window.lane == self._lane:
-                valid[head[2]] = head
+            key, task_id, shard_id = head
+            window = windows.get(shard_id)
+            if window is not None and window.queued == (key, task_id) and window.lane == self._lane:
+                valid[shard_id] = head
         self._heap = list(valid.values())
         heapify(self._heap)

@@ -17,10 +17,11 @@ class ClassQueue:
         self._windows = windows
         self._lane = lane
         self._shares = shares
-        self._heads: dict[str, Heads] = {}
+        self._by_tenant: dict[str, Heads] = {}
+        # The single heap that is used without fair sharing.
         self.all = Heads(windows, lane)
-        self._tenants = None if shares is None else TenantQueue(shares, self._waits)
-        self._chosen = ""
+        self._tenants = None if shares is None else TenantQueue(shares, self._has_work)
+        self._chosen_tenant = ""
 
     def push(self, window: ShardWindow) -> None:
         """Queue a window that was unparked or whose head may have moved forward."""
@@ -28,9 +29,9 @@ class ClassQueue:
             self.all.push(window)
             return
         tenant = window.shard.tenant
-        heads = self._heads.get(tenant)
+        heads = self._by_tenant.get(tenant)
         if heads is None:
-            heads = self._heads[tenant] = Heads(self._windows, self._lane)
+            heads = self._by_tenant[tenant] = Heads(self._windows, self._lane)
         heads.push(window)
         if heads:
             self._tenants.activate(tenant)
@@ -42,24 +43,27 @@ class ClassQueue:
         tenant = self._tenants.first()
         if tenant is None:
             return None
-        self._chosen = tenant
-        return self._heads[tenant].best()
+        self._chosen_tenant = tenant
+        return self._by_tenant[tenant].best()
 
-    def span(self, us: Callable[[], float]) -> Span:
-        """Return how far the window found by `best` stays first. `us` returns a task's expected run time."""
+    def span(self, expected_us: Callable[[], float]) -> Span:
+        """Return how far the window found by `best` stays first. `expected_us` returns a task's expected run time."""
         if self._tenants is None or self._shares is None:
             return Span(self.all.after_best(), None)
-        other = self._tenants.second()
-        return Span(self._heads[self._chosen].after_best(), None if other is None else self.due(other, us))
+        other_counter = self._tenants.second()
+        return Span(
+            self._by_tenant[self._chosen_tenant].after_best(),
+            None if other_counter is None else self.tasks_until(other_counter, expected_us),
+        )
 
     @property
-    def served(self) -> float:
+    def chosen_counter(self) -> float:
         """The fair-share counter of the tenant found by `best`; 0 without fair sharing."""
-        return 0.0 if self._shares is None else self._shares.counter(self._chosen)
+        return 0.0 if self._shares is None else self._shares.counter(self._chosen_tenant)
 
-    def due(self, other: float, us: Callable[[], float]) -> int:
-        """Return how many tasks the tenant found by `best` may start until its counter exceeds `other`."""
-        return MANY if self._shares is None else self._shares.room(self._chosen, other, us())
+    def tasks_until(self, other_counter: float, expected_us: Callable[[], float]) -> int:
+        """Return how many tasks the tenant found by `best` may start until its counter exceeds `other_counter`."""
+        return MANY if self._shares is None else self._shares.room(self._chosen_tenant, other_counter, expected_us())
 
     def changed(self, tenant: str) -> None:
         """Reorder a tenant whose counter decreased."""
@@ -68,18 +72,19 @@ class ClassQueue:
 
     def heads(self) -> Iterator[Heads]:
         """Yield all heaps of this class."""
-        yield from self._heads.values()
+        yield from self._by_tenant.values()
         yield self.all
 
     def __len__(self) -> int:
         return sum(map(len, self.heads()))
 
-    def _waits(self, tenant: str) -> bool:
-        heads = self._heads[tenant]
+    def _has_work(self, tenant: str) -> bool:
+        """Return whether a tenant has a task that may start. Drop its heap once that is empty."""
+        heads = self._by_tenant[tenant]
         if heads.best() is not None:
             return True
         if not heads:
-            del self._heads[tenant]
+            del self._by_tenant[tenant]
         return False
 
 
@@ -93,21 +98,22 @@ class LaneQueue:
 
     def __init__(self, windows: Mapping[int, ShardWindow], lane: str, shares: TenantShares | None) -> None:
         """Start empty. Pass `shares=None` to turn fair sharing off."""
-        self._new = partial(ClassQueue, windows, lane, shares)
-        self._groups: dict[int, ClassQueue] = {}
+        self._new_class_queue = partial(ClassQueue, windows, lane, shares)
+        self._classes: dict[int, ClassQueue] = {}
         self.shares = shares
         self.sole: Heads | None = None
-        self._at = 0
-        self._place: Place = (0, 0)
+        # The priority class and position of the head that `best` last returned.
+        self._chosen_class = 0
+        self._chosen_position: Place = (0, 0)
 
     def push(self, window: ShardWindow) -> None:
         """Queue a window that was unparked or whose head may have moved forward."""
         priority_class = window.shard.priority_class
-        group = self._groups.get(priority_class)
-        if group is None:
-            group = self._groups[priority_class] = self._new()
-            self.sole = group.all if len(self._groups) == 1 and self.shares is None else None
-        group.push(window)
+        queue = self._classes.get(priority_class)
+        if queue is None:
+            queue = self._classes[priority_class] = self._new_class_queue()
+            self.sole = queue.all if len(self._classes) == 1 and self.shares is None else None
+        queue.push(window)
 
     def best(self, room: Callable[[int], int] | None = None) -> Head | None:
         """Return the head that starts next, or None.
@@ -115,18 +121,21 @@ class LaneQueue:
         `room` returns how many slots a priority class may take now; None means no restriction.
         """
         best = None
-        least = 0.0
+        best_counter = 0.0
         # Highest class first.
-        for priority_class in sorted(self._groups, reverse=True):
-            group = self._groups[priority_class]
+        for priority_class in sorted(self._classes, reverse=True):
+            queue = self._classes[priority_class]
             if room is not None and room(priority_class) <= 0:
                 continue
-            head = group.best()
-            if head is not None and (best is None or passes(head[:2], group.served, self._place, least)):
+            head = queue.best()
+            if head is None:
+                continue
+            position = head[:2]
+            if best is None or passes(position, queue.chosen_counter, self._chosen_position, best_counter):
                 best = head
-                least = group.served
-                self._at = priority_class
-                self._place = head[:2]
+                best_counter = queue.chosen_counter
+                self._chosen_class = priority_class
+                self._chosen_position = position
         return best
 
     def others(self) -> Iterator[int]:
@@ -136,46 +145,48 @@ class LaneQueue:
         behind it that should win the comparison is never considered.
         """
         if self.shares is not None:
-            for priority_class, group in self._groups.items():
-                head = group.best() if priority_class != self._at else None
+            for priority_class, queue in self._classes.items():
+                head = queue.best() if priority_class != self._chosen_class else None
                 if head is not None:
-                    yield head[2]
+                    _, _, shard_id = head
+                    yield shard_id
 
-    def span(self, us: Callable[[], float], room: Callable[[int], int] | None = None) -> Span:
-        """Return how far the window found by `best` stays first. `us` returns a task's expected run time."""
-        until, most = self._groups[self._at].span(us)
-        for priority_class, group in self._groups.items():
-            if priority_class == self._at or (room is not None and room(priority_class) <= 0):
+    def span(self, expected_us: Callable[[], float], room: Callable[[int], int] | None = None) -> Span:
+        """Return how far the window found by `best` stays first. `expected_us` returns a task's expected run time."""
+        until, most = self._classes[self._chosen_class].span(expected_us)
+        for priority_class, queue in self._classes.items():
+            if priority_class == self._chosen_class or (room is not None and room(priority_class) <= 0):
                 continue
-            other = group.best()
+            other = queue.best()
             if other is None:
                 continue
-            passed = other[:2] < self._place
-            if not passed:
-                until = other[:2] if until is None else min(until, other[:2])
-            if self.shares is not None and (passed or priority_class > self._at):
+            other_position = other[:2]
+            is_earlier = other_position < self._chosen_position
+            if not is_earlier:
+                until = other_position if until is None else min(until, other_position)
+            if self.shares is not None and (is_earlier or priority_class > self._chosen_class):
                 # The other class takes over as soon as its tenant has the smaller counter.
-                due = self._groups[self._at].due(group.served, us)
-                most = due if most is None else min(most, due)
+                tasks = self._classes[self._chosen_class].tasks_until(queue.chosen_counter, expected_us)
+                most = tasks if most is None else min(most, tasks)
         if room is not None:
-            most = room(self._at) if most is None else min(most, room(self._at))
+            most = room(self._chosen_class) if most is None else min(most, room(self._chosen_class))
         return Span(until, most)
 
-    def charge(self, tenant: str, us: float) -> None:
-        """Charge a tenant `us` of slot time in this lane; a negative amount is a refund."""
+    def charge(self, tenant: str, expected_us: float) -> None:
+        """Charge a tenant `expected_us` of slot time in this lane; a negative amount is a refund."""
         if self.shares is not None:
-            self.shares.charge(tenant, us)
-            if us < 0:
-                for group in self._groups.values():
-                    group.changed(tenant)
+            self.shares.charge(tenant, expected_us)
+            if expected_us < 0:
+                for queue in self._classes.values():
+                    queue.changed(tenant)
 
-    def above(self, least: int) -> Iterator[Head]:
-        """Yield the heads of all priority classes above `least`, in no particular order."""
-        for priority_class, group in self._groups.items():
-            if priority_class > least:
-                for heads in group.heads():
+    def above(self, priority_floor: int) -> Iterator[Head]:
+        """Yield the heads of all priority classes above `priority_floor`, in no particular order."""
+        for priority_class, queue in self._classes.items():
+            if priority_class > priority_floor:
+                for heads in queue.heads():
                     yield from heads
 
     def __len__(self) -> int:
         """Return the number of entries, including stale ones."""
-        return len(self.sole) if self.sole is not None else sum(map(len, self._groups.values()))
+        return len(self.sole) if self.sole is not None else sum(map(len, self._classes.values()))

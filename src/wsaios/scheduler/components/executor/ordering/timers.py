@@ -7,9 +7,11 @@ from typing import Final
 from wsaios.kernel.task import Task
 
 LOW_WATER: Final = 512
+"""With fewer tasks in memory, more are loaded from the ledger."""
 REFILL: Final = 2048
 HIGH_WATER: Final = 8192
-_FIRST: Final = (-(1 << 63), 0)
+"""With more tasks in memory, the later ones are left to the ledger."""
+_BEFORE_ALL: Final = (-(1 << 63), 0)
 
 
 class TimerWindow:
@@ -35,7 +37,7 @@ class TimerWindow:
         self.complete = complete
         self.asked = False
         self.refill = REFILL
-        self.bound: tuple[int, int] = _FIRST
+        self.bound: tuple[int, int] = _BEFORE_ALL
 
     def __len__(self) -> int:
         """Return the number of tasks in memory."""
@@ -43,15 +45,15 @@ class TimerWindow:
 
     def covers(self, task: Task) -> bool:
         """Return whether the task has such a timer and it falls within the range kept in memory."""
-        at = self._time_of(task)
-        return at is not None and (self.complete or (at, task.id) <= self.bound)
+        at_us = self._time_of(task)
+        return at_us is not None and (self.complete or (at_us, task.id) <= self.bound)
 
     def add(self, task: Task) -> None:
         """Add a task if its timer falls within the range kept in memory."""
-        at = self._time_of(task)
-        if at is not None and (self.complete or (at, task.id) <= self.bound):
+        at_us = self._time_of(task)
+        if at_us is not None and (self.complete or (at_us, task.id) <= self.bound):
             self._tasks[task.id] = task
-            heappush(self._heap, (at, task.id))
+            heappush(self._heap, (at_us, task.id))
 
     def leave(self, task: Task) -> None:
         """Remove a task, and rebuild the heap if most of its entries are stale."""
@@ -65,10 +67,10 @@ class TimerWindow:
         `bound` is the last (time, id) read, or None if the ledger has no more.
         """
         for task in tasks:
-            at = self._time_of(task)
-            if at is not None:
+            at_us = self._time_of(task)
+            if at_us is not None:
                 self._tasks[task.id] = task
-                heappush(self._heap, (at, task.id))
+                heappush(self._heap, (at_us, task.id))
         self.asked = False
         self.complete = bound is None
         if bound is not None:
@@ -80,20 +82,20 @@ class TimerWindow:
 
     def reset(self) -> list[Task]:
         """Remove and return all tasks, to force a reload after the ledger gained rows that were never in memory."""
-        gone = list(self._tasks.values())
+        removed = list(self._tasks.values())
         self._heap = []
         self._tasks = {}
         self.complete = False
-        self.bound = _FIRST
-        return gone
+        self.bound = _BEFORE_ALL
+        return removed
 
     def due(self, now_us: int, most: int) -> Iterator[Task]:
         """Remove and yield up to `most` tasks that are due, earliest first."""
         heap = self._heap
         while heap and heap[0][0] <= now_us and most > 0:
-            at, task_id = heappop(heap)
+            at_us, task_id = heappop(heap)
             task = self._tasks.get(task_id)
-            if task is not None and self._time_of(task) == at:
+            if task is not None and self._time_of(task) == at_us:
                 del self._tasks[task_id]
                 most -= 1
                 yield task
@@ -112,9 +114,9 @@ class TimerWindow:
         self._heap = nsmallest(REFILL, times)
         self.bound = self._heap[-1]
         self.complete = False
-        gone = [self._tasks.pop(task_id) for at, task_id in times if (at, task_id) > self.bound]
+        removed = [self._tasks.pop(task_id) for at_us, task_id in times if (at_us, task_id) > self.bound]
         heapify(self._heap)
-        return gone
+        return removed
 
     def needs_refill(self) -> bool:
         """Return whether to query the ledger for more tasks now."""

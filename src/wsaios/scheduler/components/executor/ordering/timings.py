@@ -8,22 +8,23 @@ from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
 
 _WEIGHT: Final = 0.1
 _PLAIN_MEAN_CALLS: Final = 10
-_UNKNOWN_US: Final = 1000.0
+_ASSUMED_RUN_US: Final = 1000.0
 HALF_LIFE_US: Final = 3_600_000_000
 
 
 class HandlerTiming:
     """A handler's mean call time: the plain mean of the first 10 calls, then a moving average with weight 0.1.
 
-    `mean` is the run time in µs. `held` is the slot time per call in µs, which includes the gap between two calls.
+    `mean_us` is the run time. `held_us` is the slot time per call, which includes the gap between two calls.
     """
 
-    __slots__ = ("count", "held", "lane", "mean")
+    __slots__ = ("count", "held_us", "lane", "mean_us")
 
     def __init__(self, lane: str) -> None:
         self.lane = lane
         self.count = 0
-        self.mean = self.held = 0.0
+        self.mean_us = 0.0
+        self.held_us = 0.0
 
 
 class Timings:
@@ -32,32 +33,33 @@ class Timings:
     All times are slot time in µs, which excludes periods when a call had released its slot.
 
     Attributes:
-        shares: Fair sharing is on, so a tenant is charged when its call takes a slot.
-        uses: The policy needs each tenant's share of the total slot time, so that is recorded.
+        charges_tenants: Fair sharing is on, so a tenant is charged when its call takes a slot.
+        records_shares: The policy needs each tenant's share of the total slot time, so that is recorded.
     """
 
     def __init__(self, queues: Callable[[str], LaneQueue | None]) -> None:
         """Start with no measurements. `queues` returns a lane's queue by name."""
-        self.shares = False
-        self.uses = False
+        self.charges_tenants = False
+        self.records_shares = False
         self._queues = queues
         self._handlers: dict[str, HandlerTiming] = {}
-        self._longest = 0.0
-        self._used: dict[str, tuple[float, int]] = {}
+        self._longest_mean_us = 0.0
+        # Each tenant's decayed slot time in µs, and when that was computed.
+        self._usage_by_tenant: dict[str, tuple[float, int]] = {}
 
     def run_us(self, handler: str) -> int:
         """Return the handler's recent mean run time, or 0 if none of its calls has finished."""
         timing = self._handlers.get(handler)
-        return 0 if timing is None else int(timing.mean)
+        return 0 if timing is None else int(timing.mean_us)
 
     def expected_us(self, handler: str) -> float:
         """Return the handler's recent mean run time, or a default of 1 ms if none of its calls has finished."""
         timing = self._handlers.get(handler)
-        return _UNKNOWN_US if timing is None else timing.mean
+        return _ASSUMED_RUN_US if timing is None else timing.mean_us
 
     def cost(self, handler: str) -> float:
         """Return the handler's run time relative to the longest mean seen for any handler, from 0 to 1."""
-        return self.run_us(handler) / self._longest if self._longest else 0.0
+        return self.run_us(handler) / self._longest_mean_us if self._longest_mean_us else 0.0
 
     def lane_us(self, lane: str, handler: str = "") -> float | None:
         """Return the mean time that a call holds a slot of the lane, or None if no call has finished.
@@ -66,17 +68,17 @@ class Timings:
         """
         own = self._handlers.get(handler)
         if own is not None and own.lane == lane:
-            return own.held
+            return own.held_us
         timings = [timing for timing in self._handlers.values() if timing.lane == lane]
         count = sum(timing.count for timing in timings)
-        return sum(timing.held * timing.count for timing in timings) / count if count else None
+        return sum(timing.held_us * timing.count for timing in timings) / count if count else None
 
     def share(self, tenant: str, now_us: int) -> float:
         """Return the tenant's fraction of recent slot time, excluding callbacks. Usage has a half-life of one hour."""
-        if len(self._used) <= 1 and tenant in self._used:
+        if len(self._usage_by_tenant) <= 1 and tenant in self._usage_by_tenant:
             return 1.0
-        total = sum(_decayed(used, now_us) for used in self._used.values())
-        return _decayed(self._used.get(tenant, (0.0, 0)), now_us) / total if total else 0.0
+        total = sum(_decayed(used, now_us) for used in self._usage_by_tenant.values())
+        return _decayed(self._usage_by_tenant.get(tenant, (0.0, 0)), now_us) / total if total else 0.0
 
     def began(self, lane: str, shard: Shard) -> float:
         """Charge the tenant the expected run time of a call that takes a slot, and return that amount."""
@@ -94,19 +96,19 @@ class Timings:
         if timing is None:
             timing = self._handlers[shard.handler] = HandlerTiming(lane)
         timing.lane = lane
-        timing.count = timing.count + 1
+        timing.count += 1
         weight = _WEIGHT if timing.count > _PLAIN_MEAN_CALLS else 1.0 / timing.count
-        timing.mean += (used_us - timing.mean) * weight
-        timing.held += (held_us - timing.held) * weight
-        self._longest = max(self._longest, timing.mean)
+        timing.mean_us += (used_us - timing.mean_us) * weight
+        timing.held_us += (held_us - timing.held_us) * weight
+        self._longest_mean_us = max(self._longest_mean_us, timing.mean_us)
         if charged:
-            self.undo(lane, shard, charged - used_us)
-        if self.uses and shard.handler != CALLBACK_HANDLER:
+            self.refund(lane, shard, charged - used_us)
+        if self.records_shares and shard.handler != CALLBACK_HANDLER:
             tenant = shard.tenant
-            used = _decayed(self._used.get(tenant, (0.0, now_us)), now_us)
-            self._used[tenant] = used + used_us, now_us
+            used = _decayed(self._usage_by_tenant.get(tenant, (0.0, now_us)), now_us)
+            self._usage_by_tenant[tenant] = used + used_us, now_us
 
-    def undo(self, lane: str, shard: Shard, charged: float) -> None:
+    def refund(self, lane: str, shard: Shard, charged: float) -> None:
         """Refund `charged` µs to the shard's tenant; a negative amount is an extra charge."""
         queue = self._queues(lane)
         if queue is not None:
@@ -114,8 +116,8 @@ class Timings:
 
     def inherit(self, old: "Timings") -> None:
         """Take over the measurements of a previous executor."""
-        own = {name: getattr(self, name) for name in ("_queues", "shares", "uses")}
-        self.__dict__.update(old.__dict__ | own)
+        kept = {name: getattr(self, name) for name in ("_queues", "charges_tenants", "records_shares")}
+        self.__dict__.update(old.__dict__ | kept)
 
 
 def _decayed(used: tuple[float, int], now_us: int) -> float:

@@ -9,10 +9,11 @@ from wsaios.kernel.parked import Parked
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Shard, Task
 
-_COMPACT: Final = 1024
-_FIRST: Final = (-(1 << 63), 0)
+_COMPACT_AFTER_ROWS: Final = 1024
+_BEFORE_ALL: Final = (-(1 << 63), 0)
 _READY: Final = int(State.READY)
 Row = tuple[int, int, Task]
+"""A task with its position: (sort key, task id, task)."""
 
 
 class ShardWindow:
@@ -33,8 +34,8 @@ class ShardWindow:
     """
 
     __slots__ = (
-        "_at",
         "_rows",
+        "_start",
         "asked",
         "bound",
         "complete",
@@ -50,56 +51,57 @@ class ShardWindow:
         """Start empty. Pass `complete=False` if the ledger may hold ready tasks of the shard."""
         self.shard = shard
         self.complete = complete
-        self.bound: tuple[int, int] = _FIRST
+        self.bound: tuple[int, int] = _BEFORE_ALL
         self.asked = False
         self.overtaken = False
         self.lane = ""
         self.parked: Parked | None = None
         self.queued: tuple[int, int] | None = None
         self.missed: tuple[int, int] | None = None
+        # The rows before `_start` have been taken, and are deleted in bulk.
         self._rows: list[Row] = []
-        self._at = 0
+        self._start = 0
 
     def __len__(self) -> int:
         """Return the number of rows in memory, including stale ones."""
-        return len(self._rows) - self._at
+        return len(self._rows) - self._start
 
     def covers(self, task: Task) -> bool:
         """Return whether a ready task of this shard falls within the range kept in memory."""
         return self.complete or (task.key, task.id) <= self.bound
 
-    def add(self, task: Task, was: int | None = None) -> bool:
+    def add(self, task: Task, old_key: int | None = None) -> bool:
         """Insert a task and return True, or return False if it is beyond `bound` and stays in the ledger only.
 
-        `was` is the task's previous sort key, if the key changed.
+        `old_key` is the task's previous sort key, if the key changed.
         """
-        if was is not None:
-            place = bisect_left(self._rows, (was, task.id), lo=self._at)
-            if place < len(self._rows) and self._rows[place][1] == task.id:
-                del self._rows[place]
+        if old_key is not None:
+            index = bisect_left(self._rows, (old_key, task.id), lo=self._start)
+            if index < len(self._rows) and self._rows[index][1] == task.id:
+                del self._rows[index]
         if not (self.complete or self.covers(task)):
             if self.asked:
                 self.miss(task)
             return False
         key = task.key
-        number = task.id
+        task_id = task.id
         rows = self._rows
-        row = (key, number, task)
-        if not rows or rows[-1][0] < key or (rows[-1][0] == key and rows[-1][1] < number):
+        row = (key, task_id, task)
+        if not rows or rows[-1][0] < key or (rows[-1][0] == key and rows[-1][1] < task_id):
             rows.append(row)
             return True
-        place = bisect_left(rows, (key, number), lo=self._at)
-        if place < len(rows) and rows[place][1] == number:
-            rows[place] = row
+        index = bisect_left(rows, (key, task_id), lo=self._start)
+        if index < len(rows) and rows[index][1] == task_id:
+            rows[index] = row
         else:
-            rows.insert(place, row)
+            rows.insert(index, row)
         return True
 
     def miss(self, task: Task) -> None:
         """Record that the task changed after the refill query was sent, so the answer is valid only up to it."""
-        place = (task.key, task.id)
-        if self.missed is None or place < self.missed:
-            self.missed = place
+        position = (task.key, task.id)
+        if self.missed is None or position < self.missed:
+            self.missed = position
 
     def extend(self, tasks: Iterable[Task], bound: tuple[int, int] | None) -> None:
         """Append the tasks that a `ReadyAfter` query returned.
@@ -121,16 +123,16 @@ class ShardWindow:
     def head(self) -> Task | None:
         """Return the first ready task, or None if there is none in memory."""
         rows = self._rows
-        at = self._at
+        index = self._start
         end = len(rows)
-        while at < end:
-            task = rows[at][2]
+        while index < end:
+            _, _, task = rows[index]
             if task.state == _READY:
-                self._at = at
+                self._start = index
                 return task
-            at += 1
+            index += 1
         self._rows = []
-        self._at = 0
+        self._start = 0
         return None
 
     def place(self) -> tuple[int, int] | None:
@@ -157,14 +159,15 @@ class ShardWindow:
             return []
         taken = [first]
         rows = self._rows
-        at = self._at + 1
+        index = self._start + 1
         if most > 1:
             end = len(rows)
             options = first.body.options
+            # A task's `cap` is the size of the largest micro-batch that it may be part of, or 0 for any size.
             cap = first.body.cap or most
             most = min(most, cap)
-            while len(taken) < most and at < end:
-                task = rows[at][2]
+            while len(taken) < most and index < end:
+                _, _, task = rows[index]
                 if task.state == _READY:
                     if (lasting and task.body.deaths) or (task.body.cap and task.body.cap < cap):
                         break
@@ -173,8 +176,8 @@ class ShardWindow:
                     if not (task.body.options == options if admits is None else admits(task)):
                         break
                     taken.append(task)
-                at += 1
-        self._at = at
+                index += 1
+        self._start = index
         self._compact()
         return taken
 
@@ -186,26 +189,26 @@ class ShardWindow:
         """
         taken: list[Task] = []
         rows = self._rows
-        at = self._at
-        for place in range(at, len(rows)):
-            task = rows[place][2]
+        index = self._start
+        for next_index in range(index, len(rows)):
+            _, _, task = rows[next_index]
             if task.state == _READY:
-                if len(taken) == most or (until is not None and rows[place] > until):
+                if len(taken) == most or (until is not None and rows[next_index] > until):
                     break
                 if task.expires_us is not None and (lasting or task.expires_us <= now_us):
                     break
                 if lasting and taken and (task.body.deaths or task.body.options != taken[0].body.options):
                     break
                 taken.append(task)
-            at = place + 1
-        self._at = at
+            index = next_index + 1
+        self._start = index
         self._compact()
         return taken
 
     def ready(self, most: int) -> int:
         """Count the ready tasks in memory, up to `most`."""
         count = 0
-        for _, _, task in self._rows[self._at :]:
+        for _, _, task in self._rows[self._start :]:
             if count == most:
                 break
             count += task.state == _READY
@@ -214,36 +217,37 @@ class ShardWindow:
     def front(self, most: int) -> list[Task]:
         """Return the first ready tasks in memory, up to `most`, without removing them."""
         ready: list[Task] = []
-        for at in range(self._at, len(self._rows), most):
-            ready += [task for _, _, task in self._rows[at : at + most] if task.state == _READY]
+        for index in range(self._start, len(self._rows), most):
+            ready += [task for _, _, task in self._rows[index : index + most] if task.state == _READY]
             if len(ready) >= most:
                 break
         return ready[:most]
 
     def __iter__(self) -> Iterator[tuple[int, int]]:
         """Iterate over the positions of the ready tasks in memory, in order."""
-        return ((key, number) for key, number, task in islice(self._rows, self._at, None) if task.state == _READY)
+        return ((key, task_id) for key, task_id, task in islice(self._rows, self._start, None) if task.state == _READY)
 
     def _compact(self) -> None:
-        if self._at > _COMPACT and self._at * 2 > len(self._rows):
-            del self._rows[: self._at]
-            self._at = 0
+        if self._start > _COMPACT_AFTER_ROWS and self._start * 2 > len(self._rows):
+            del self._rows[: self._start]
+            self._start = 0
 
     def oldest_us(self, most: int) -> int:
         """Return the earliest time (µs UTC) at which one of the first `most` ready tasks became ready."""
-        ready = (task for _, _, task in self._rows[self._at :] if task.state == _READY)
-        return min(task.body.history[-1][1] for task in islice(ready, most))
+        ready = (task for _, _, task in self._rows[self._start :] if task.state == _READY)
+        latest_entries = (task.body.history[-1] for task in islice(ready, most))
+        return min(at_us for _, at_us, _, _ in latest_entries)
 
     def trim(self, room: int) -> list[Task]:
         """If there are more than `room` rows, keep the first `room // 2`; remove and return the rest."""
         if len(self) <= room:
             return []
-        keep = self._at + room // 2
-        gone = [task for _, _, task in self._rows[keep:]]
+        keep = self._start + room // 2
+        removed = [task for _, _, task in self._rows[keep:]]
         del self._rows[keep:]
         self.complete = False
         self.bound = self._rows[-1][:2]
-        return gone
+        return removed
 
     def needs_refill(self, room: int) -> bool:
         """Return whether to query the ledger for more rows now. `room` is the window's capacity."""
