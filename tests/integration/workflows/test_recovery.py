@@ -53,7 +53,7 @@ async def test_items_that_run_are_waited_for_when_the_next_ones_cannot_begin(
     await first.stop()
 
     with monkeypatch.context() as patch:
-        patch.setattr(cel, "_library", gone)
+        patch.setattr(cel, "_import_library", gone)
         second = await site.open()
         (left,) = await second.runs()
         while not (step := (await second.run_steps(left.id))[0]).failed:

@@ -2,8 +2,8 @@
 
 Details of the design in docs/adr/0033:
 
-- An upper bound is computed from the tokens and inputs. More than 20 million steps or 4 million values are rejected.
-  In a run, one evaluation gets a million steps.
+- The cost is bounded from the tokens and inputs, in steps of about 50 ns. More than 20 million steps or 4 million
+  values are rejected. In a workflow run, one evaluation gets a million steps.
 - Long `map` and `filter` calls run in chunks of 32, which makes them linear, with 20 million steps in total.
 - Only referenced values are converted, so `steps` must be followed by a step id.
 - Dotted names, list indexing, size and membership bypass the library, which would otherwise convert the whole list for

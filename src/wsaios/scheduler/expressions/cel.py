@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol
 from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra
 from wsaios.kernel.expression import Expression, Reference
-from wsaios.scheduler.expressions.cost import MAX_LENGTH, MAX_STEPS, admit, check, reading, weigh
+from wsaios.scheduler.expressions.cost import MAX_LENGTH, MAX_STEPS, admit, check, steps_to_read, weigh
 from wsaios.scheduler.expressions.faults import fault_of, reason_of
 from wsaios.scheduler.expressions.indexing import Picking
 from wsaios.scheduler.expressions.pieces import Piecewise, pipes_in
@@ -55,7 +55,7 @@ class Cel:
         self.max_steps = max_steps
         self.spent = 0
         self._cache: dict[str, Expression] = {}
-        self._library: Callable[[str], _Program] | None = None
+        self._library_compile: Callable[[str], _Program] | None = None
 
     def compile(self, source: str) -> Expression:
         """Compile an expression.
@@ -66,61 +66,73 @@ class Cel:
         """
         if len(source) > MAX_LENGTH:
             raise InvalidExpression(source, f"it has {len(source):,} characters; the maximum is {MAX_LENGTH:,}")
-        made = self._made(source)
-        if self._piece_steps and isinstance(made, CelExpression) and made.pipes:
-            return Piecewise(made, made.pipes, self._made, lambda: self.spent, self._piece_steps)
-        return made
+        expression = self._compile_cached(source)
+        if self._piece_steps and isinstance(expression, CelExpression) and expression.pipes:
+            return Piecewise(expression, expression.pipes, self._compile_cached, lambda: self.spent, self._piece_steps)
+        return expression
 
-    def _made(self, source: str) -> Expression:
-        known = self._cache.get(source)
-        if known is not None:
-            return known
-        made: Expression = chain(source) or self._compiled(source)
-        if isinstance(made, CelExpression) and made.picks and not made.costly and source.count("[") <= _MAX_BRACKETS:
+    def _compile_cached(self, source: str) -> Expression:
+        """Return the fastest form of an expression: a `Chain`, a `Picking`, or what the library compiles."""
+        cached = self._cache.get(source)
+        if cached is not None:
+            return cached
+        expression: Expression = chain(source) or self._compile_with_library(source)
+        if (
+            isinstance(expression, CelExpression)
+            and expression.picks
+            and not expression.costly
+            and source.count("[") <= _MAX_BRACKETS
+        ):
             with suppress(InvalidExpression):
-                made = Picking(made, made.picks, self._made, self._charge)
+                expression = Picking(expression, expression.picks, self._compile_cached, self._charge)
         if len(self._cache) >= _CACHE_SIZE:
             self._cache.clear()
-        self._cache[source] = made
-        return made
+        self._cache[source] = expression
+        return expression
 
     def _charge(self, elements: int) -> None:
         self.spent += elements
 
-    def _compiled(self, source: str) -> "CelExpression":
-        if self._library is None:
-            self._library = _library()
+    def _compile_with_library(self, source: str) -> "CelExpression":
+        if self._library_compile is None:
+            self._library_compile = _import_library()
         try:
-            program = self._library(source)
+            program = self._library_compile(source)
         except ValueError as error:
             raise fault_of(source, str(error)) from None
-        seen = scan(source)
-        check(source, seen)
-        for name, position in seen.calls:
+        analysis = scan(source)
+        check(source, analysis)
+        for name, position in analysis.calls:
             if name not in FUNCTIONS:
                 raise InvalidExpression(source, f"there is no function {name!r}", position, name)
         rewritten, functions = standardized(source)
         try:
-            program = self._library(rewritten) if functions else program
+            program = self._library_compile(rewritten) if functions else program
         except ValueError:
             raise InvalidExpression(source, "it is nested too deeply") from None
-        return CelExpression(source, program, functions, seen, self)
+        return CelExpression(source, program, functions, analysis, self)
 
 
 class CelExpression:
-    """An expression compiled by the CEL library."""
+    """An expression compiled by the CEL library.
 
-    def __init__(self, source: str, program: _Program, functions: Functions, seen: Scan, language: Cel) -> None:
+    Attributes:
+        picks: Its indexes, sizes and membership tests, which `Picking` can evaluate in Python.
+        pipes: Its chains of ``map`` and ``filter``, which `Piecewise` can evaluate in chunks.
+        costly: Whether it has macros, such as ``map`` or ``exists``.
+    """
+
+    def __init__(self, source: str, program: _Program, functions: Functions, analysis: Scan, language: Cel) -> None:
         self.source = source
-        self.references = tuple(seen.references)
-        self.picks = seen.picks
-        self.pipes = pipes_in(source, seen)
-        self.costly = bool(seen.macros)
+        self.references = tuple(analysis.references)
+        self.picks = analysis.picks
+        self.pipes = pipes_in(source, analysis)
+        self.costly = bool(analysis.macros)
         self._program = program
         self._functions = functions
         self._language = language
-        self._scan = seen
-        self._wanted = _wanted(self.references)
+        self._scan = analysis
+        self._keys_read = _keys_read(self.references)
 
     def evaluate(self, context: Mapping[str, JsonValue]) -> JsonValue:
         """Evaluate the expression, reading only the parts of `context` that it references.
@@ -130,15 +142,15 @@ class CelExpression:
                 not valid JSON.
         """
         language = self._language
-        read = weigh(self.references, context)
-        language.spent += reading(read)
-        language.spent += admit(self.source, self._scan, read, context, language.max_steps)
+        sizes = weigh(self.references, context)
+        language.spent += steps_to_read(sizes)
+        language.spent += admit(self.source, self._scan, sizes, context, language.max_steps)
         try:
-            value = self._program.execute(_only(self._wanted, context) | self._functions)
+            value = self._program.execute(_select(self._keys_read, context) | self._functions)
         except Exception as error:  # noqa: BLE001  # any error from the library is a failure of this expression
             raise ExpressionFailed(self.source, reason_of(error, self.references)) from None
         try:
-            return _in_order(checked(value, "its value"))
+            return _with_sorted_keys(checked(value, "its value"))
         except InvalidInput as error:
             raise ExpressionFailed(self.source, str(error)) from None
 
@@ -161,49 +173,50 @@ class Chain:
         Raises:
             ExpressionFailed: a name is missing, or its parent is not an object.
         """
-        here: Any = context
+        node: Any = context
         path = self.references[0].path
         for index, name in enumerate(path):
-            if not isinstance(here, Mapping):
+            if not isinstance(node, Mapping):
                 raise ExpressionFailed(self.source, f"cannot read {name!r} from a value that is not an object")
-            if name not in here:
+            if name not in node:
                 where = f"in {'.'.join(path[:index])}" if index else "here"
                 raise ExpressionFailed(self.source, f"there is no {name!r} {where}")
-            here = here[name]
-        value: JsonValue = here
+            node = node[name]
+        value: JsonValue = node
         return value
 
 
-def _wanted(references: Iterable[Reference]) -> dict[str, set[str] | None]:
+def _keys_read(references: Iterable[Reference]) -> dict[str, set[str] | None]:
     """Map each top-level name that is read to the keys read from it, or to None if the whole value is read."""
     wanted: dict[str, set[str] | None] = {}
     for reference in references:
-        names = wanted.setdefault(reference.path[0], set())
-        if len(reference.path) == 1:
-            wanted[reference.path[0]] = None
+        root, *keys = reference.path
+        names = wanted.setdefault(root, set())
+        if not keys:
+            wanted[root] = None
         elif names is not None:
-            names.add(reference.path[1])
+            names.add(keys[0])
     return wanted
 
 
-def _only(wanted: Mapping[str, set[str] | None], context: Mapping[str, JsonValue]) -> dict[str, Any]:
+def _select(wanted: Mapping[str, set[str] | None], context: Mapping[str, JsonValue]) -> dict[str, Any]:
     """Return only the wanted part of `context`, because the library converts everything that it is given."""
-    given: dict[str, Any] = {}
+    selected: dict[str, Any] = {}
     for root, names in wanted.items():
         if root in context:
             value = context[root]
             if names is not None and isinstance(value, dict):
                 value = {name: value[name] for name in names if name in value}
-            given[root] = value
-    return given
+            selected[root] = value
+    return selected
 
 
-def _in_order(value: JsonValue) -> JsonValue:
+def _with_sorted_keys(value: JsonValue) -> JsonValue:
     """Return `value` with sorted keys, because the library's key order changes from call to call."""
     if isinstance(value, dict):
-        return {key: _in_order(value[key]) for key in sorted(value)}
+        return {key: _with_sorted_keys(value[key]) for key in sorted(value)}
     if isinstance(value, list):
-        return [_in_order(item) for item in value]
+        return [_with_sorted_keys(item) for item in value]
     return value
 
 
@@ -215,7 +228,7 @@ def chain(source: str) -> Chain | None:
     return Chain(source, names) if _RESERVED.isdisjoint(names) else None
 
 
-def _library() -> Callable[[str], _Program]:
+def _import_library() -> Callable[[str], _Program]:
     try:
         from cel import compile as compiled  # noqa: PLC0415  # slow to import
     except ImportError as error:

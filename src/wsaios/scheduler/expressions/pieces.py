@@ -1,4 +1,8 @@
-"""Evaluate ``map`` and ``filter`` over long lists in chunks, because the library copies its result per element."""
+"""Evaluate ``map`` and ``filter`` over long lists in chunks, because the library copies its result per element.
+
+For example, ``size(input.rows.filter(r, r.ok))`` is rewritten to ``size(_0_)``. The variable ``_0_`` holds the joined
+results of the filter, which is applied to 32 rows at a time.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
@@ -7,10 +11,10 @@ from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Reference
 from wsaios.scheduler.expressions.cost import too_long
-from wsaios.scheduler.expressions.indexing import unused
+from wsaios.scheduler.expressions.indexing import unused_prefixes
 from wsaios.scheduler.expressions.scan import Scan
 
-_PIECE: Final = 32
+_CHUNK_ROWS: Final = 32
 
 
 class Pipeline(NamedTuple):
@@ -21,12 +25,13 @@ class Pipeline(NamedTuple):
     end: int
 
 
-def pipes_in(source: str, seen: Scan) -> list[Pipeline]:
+def pipes_in(source: str, analysis: Scan) -> list[Pipeline]:
     """Return the pipelines that are not inside another macro."""
     pipes: list[Pipeline] = []
-    for macro in seen.macros:
+    for macro in analysis.macros:
         if macro.outer >= 0 or macro.kind not in {"map", "filter"}:
             continue
+        # A call that directly follows the previous one extends its pipeline.
         if pipes and not source[pipes[-1].end : macro.start].strip():
             pipes[-1] = pipes[-1]._replace(end=macro.end)
         elif macro.over is not None and not (pipes and macro.over == pipes[-1].over):
@@ -39,18 +44,18 @@ class Piecewise:
 
     def __init__(
         self,
-        whole: Expression,
+        original: Expression,
         pipes: list[Pipeline],
-        compiled: Callable[[str], Expression],
+        compile_source: Callable[[str], Expression],
         spent: Callable[[], int],
         max_steps: int,
     ) -> None:
-        """Wrap `whole`. All chunks of one evaluation together may add `max_steps` to the counter `spent`."""
-        self.source = whole.source
-        self.references = whole.references
-        self._whole = whole
+        """Wrap `original`. All chunks of one evaluation together may add `max_steps` to the counter `spent`."""
+        self.source = original.source
+        self.references = original.references
+        self._original = original
         self._pipes = pipes
-        self._compiled = compiled
+        self._compile_source = compile_source
         self._spent = spent
         self._max_steps = max_steps
 
@@ -61,50 +66,55 @@ class Piecewise:
             ExpressionFailed: the evaluation fails, or costs too much even in chunks.
         """
         try:
-            return self._whole.evaluate(context)
+            return self._original.evaluate(context)
         except ExpressionFailed:
-            long = {pipe: rows for pipe in self._pipes if len(rows := _rows(pipe.over, context)) > _PIECE}
-            if not long:
+            long_lists = {pipe: rows for pipe in self._pipes if len(rows := _list_at(pipe.over, context)) > _CHUNK_ROWS}
+            if not long_lists:
                 raise
-        return self._in_pieces(long, dict(context))
+        return self._evaluate_in_chunks(long_lists, dict(context))
 
-    def _in_pieces(self, long: Mapping[Pipeline, list[JsonValue]], values: dict[str, JsonValue]) -> JsonValue:
+    def _evaluate_in_chunks(
+        self, long_lists: Mapping[Pipeline, list[JsonValue]], values: dict[str, JsonValue]
+    ) -> JsonValue:
+        """Replace each long pipeline by a variable with its result, and evaluate the rewritten expression."""
         source = self.source
-        until = self._spent() + self._max_steps
-        rest = ""
-        at = 0
+        step_limit = self._spent() + self._max_steps
+        rewritten = ""
+        copied_until = 0
         failures = []
-        for (pipe, rows), name in zip(long.items(), unused(source), strict=False):
+        for (pipe, rows), name in zip(long_lists.items(), unused_prefixes(source), strict=False):
             try:
-                values[name] = self._through(pipe, name, rows, dict(values), until)
+                values[name] = self._evaluate_pipeline(pipe, name, rows, dict(values), step_limit)
             except ExpressionFailed as error:
                 # The pipeline may be in a branch that is not evaluated.
                 failures.append(error)
-            rest = f"{rest}{source[at : pipe.over.position]}{name}"
-            at = pipe.end
+            rewritten = f"{rewritten}{source[copied_until : pipe.over.position]}{name}"
+            copied_until = pipe.end
         try:
-            return self._compiled((rest + source[at:]).strip()).evaluate(values)
+            return self._compile_source((rewritten + source[copied_until:]).strip()).evaluate(values)
         except ExpressionFailed as error:
-            raise ExpressionFailed(source, (*failures, error)[0].reason) from None
+            cause = failures[0] if failures else error
+            raise ExpressionFailed(source, cause.reason) from None
 
-    def _through(
-        self, pipe: Pipeline, name: str, rows: list[JsonValue], values: dict[str, JsonValue], until: int
+    def _evaluate_pipeline(
+        self, pipe: Pipeline, name: str, rows: list[JsonValue], values: dict[str, JsonValue], step_limit: int
     ) -> JsonValue:
-        expression = self._compiled(name + self.source[pipe.start : pipe.end])
-        made = list[JsonValue]()
-        for first in range(0, len(rows), _PIECE):
-            if self._spent() > until:
+        """Apply a pipeline to one chunk of `rows` after another, each bound to the variable `name`."""
+        expression = self._compile_source(name + self.source[pipe.start : pipe.end])
+        results = list[JsonValue]()
+        for first in range(0, len(rows), _CHUNK_ROWS):
+            if self._spent() > step_limit:
                 raise too_long(self.source, len(rows))
-            values[name] = rows[first : first + _PIECE]
-            piece = expression.evaluate(values)
-            assert isinstance(piece, list)  # map and filter always return lists
-            made += piece
-        return made
+            values[name] = rows[first : first + _CHUNK_ROWS]
+            chunk_result = expression.evaluate(values)
+            assert isinstance(chunk_result, list)  # map and filter always return lists
+            results += chunk_result
+        return results
 
 
-def _rows(over: Reference, context: Mapping[str, JsonValue]) -> list[JsonValue]:
+def _list_at(over: Reference, context: Mapping[str, JsonValue]) -> list[JsonValue]:
     """Return the list that a reference points to, or an empty list if it points to anything else."""
-    here: object = context
+    node: object = context
     for name in over.path:
-        here = here.get(name) if isinstance(here, Mapping) else None
-    return here if isinstance(here, list) else []
+        node = node.get(name) if isinstance(node, Mapping) else None
+    return node if isinstance(node, list) else []

@@ -5,7 +5,7 @@ again. The library has already compiled the source, so it is known to be one com
 """
 
 import re
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -25,9 +25,9 @@ _TOKEN: Final = re.compile(
     |(?P<sign>&&|\|\||[=!<>]=|.)""",
     re.VERBOSE | re.DOTALL,
 )
-_AROUND: Final = frozenset({"", ",", "&&", "||", "?", ":"})
+_COMPARISON_DELIMITERS: Final = frozenset({"", ",", "&&", "||", "?", ":"})
 """Tokens that delimit a comparison, as brackets do: there is at most one comparison between two of them."""
-_COMPARED: Final = frozenset({"==", "!=", "<", "<=", ">", ">=", "in"})
+_COMPARISONS: Final = frozenset({"==", "!=", "<", "<=", ">", ">=", "in"})
 _KEY: Final = re.compile(r"""("|')([^"'\\]*)\1""")
 
 
@@ -38,13 +38,13 @@ class Macro(msgspec.Struct):
 
     Attributes:
         outer: The index of the enclosing macro in `Scan.macros`, or -1 if there is none.
-        own: It iterates over a context value or over part of the enclosing macro's element, so all its iterations
-            together visit each context value at most once.
+        visits_once: It iterates over a context value or over part of the enclosing macro's element, so all its
+            iterations together visit each context value at most once.
         over: The context value that it iterates over, if the source names it directly.
-        sums: The number of ``+`` operators in its body.
-        commas: The number of commas and of list and map literals in its body.
+        plus_count: The number of ``+`` operators in its body.
+        literal_count: The number of commas and of list and map literals in its body.
         paths: The parts of each element that its body reads.
-        foreign: The context values that its body reads.
+        context_reads: The context values that its body reads.
         captures: Its body reads the variable of an enclosing macro.
         patterns: Its regular expressions, which the library recompiles in every iteration.
         start: The source position of the dot before its name.
@@ -53,13 +53,13 @@ class Macro(msgspec.Struct):
 
     kind: str
     outer: int
-    own: bool
+    visits_once: bool
     over: Reference | None = None
     variable: str = ""
-    sums: int = 0
-    commas: int = 0
+    plus_count: int = 0
+    literal_count: int = 0
     paths: list[tuple[str, ...]] = []
-    foreign: list[Reference] = []
+    context_reads: list[Reference] = []
     captures: bool = False
     patterns: list[str] = []
     start: int = 0
@@ -69,8 +69,8 @@ class Macro(msgspec.Struct):
 class Pick(msgspec.Struct):
     """A subexpression that needs only one lookup in a context value.
 
-    It is an index such as ``input.x[index]``, a size (`sized`), or a membership test such as ``item.id in input.x``
-    (`sought`).
+    It is an index such as ``input.x[index]``, a size (`is_size`), or a membership test such as ``item.id in input.x``
+    (`is_membership`).
 
     Attributes:
         path: The path of the context value.
@@ -84,8 +84,8 @@ class Pick(msgspec.Struct):
     start: int
     end: int = 0
     keys: list[str | tuple[int, int]] = []
-    sized: bool = False
-    sought: bool = False
+    is_size: bool = False
+    is_membership: bool = False
 
 
 class Scan(msgspec.Struct):
@@ -93,8 +93,8 @@ class Scan(msgspec.Struct):
 
     Attributes:
         calls: The name and source position of each function call.
-        sums: The number of ``+`` operators outside macros.
-        commas: The number of commas and of list and map literals outside macros.
+        plus_count: The number of ``+`` operators outside macros.
+        literal_count: The number of commas and of list and map literals outside macros.
         hard_patterns: The source positions of regular expressions inside macros that are not short literals.
         picks: The picks that are outside macros and not part of another pick.
     """
@@ -102,8 +102,8 @@ class Scan(msgspec.Struct):
     references: list[Reference] = []
     macros: list[Macro] = []
     calls: list[tuple[str, int]] = []
-    sums: int = 0
-    commas: int = 0
+    plus_count: int = 0
+    literal_count: int = 0
     matches: int = 0
     hard_patterns: list[int] = []
     picks: list[Pick] = []
@@ -125,7 +125,19 @@ class _Frame(msgspec.Struct):
     start: int = 0
 
 
-Token = tuple[str, str, int]
+class _ContextValue(NamedTuple):
+    """The context value that the current chain denotes, up to the token with the index `end`."""
+
+    end: int
+    reference: Reference
+
+
+class Token(NamedTuple):
+    """A token and its source position. Its kind is ``text`` (a string literal), ``number``, ``name`` or ``sign``."""
+
+    kind: str
+    text: str
+    position: int
 
 
 def scan(source: str) -> Scan:
@@ -134,9 +146,9 @@ def scan(source: str) -> Scan:
 
 
 def tokens_of(source: str) -> list[Token]:
-    """Return the kind, text and position of each token, without spaces and comments."""
+    """Return the tokens, without spaces and comments."""
     return [
-        (str(match.lastgroup), match[0], match.start())
+        Token(str(match.lastgroup), match[0], match.start())
         for match in _TOKEN.finditer(source)
         if match.lastgroup != "space"
     ]
@@ -145,246 +157,267 @@ def tokens_of(source: str) -> list[Token]:
 class _Scanner:
     """Makes one pass over the tokens.
 
-    `_inside` is the index of the innermost macro, and `_root` is the first name of the current chain.
+    A *chain* is a variable with the fields, indexes and calls that follow it, such as ``input.x[0].size()``. `_root` is
+    the first name of the current chain. `_current_macro` is the index of the innermost macro, or -1.
     """
 
     def __init__(self, tokens: list[Token]) -> None:
-        self._tokens = [*tokens, ("end", "", 0)]
-        self._at = 0
+        self._tokens = [*tokens, Token("end", "", 0)]
+        self._index = 0
         self._scan = Scan()
         self._frames: list[_Frame] = []
-        self._inside = -1
+        self._current_macro = -1
         self._root: str | None = None
-        # The token index up to which the current chain denotes a context value, and that value.
-        self._over: tuple[int, Reference] | None = None
-        self._end = 0
+        self._context_value: _ContextValue | None = None
+        # The index of the token after the path that was scanned last.
+        self._path_end = 0
         # The most recent pick and the names that follow it.
-        self._pick: tuple[Pick, list[str]] | None = None
+        self._last_pick: tuple[Pick, list[str]] | None = None
 
     def run(self) -> Scan:
         """Scan all tokens and return the result."""
-        while self._at < len(self._tokens) - 1:
-            kind, text, _ = self._tokens[self._at]
+        while self._index < len(self._tokens) - 1:
+            kind, text, _ = self._tokens[self._index]
             if kind == "name":
-                self._name(text)
+                self._scan_name(text)
             elif text in "([{" and kind == "sign":
-                self._bracket(text)
+                self._open_bracket(text)
             elif text in ")]}" and kind == "sign":
-                self._close(text)
+                self._close_bracket(text)
             else:
-                self._other(kind, text)
-            self._at += 1
+                self._scan_other(kind, text)
+            self._index += 1
         return self._scan
 
     def _peek(self, step: int) -> str:
-        at = self._at + step
-        return self._tokens[at][1] if 0 <= at < len(self._tokens) else ""
+        index = self._index + step
+        return self._tokens[index].text if 0 <= index < len(self._tokens) else ""
 
-    def _after_value(self) -> bool:
+    def _follows_value(self) -> bool:
         """Return whether the current bracket applies to the preceding value, as an index or a call."""
-        kind, text, _ = self._tokens[self._at - 1] if self._at else ("", "", 0)
+        kind, text, _ = self._tokens[self._index - 1] if self._index else ("", "", 0)
         return kind == "text" or text in {")", "]", "}"} or (kind == "name" and text not in _LITERALS)
 
-    def _name(self, text: str) -> None:
-        position = self._tokens[self._at][2]
-        calls = self._peek(1) == "("
-        follows = self._peek(-1) == "."
-        if calls and follows and text in MACROS:
+    def _scan_name(self, text: str) -> None:
+        position = self._tokens[self._index].position
+        is_call = self._peek(1) == "("
+        follows_dot = self._peek(-1) == "."
+        if is_call and follows_dot and text in MACROS:
             self._begin_macro(text)
-        elif calls:
+        elif is_call:
             self._scan.calls.append((text, position))
             if text == "matches":
                 self._count_match(position)
-            if not follows:
+            if not follows_dot:
                 self._root = None
-        elif not follows and text not in _LITERALS:
-            self._read(text, position)
-        elif not follows:
+        elif not follows_dot and text not in _LITERALS:
+            self._scan_variable(text, position)
+        elif not follows_dot:
             self._root = None
 
-    def _read(self, text: str, position: int) -> None:
+    def _scan_variable(self, text: str, position: int) -> None:
         """Record a chain of names that starts here, with either a macro variable or a context value."""
         self._root = text
-        reference = Reference((text, *self._path()), position)
-        depth = self._bound(text)
-        if depth is not None:
-            macro = self._scan.macros[self._inside]
-            if depth == self._inside:
+        reference = Reference((text, *self._scan_path()), position)
+        binding_macro = self._macro_binding(text)
+        if binding_macro is not None:
+            macro = self._scan.macros[self._current_macro]
+            if binding_macro == self._current_macro:
                 macro.paths.append(reference.path[1:])
             else:
                 macro.captures = True
             return
         self._scan.references.append(reference)
-        self._over = (self._end, reference)
-        if self._inside >= 0:
-            self._scan.macros[self._inside].foreign.append(reference)
+        self._context_value = _ContextValue(self._path_end, reference)
+        if self._current_macro >= 0:
+            self._scan.macros[self._current_macro].context_reads.append(reference)
         elif self._peek(-1) == "in":
-            self._sought(reference)
+            self._pick_membership(reference)
         else:
-            self._size(reference)
+            self._pick_size(reference)
 
-    def _sought(self, reference: Reference) -> None:
+    def _pick_membership(self, reference: Reference) -> None:
         """Record a pick if the value is only the right operand of ``in``."""
         tokens = self._tokens
-        end = self._end
-        at = self._at - 2
+        end = self._path_end
+        index = self._index - 2
         depth = 0
-        if tokens[end][1] not in _AROUND and tokens[end][1] not in ")]}":
+        if tokens[end].text not in _COMPARISON_DELIMITERS and tokens[end].text not in ")]}":
             return
-        while at >= 0 and (depth or (tokens[at][1] not in _AROUND and tokens[at][1] not in "([{")):
-            if tokens[at][0] == "sign":
-                depth += (tokens[at][1] in ")]}") - (tokens[at][1] in "([{")
-            if not depth and tokens[at][1] in _COMPARED:
+        # Go back to the start of the left operand, skipping what is in brackets.
+        while index >= 0 and (
+            depth or (tokens[index].text not in _COMPARISON_DELIMITERS and tokens[index].text not in "([{")
+        ):
+            if tokens[index].kind == "sign":
+                depth += (tokens[index].text in ")]}") - (tokens[index].text in "([{")
+            if not depth and tokens[index].text in _COMPARISONS:
                 return
-            at -= 1
-        start = tokens[at + 1][2]
+            index -= 1
+        start = tokens[index + 1].position
         last = tokens[end - 1]
-        pick = Pick(reference.path, start, last[2] + len(last[1]), [(start, tokens[self._at - 1][2])], sought=True)
-        self._add(pick)
+        left_operand = (start, tokens[self._index - 1].position)
+        pick = Pick(reference.path, start, last.position + len(last.text), [left_operand], is_membership=True)
+        self._add_pick(pick)
 
-    def _size(self, reference: Reference) -> None:
+    def _pick_size(self, reference: Reference) -> None:
         """Record a pick if only the size of the value is read."""
         tokens = self._tokens
-        first = self._at
-        last = self._end
-        if [self._peek(-2), self._peek(-1), tokens[last][1]] == ["size", "(", ")"] and self._peek(-3) != ".":
+        first = self._index
+        last = self._path_end
+        if [self._peek(-2), self._peek(-1), tokens[last].text] == ["size", "(", ")"] and self._peek(-3) != ".":
             first -= 2
         elif [text for _, text, _ in tokens[last : last + 4]] == [".", "size", "(", ")"]:
             last += 3
         else:
             return
-        self._scan.picks.append(Pick(reference.path, tokens[first][2], tokens[last][2] + 1, sized=True))
+        self._scan.picks.append(Pick(reference.path, tokens[first].position, tokens[last].position + 1, is_size=True))
 
-    def _path(self) -> list[str]:
+    def _scan_path(self) -> list[str]:
         """Return the field names and literal keys that follow the current variable."""
         path: list[str] = []
-        at = self._at + 1
+        index = self._index + 1
         while True:
-            sign = self._tokens[at][1]
-            (kind, text, _) = self._tokens[min(at + 1, len(self._tokens) - 1)]
-            after = self._tokens[min(at + 2, len(self._tokens) - 1)][1]
+            sign = self._tokens[index].text
+            kind, text, _ = self._tokens[min(index + 1, len(self._tokens) - 1)]
+            after = self._tokens[min(index + 2, len(self._tokens) - 1)].text
             if sign == "." and kind == "name" and after != "(":
                 path.append(text)
-                at += 2
+                index += 2
             elif sign == "[" and kind == "text" and after == "]" and (key := _KEY.fullmatch(text)):
                 path.append(key[2])
-                at += 3
+                index += 3
             else:
-                self._end = at
+                self._path_end = index
                 return path
 
-    def _bound(self, name: str) -> int | None:
-        at = self._inside
-        while at >= 0:
-            if self._scan.macros[at].variable == name:
-                return at
-            at = self._scan.macros[at].outer
+    def _macro_binding(self, name: str) -> int | None:
+        """Return the index of the enclosing macro whose variable has this name, or None."""
+        index = self._current_macro
+        while index >= 0:
+            if self._scan.macros[index].variable == name:
+                return index
+            index = self._scan.macros[index].outer
         return None
 
     def _begin_macro(self, kind: str) -> None:
-        macro = Macro(kind, self._inside, own=self._is_own(), commas=-1, paths=[], foreign=[], patterns=[])
-        macro.start = self._tokens[self._at - 1][2]
-        if self._over is not None and self._over[0] == self._at - 1:
-            macro.over = self._over[1]
+        """Record the macro whose name is the current token, and skip its opening parenthesis and its variable."""
+        # The comma after the macro's variable is counted later, and the -1 cancels it.
+        macro = Macro(
+            kind,
+            self._current_macro,
+            visits_once=self._visits_once(),
+            literal_count=-1,
+            paths=[],
+            context_reads=[],
+            patterns=[],
+        )
+        macro.start = self._tokens[self._index - 1].position
+        if self._context_value is not None and self._context_value.end == self._index - 1:
+            macro.over = self._context_value.reference
             # The macro iterates over this value, so it does not count as read by the enclosing body.
-            if self._inside >= 0 and macro.over in (foreign := self._scan.macros[self._inside].foreign):
-                foreign.remove(macro.over)
+            if self._current_macro >= 0 and macro.over in (
+                context_reads := self._scan.macros[self._current_macro].context_reads
+            ):
+                context_reads.remove(macro.over)
         self._scan.macros.append(macro)
         number = len(self._scan.macros) - 1
-        self._at += 1
-        self._open(number, self._root)
-        variable = self._tokens[self._at + 1]
+        self._index += 1
+        self._push_frame(number, self._root)
+        variable = self._tokens[self._index + 1]
         after = self._peek(2)
-        if variable[0] == "name" and after == ",":
-            macro.variable = variable[1]
-            self._at += 1
+        if variable.kind == "name" and after == ",":
+            macro.variable = variable.text
+            self._index += 1
         self._root = None
 
-    def _is_own(self) -> bool:
+    def _visits_once(self) -> bool:
+        """Return `Macro.visits_once` for the macro that begins at the current token."""
         if self._root is None:
             return False
-        bound = self._bound(self._root)
+        bound = self._macro_binding(self._root)
         if bound is None:
-            return self._inside < 0
-        return bound == self._inside and self._scan.macros[bound].own
+            return self._current_macro < 0
+        return bound == self._current_macro and self._scan.macros[bound].visits_once
 
-    def _bracket(self, text: str) -> None:
-        if self._after_value():
-            pick = self._picking() if text == "[" else None
-            self._open(self._inside, self._root)
+    def _open_bracket(self, text: str) -> None:
+        if self._follows_value():
+            pick = self._pick_before_bracket() if text == "[" else None
+            self._push_frame(self._current_macro, self._root)
             self._frames[-1].pick = pick
-            self._frames[-1].start = self._tokens[self._at][2] + 1
+            self._frames[-1].start = self._tokens[self._index].position + 1
             return
         if text != "(":
-            self._counts().commas += 1
-        self._open(self._inside, None)
+            self._current_counts().literal_count += 1
+        self._push_frame(self._current_macro, None)
 
-    def _picking(self) -> Pick | None:
+    def _pick_before_bracket(self) -> Pick | None:
         """Return the pick for the current bracket if it follows a context value or another pick."""
-        if self._inside >= 0 or self._end != self._at or self._over is None:
+        if self._current_macro >= 0 or self._path_end != self._index or self._context_value is None:
             return None
-        if self._over[0] == self._at:
-            return Pick(self._over[1].path, self._over[1].position, keys=[])
-        if self._pick is None:
+        if self._context_value.end == self._index:
+            return Pick(self._context_value.reference.path, self._context_value.reference.position, keys=[])
+        if self._last_pick is None:
             return None
-        pick, names = self._pick
+        pick, names = self._last_pick
         pick.keys += names
         return pick
 
-    def _picked(self, pick: Pick, start: int) -> None:
+    def _add_index(self, pick: Pick, start: int) -> None:
         """Add the index that ends at the current token to `pick`."""
-        end = self._tokens[self._at][2]
+        end = self._tokens[self._index].position
         pick.keys.append((start, end))
         pick.end = end + 1
-        self._pick = (pick, self._path())
-        self._add(pick)
+        self._last_pick = (pick, self._scan_path())
+        self._add_pick(pick)
 
-    def _add(self, pick: Pick) -> None:
+    def _add_pick(self, pick: Pick) -> None:
         """Add a pick, replacing those nested in it and its own earlier entry (it is added once per key)."""
         picks = self._scan.picks
         while picks and picks[-1].start >= pick.start:
             picks.pop()
         picks.append(pick)
 
-    def _counts(self) -> Macro | Scan:
-        return self._scan.macros[self._inside] if self._inside >= 0 else self._scan
+    def _current_counts(self) -> Macro | Scan:
+        return self._scan.macros[self._current_macro] if self._current_macro >= 0 else self._scan
 
-    def _open(self, macro: int, root: str | None) -> None:
-        self._frames.append(_Frame(self._inside, root))
-        self._inside = macro
+    def _push_frame(self, macro: int, root: str | None) -> None:
+        self._frames.append(_Frame(self._current_macro, root))
+        self._current_macro = macro
         self._root = None
 
-    def _close(self, text: str) -> None:
+    def _close_bracket(self, text: str) -> None:
         if not self._frames:
             return
         frame = self._frames.pop()
-        ended = self._inside
-        self._inside = frame.macro
+        ended = self._current_macro
+        self._current_macro = frame.macro
         self._root = frame.root
         if frame.pick is not None:
-            self._picked(frame.pick, frame.start)
+            self._add_index(frame.pick, frame.start)
         if text == ")" and ended != frame.macro:
             macro = self._scan.macros[ended]
-            macro.end = self._tokens[self._at][2] + 1
+            macro.end = self._tokens[self._index].position + 1
             if macro.kind == "map":
                 self._root = None
             elif macro.kind == "filter" and macro.over is not None:
-                self._over = (self._at + 1, macro.over)
+                self._context_value = _ContextValue(self._index + 1, macro.over)
 
-    def _other(self, kind: str, text: str) -> None:
-        counts = self._counts()
+    def _scan_other(self, kind: str, text: str) -> None:
+        counts = self._current_counts()
         if kind == "sign":
             # Adding a number literal cannot lengthen a list or string.
-            counts.sums += text == "+" and "number" not in {self._tokens[self._at + step][0] for step in (-1, 1)}
-            counts.commas += text == ","
+            counts.plus_count += text == "+" and "number" not in {
+                self._tokens[self._index + step].kind for step in (-1, 1)
+            }
+            counts.literal_count += text == ","
         if text not in {".", "?"} or kind != "sign":
             self._root = None
 
     def _count_match(self, position: int) -> None:
         self._scan.matches += 1
-        if self._inside < 0:
+        if self._current_macro < 0:
             return
-        kind, text, _ = self._tokens[min(self._at + 2, len(self._tokens) - 1)]
-        self._scan.macros[self._inside].patterns.append(text)
+        kind, text, _ = self._tokens[min(self._index + 2, len(self._tokens) - 1)]
+        self._scan.macros[self._current_macro].patterns.append(text)
         if kind != "text" or len(text) > MAX_PATTERN or "{" in text:
             self._scan.hard_patterns.append(position)

@@ -22,91 +22,98 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "false", "FALSE", "False"), False),
 }
-_PARTS: Final[dict[str, Callable[[datetime], int]]] = {
-    "getFullYear": lambda at: at.year,
-    "getMonth": lambda at: at.month - 1,
-    "getDate": lambda at: at.day,
-    "getDayOfMonth": lambda at: at.day - 1,
-    "getDayOfWeek": lambda at: at.isoweekday() % 7,
-    "getDayOfYear": lambda at: at.timetuple().tm_yday - 1,
-    "getHours": lambda at: at.hour,
-    "getMinutes": lambda at: at.minute,
-    "getSeconds": lambda at: at.second,
-    "getMilliseconds": lambda at: at.microsecond // 1000,
+_DATE_PARTS: Final[dict[str, Callable[[datetime], int]]] = {
+    "getFullYear": lambda moment: moment.year,
+    "getMonth": lambda moment: moment.month - 1,
+    "getDate": lambda moment: moment.day,
+    "getDayOfMonth": lambda moment: moment.day - 1,
+    "getDayOfWeek": lambda moment: moment.isoweekday() % 7,
+    "getDayOfYear": lambda moment: moment.timetuple().tm_yday - 1,
+    "getHours": lambda moment: moment.hour,
+    "getMinutes": lambda moment: moment.minute,
+    "getSeconds": lambda moment: moment.second,
+    "getMilliseconds": lambda moment: moment.microsecond // 1000,
 }
 _UNITS_S: Final = {"getHours": 3600, "getMinutes": 60, "getSeconds": 1}
 # Only strings go to Python: converting a list just to count it would take linear time.
-_SIZE: Final = f"].map({PREFIX}, type({PREFIX}) == type('') ? {PREFIX}size({PREFIX}) : size({PREFIX}))[0]"
+_SIZE_SUFFIX: Final = f"].map({PREFIX}, type({PREFIX}) == type('') ? {PREFIX}size({PREFIX}) : size({PREFIX}))[0]"
 
 
 def standardized(source: str) -> tuple[str, Functions]:
-    """Return a valid expression with its calls rewritten, and the functions that it then needs in its context."""
+    """Return a valid expression with its calls rewritten, and the functions that it then needs in its context.
+
+    With ``P`` for `PREFIX`, ``bool(x)`` becomes ``Pbool(x)``, and ``int(x)`` becomes ``int(Pint(x))``. ``size(x)`` and
+    ``x.size()`` become ``[x].map(…)[0]``, which evaluates ``x`` once and then chooses a function by its type.
+    """
     tokens = tokens_of(source)
     texts = [text for _, text, _ in tokens]
     partner = _partners(tokens)
-    before = [""] * len(texts)
-    written = list(texts)
+    prefixes = [""] * len(texts)
+    rewritten = list(texts)
     needed: Functions = {}
-    for at, name in enumerate(texts[:-1]):
-        if name not in _FUNCTIONS or texts[at + 1] != "(":
+    for index, name in enumerate(texts[:-1]):
+        if name not in _FUNCTIONS or texts[index + 1] != "(":
             continue
-        is_method = at > 0 and texts[at - 1] == "."
-        end = partner[at + 1]
-        if name == "size" and is_method and end == at + 2:
-            before[_start_of_receiver(tokens, partner, at - 1)] += "["
-            written[at - 1 : end + 1] = _SIZE, "", "", ""
-        elif name == "size" and not is_method and _has_one_argument(texts, partner, at + 1):
-            written[at] = "["
-            written[at + 1] = ""
-            written[end] = _SIZE
-        elif name in _PARTS or name == "bool":
-            written[at] = PREFIX + name
-        elif name != "size" and not is_method and _has_one_argument(texts, partner, at + 1):
+        is_method = index > 0 and texts[index - 1] == "."
+        end = partner[index + 1]
+        if name == "size" and is_method and end == index + 2:
+            prefixes[_start_of_receiver(tokens, partner, index - 1)] += "["
+            rewritten[index - 1 : end + 1] = _SIZE_SUFFIX, "", "", ""
+        elif name == "size" and not is_method and _has_one_argument(texts, partner, index + 1):
+            rewritten[index] = "["
+            rewritten[index + 1] = ""
+            rewritten[end] = _SIZE_SUFFIX
+        elif name in _DATE_PARTS or name == "bool":
+            rewritten[index] = PREFIX + name
+        elif name != "size" and not is_method and _has_one_argument(texts, partner, index + 1):
             # The library converts what the Python function leaves unchanged, and reports what does not fit.
-            written[at + 1] = f"({PREFIX}{name}("
-            written[end] = "))"
+            rewritten[index + 1] = f"({PREFIX}{name}("
+            rewritten[end] = "))"
         else:
             continue
         needed[PREFIX + name] = _FUNCTIONS[name]
-    return " ".join(map(str.__add__, before, written)) if needed else source, needed
+    if not needed:
+        return source, needed
+    return " ".join(prefix + text for prefix, text in zip(prefixes, rewritten, strict=True)), needed
 
 
 def _partners(tokens: list[Token]) -> dict[int, int]:
     """Map the index of each bracket to that of its counterpart."""
     partner = {}
     opened = []
-    for at, (_, text, _) in enumerate(tokens):
+    for index, (_, text, _) in enumerate(tokens):
         if text in {"(", "[", "{"}:
-            opened.append(at)
+            opened.append(index)
         elif text in {")", "]", "}"}:
-            partner[at] = opened.pop()
-            partner[partner[at]] = at
+            partner[index] = opened.pop()
+            partner[partner[index]] = index
     return partner
 
 
 def _has_one_argument(texts: list[str], partner: dict[int, int], bracket: int) -> bool:
-    at = bracket + 1
-    while at < partner[bracket] and texts[at] != ",":
-        at = partner.get(at, at) + 1
-    return bracket + 1 < at == partner[bracket]
+    index = bracket + 1
+    while index < partner[bracket] and texts[index] != ",":
+        index = partner.get(index, index) + 1
+    return bracket + 1 < index == partner[bracket]
 
 
-def _start_of_receiver(tokens: list[Token], partner: dict[int, int], at: int) -> int:
-    """Return the index of the first token of the value whose method follows the dot at `at`."""
-    while at:
-        kind, text, _ = tokens[at - 1]
+def _start_of_receiver(tokens: list[Token], partner: dict[int, int], index: int) -> int:
+    """Return the index of the first token of the value whose method follows the dot at `index`."""
+    while index:
+        kind, text, _ = tokens[index - 1]
         if text in {")", "]", "}"}:
-            at = partner[at - 1]
+            index = partner[index - 1]
         elif text == "." or (kind != "sign" and text != "in"):
-            at -= 1
+            index -= 1
         else:
             break
-    return at
+    return index
 
 
-def _part(name: str, value: object = None, *zone: object) -> int:
+def _date_part(name: str, value: object = None, *zone: object) -> int:
+    """Implement a getter such as ``getHours``, for a timestamp with an optional time zone, or for a duration."""
     if isinstance(value, datetime) and len(zone) <= 1:
-        return _PARTS[name](value.astimezone(_zone(zone[0]) if zone else UTC))
+        return _DATE_PARTS[name](value.astimezone(_zone(zone[0]) if zone else UTC))
     if isinstance(value, timedelta) and not zone and (name in _UNITS_S or name == "getMilliseconds"):
         span = abs(value)
         count = span // (_UNITS_S[name] * _SECOND) if name in _UNITS_S else span.microseconds // 1000
@@ -145,8 +152,8 @@ def _for_string(value: object) -> object:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, datetime):
-        at = value.astimezone(UTC)
-        return f"{at.replace(tzinfo=None).isoformat(timespec='seconds')}{_fraction(at.microsecond)}Z"
+        moment = value.astimezone(UTC)
+        return f"{moment.replace(tzinfo=None).isoformat(timespec='seconds')}{_fraction(moment.microsecond)}Z"
     if isinstance(value, timedelta):
         span = abs(value)
         return f"{'' if span == value else '-'}{span // _SECOND}{_fraction(span.microseconds)}s"
@@ -163,5 +170,5 @@ _FUNCTIONS: Final[Functions] = {
     "int": _for_int,
     "timestamp": _for_timestamp,
     "string": _for_string,
-    **{name: partial(_part, name) for name in _PARTS},
+    **{name: partial(_date_part, name) for name in _DATE_PARTS},
 }

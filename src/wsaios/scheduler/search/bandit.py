@@ -1,4 +1,7 @@
-"""Thompson sampling with a Gaussian posterior for each strategy and each value of each parameter."""
+"""Thompson sampling with a Gaussian posterior for each strategy and each value of each parameter.
+
+Each alternative is an *arm*. A reward is drawn for every arm from its posterior, and the largest draw wins.
+"""
 
 import math
 import random
@@ -11,7 +14,7 @@ from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.space import Choices, Dimension
 from wsaios.kernel.ports.search import Question
 
-_BINS: Final = 8
+_MAX_ARMS: Final = 8
 
 
 def thompson(question: Question, rng: random.Random) -> tuple[str, dict[str, Any]]:
@@ -27,22 +30,24 @@ def thompson(question: Question, rng: random.Random) -> tuple[str, dict[str, Any
         return rng.gauss(mean, deviation / math.sqrt(weight))
 
     tried = {
-        one.key: [estimate for estimate in question.estimates if estimate.strategy == one.key]
-        for one in question.strategies
+        candidate.key: [estimate for estimate in question.estimates if estimate.strategy == candidate.key]
+        for candidate in question.strategies
     }
     strategy = max(question.strategies, key=lambda candidate: draw(tried[candidate.key]))
     params = {}
     for name, dimension in strategy.space.items():
-        count = int(dimension.count if isinstance(dimension, Choices) else min(dimension.count, _BINS))
+        count = int(dimension.count if isinstance(dimension, Choices) else min(dimension.count, _MAX_ARMS))
         arms: list[list[Estimate]] = [[] for _ in range(count)]
         for estimate in tried[strategy.key]:
             arms[_arm_of(dimension, estimate.params[name], count)].append(estimate)
         draws = [draw(arm) for arm in arms]
-        params[name] = dimension.at((draws.index(max(draws)) + rng.random()) / count)
+        best_arm = draws.index(max(draws))
+        params[name] = dimension.at((best_arm + rng.random()) / count)
     return strategy.key, params
 
 
 def _arm_of(dimension: Dimension, value: Any, count: int) -> int:
+    """Return which of a parameter's `count` arms a value belongs to."""
     if isinstance(dimension, Choices):
         return next(arm for arm, choice in enumerate(dimension.choices) if same(choice, value))
     return max(arm for arm in range(count) if not arm or dimension.at((arm + 1e-9) / count) <= value)

@@ -41,13 +41,14 @@ def genetic(question: Question, rng: random.Random) -> tuple[str, dict[str, Any]
         seed=rng.getrandbits(32),
     )
     study = _study(sampler)
-    unused: dict[str, Any] = {}
+    # A parent has values only for its own strategy. Fill in the best known values of the others, or random ones.
+    default_genes: dict[str, Any] = {}
     for strategy in question.strategies:
         drawn = {name: dimension.at(rng.random()) for name, dimension in strategy.space.items()}
         best = (estimate.params for estimate in question.estimates if estimate.strategy == strategy.key)
-        unused |= _encode(strategy, next(best, drawn))
+        default_genes |= _encode(strategy, next(best, drawn))
     for number, parent in enumerate(parents):
-        genome = unused | _genome(question, parent)
+        genome = default_genes | _genome(question, parent)
         study.add_trial(optuna.trial.create_trial(state=TrialState.RUNNING, params=genome, distributions=genes))
         # This assigns the trial to the first generation, which is possible only while it runs.
         sampler.get_trial_generation(study, study.get_trials(deepcopy=False)[number])
@@ -77,6 +78,7 @@ def _study(sampler: BaseSampler) -> optuna.Study:
 
 
 def _ask(study: optuna.Study, question: Question, genes: dict[str, BaseDistribution]) -> tuple[str, dict[str, Any]]:
+    """Sample a genome from the study, and decode it into a strategy's key and its parameters."""
     genome = study.ask(genes).params
     strategy = question.strategies[genome.get(_STRATEGY, 0)]
     params = {}
@@ -92,6 +94,7 @@ def _ask(study: optuna.Study, question: Question, genes: dict[str, BaseDistribut
 
 
 def _genes(question: Question) -> dict[str, BaseDistribution]:
+    """Return a distribution for each parameter that can vary, and one for the choice of strategy if there is one."""
     genes = {
         f"{strategy.key}.{name}": _distribution(dimension)
         for strategy in question.strategies
@@ -115,9 +118,9 @@ def _distribution(dimension: Dimension) -> BaseDistribution:
 
 
 def _genome(question: Question, estimate: Estimate) -> dict[str, Any]:
-    place = next(place for place, strategy in enumerate(question.strategies) if strategy.key == estimate.strategy)
-    genome = _encode(question.strategies[place], estimate.params)
-    return genome | {_STRATEGY: place} if len(question.strategies) > 1 else genome
+    index = next(index for index, strategy in enumerate(question.strategies) if strategy.key == estimate.strategy)
+    genome = _encode(question.strategies[index], estimate.params)
+    return genome | {_STRATEGY: index} if len(question.strategies) > 1 else genome
 
 
 def _encode(strategy: Strategy, params: Mapping[str, Any]) -> dict[str, Any]:
@@ -125,7 +128,7 @@ def _encode(strategy: Strategy, params: Mapping[str, Any]) -> dict[str, Any]:
     for name, dimension in strategy.space.items():
         gene = params[name]
         if isinstance(dimension, Choices):
-            gene = next(place for place, choice in enumerate(dimension.choices) if same(choice, gene))
+            gene = next(index for index, choice in enumerate(dimension.choices) if same(choice, gene))
         elif dimension.step:
             gene = round((gene - dimension.low) / dimension.step)
         if dimension.count > 1:

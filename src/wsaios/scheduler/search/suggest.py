@@ -1,4 +1,7 @@
-"""The choice between repeating the best setting and exploring, which all samplers share."""
+"""The choice between repeating the best setting and exploring, which all samplers share.
+
+A *setting* is a strategy with a value for each of its parameters. A question's estimates are sorted best first.
+"""
 
 import math
 import random
@@ -27,16 +30,17 @@ def suggest(question: Question, rng: random.Random, pending: Collection[bytes] =
         MissingExtra: the sampler needs Optuna.
     """
     estimates = question.estimates
-    sampler = sampler_of(question.sampler) if any(map(_dimensions, question.strategies)) else None
-    if question.repeats and (first := _overdue(question, rng)):
+    sampler = sampler_of(question.sampler) if any(map(_count_variables, question.strategies)) else None
+    if question.repeats and (first := _setting_to_try_first(question, rng)):
         return first
     known = {setting_key(estimate.strategy, estimate.params) for estimate in estimates}.union(pending)
-    complete = len(known) >= sum(map(_count, question.strategies))
-    if question.repeats and (
-        (complete and len(known) == 1) or rng.random() >= _exploration(question, complete=complete)
-    ):
-        return Suggestion(estimates[0].strategy, estimates[0].params, "it has the best estimated reward")
-    if complete and estimates:
+    all_tried = len(known) >= sum(map(_count_settings, question.strategies))
+    if question.repeats:
+        has_no_choice = all_tried and len(known) == 1
+        if has_no_choice or rng.random() >= _exploration_probability(question, all_tried=all_tried):
+            best = estimates[0]
+            return Suggestion(best.strategy, best.params, "it has the best estimated reward")
+    if all_tried and estimates:
         return _measure_again(question, rng)
     if sampler is not None and len(estimates) >= question.size:
         for _ in range(_SAMPLER_TRIES):
@@ -63,7 +67,7 @@ def sampler_of(name: str) -> Sampler:
     return optuna_samplers.genetic if name == "ga" else optuna_samplers.tpe
 
 
-def _overdue(question: Question, rng: random.Random) -> Suggestion | None:
+def _setting_to_try_first(question: Question, rng: random.Random) -> Suggestion | None:
     """Return a setting that should be tried before any other, or None.
 
     That is a setting of a strategy without measurements, or else one whose latest result beat the best setting.
@@ -79,13 +83,13 @@ def _overdue(question: Question, rng: random.Random) -> Suggestion | None:
     return None
 
 
-def _exploration(question: Question, *, complete: bool) -> float:
+def _exploration_probability(question: Question, *, all_tried: bool) -> float:
     """Return the probability of exploring. It falls with the trials per parameter, but never to 0."""
-    if complete:
+    if all_tried:
         # Half of the bandit's turns go to the oldest measurement, which it would otherwise neglect.
         return MIN_EXPLORATION * (2 if question.sampler == "bandit" else 1)
     trials = sum(len(estimate.trials) for estimate in question.estimates)
-    wanted = question.size * max(1, sum(map(_dimensions, question.strategies)))
+    wanted = question.size * max(1, sum(map(_count_variables, question.strategies)))
     return min(MAX_EXPLORATION, max(MIN_EXPLORATION, wanted / trials))
 
 
@@ -106,9 +110,9 @@ def _random_setting(strategy: Strategy, rng: random.Random) -> Setting:
     return strategy.key, {name: dimension.at(rng.random()) for name, dimension in strategy.space.items()}
 
 
-def _dimensions(strategy: Strategy) -> int:
+def _count_variables(strategy: Strategy) -> int:
     return sum(dimension.count > 1 for dimension in strategy.space.values())
 
 
-def _count(strategy: Strategy) -> float:
+def _count_settings(strategy: Strategy) -> float:
     return math.prod(float(dimension.count) for dimension in strategy.space.values())

@@ -145,7 +145,7 @@ def test_names_with_dots_have_the_same_value_with_and_without_the_library(names:
     source = ".".join(names)
     short = chain(source)
     assert short is not None
-    long = Cel()._compiled(source)  # noqa: SLF001  # past the short way, which is what is compared
+    long = Cel()._compile_with_library(source)  # noqa: SLF001  # past the short way, which is what is compared
     assert outcome(short, {names[0]: value}) == outcome(long, {names[0]: value})
     assert short.references == long.references
 
@@ -197,7 +197,7 @@ def test_elements_have_the_same_value_with_and_without_the_library(
     language, context = Cel(), {"v": v, "w": w, "i": i, "k": "a"}
     short = language.compile(source)
     assume(isinstance(short, Picking))
-    assert told(short, context) == told(language._compiled(source), context)  # noqa: SLF001  # as above
+    assert told(short, context) == told(language._compile_with_library(source), context)  # noqa: SLF001  # as above
 
 
 @pytest.mark.parametrize(
