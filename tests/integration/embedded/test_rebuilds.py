@@ -310,12 +310,12 @@ def test_a_scheduler_that_was_interrupted_in_the_middle_of_a_step_says_so(
         async with made() as scheduler:
             return await scheduler.result(task.id, timeout_s=30)
 
-    take, cells, first = Loop._take, asyncio.new_event_loop(), made()  # noqa: SLF001  # where a step is decided
+    take, cells, first = Loop._step, asyncio.new_event_loop(), made()  # noqa: SLF001  # where a step is decided
     cells.run_until_complete(first.start())
     with frozen_time():
         task = cells.run_until_complete(first.submit("echo", {"value": 1}, delay_s=0.1))
         waiting = cells.create_task(task.result())
-        monkeypatch.setattr(Loop, "_take", interrupted)
+        monkeypatch.setattr(Loop, "_step", interrupted)
         with pytest.raises(KeyboardInterrupt):
             cells.run_until_complete(first.submit("echo", {"value": 2}))
     with pytest.raises(NotRunning):

@@ -60,8 +60,8 @@ async def test_a_running_scheduler_erases_a_batch_before_the_call_returns():
 
 
 async def test_a_log_that_a_reader_needed_is_emptied_by_the_next_pruning(wsaios, monkeypatch):
-    monkeypatch.setattr(prune, "_FIRST_S", 0.0)
-    monkeypatch.setattr(prune, "_EVERY_S", 0.01)
+    monkeypatch.setattr(prune, "_FIRST_DELAY_S", 0.0)
+    monkeypatch.setattr(prune, "_INTERVAL_S", 0.01)
     monkeypatch.setattr("wsaios.ledger.sqlite.ledger._READER_WAIT_MS", 1)
     async with scheduler_with_echo() as scheduler:
         batch = await run(scheduler, "PRIVATE")
@@ -76,8 +76,8 @@ async def test_a_rewrite_that_fails_is_reported_and_tried_again(wsaios, monkeypa
     def without_space(_):
         raise apsw.FullError("database or disk is full")
 
-    monkeypatch.setattr(prune, "_FIRST_S", 0.0)
-    monkeypatch.setattr(prune, "_EVERY_S", 0.01)
+    monkeypatch.setattr(prune, "_FIRST_DELAY_S", 0.0)
+    monkeypatch.setattr(prune, "_INTERVAL_S", 0.01)
     monkeypatch.setattr("wsaios.ledger.sqlite.ledger.rewrite", without_space)
     async with scheduler_with_echo() as scheduler:
         said = await asyncio.to_thread(wsaios, "batch", "delete", await run(scheduler, "PRIVATE"))

@@ -277,7 +277,7 @@ async def test_a_short_program_drops_a_day_that_is_counted_in_several_steps(
 ) -> None:
     url, time_ns = postgres.fresh(), time.time_ns
     monkeypatch.setattr("wsaios.ledger.postgres.partitions._STEP", 10)
-    monkeypatch.setattr("wsaios.scheduler.runtime.prune._LAST_S", 60.0)
+    monkeypatch.setattr("wsaios.scheduler.runtime.prune._AT_SHUTDOWN_S", 60.0)
     with monkeypatch.context() as long_ago:
         long_ago.setattr(time, "time_ns", lambda: time_ns() - 20 * 86_400 * 10**9)
         async with _scheduler(url) as first:

@@ -1,4 +1,4 @@
-"""Cancel the online calls whose callers are gone, as after the death of the leader that held their connections."""
+"""Cancel the gateway requests whose callers are gone, as after the death of the leader that had their connections."""
 
 from typing import Final
 
@@ -10,14 +10,14 @@ from wsaios.kernel.task import MODEL
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 
 
-class _DirectCall(msgspec.Struct):
+class _GatewayArguments(msgspec.Struct):
     """The arguments of a call that is answered through a `ChunkQueue`. A standby's call has no `reply_to`."""
 
     reply_to: str
     streamed: bool
 
 
-_DIRECT_CALL: Final = msgspec.json.Decoder(_DirectCall)
+_GATEWAY_ARGUMENTS: Final = msgspec.json.Decoder(_GatewayArguments)
 
 
 def without_abandoned_calls(works: list[Work], queues: ChunkQueues) -> tuple[list[Work], list[Event]]:
@@ -25,6 +25,7 @@ def without_abandoned_calls(works: list[Work], queues: ChunkQueues) -> tuple[lis
     remaining: list[Work] = []
     events: list[Event] = []
     for work in works:
+        # Only an at-most-once call of a model can be a gateway request.
         if not (work.at_most_once and work.handler.startswith(MODEL)):
             remaining.append(work)
             continue
@@ -42,6 +43,6 @@ def without_abandoned_calls(works: list[Work], queues: ChunkQueues) -> tuple[lis
 
 def _is_abandoned(attempt: Attempt, queues: ChunkQueues) -> bool:
     try:
-        return not queues.is_open(_DIRECT_CALL.decode(attempt.payload).reply_to)
+        return not queues.is_open(_GATEWAY_ARGUMENTS.decode(attempt.payload).reply_to)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return False

@@ -34,6 +34,7 @@ class PendingCommit:
     """The events received and the decisions made since the previous commit was sent.
 
     Attributes:
+        calls: The calls of state watchers, which run once the commit is durable.
         committed: The future of the ledger's response; None if there is nothing to write.
         room_bytes: How many more bytes of results fit into this commit.
         write_s: How long the ledger took, once it has responded.

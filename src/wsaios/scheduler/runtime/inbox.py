@@ -10,7 +10,7 @@ from wsaios.scheduler.runtime.commit_pipeline import PendingCommit, reports_in
 
 _SPLIT_MIN_REPORTS: Final = 64
 _ALWAYS_SPLIT_REPORTS: Final = 256
-_FEW: Final = 16
+_FEW_ITEMS: Final = 16
 
 
 class Inbox:
@@ -37,9 +37,9 @@ class Inbox:
     def few(self) -> bool:
         """Return whether so little has arrived that a separate step for it would cost more than it saves."""
         events = self._events
-        if len(events) >= _FEW or self._rows >= _FEW:
+        if len(events) >= _FEW_ITEMS or self._rows >= _FEW_ITEMS:
             return False
-        return sum(len(event.reports) for event in events if type(event) is Reported) < _FEW
+        return sum(len(event.reports) for event in events if type(event) is Reported) < _FEW_ITEMS
 
     def reports(self) -> list[Report]:
         """Return all queued engine reports."""
@@ -66,27 +66,29 @@ class Inbox:
         """
         events = self.take()
         reports = reports_in(events)
-        room = len(reports)
-        if room >= _SPLIT_MIN_REPORTS and room * 4 >= running * 3 and (room >= _ALWAYS_SPLIT_REPORTS or backlog()):
-            room //= 2
-        room = _reserve_room(pending, reports[:room])
-        if room == len(reports):
+        report_count = len(reports)
+        nearly_all_finished = report_count >= _SPLIT_MIN_REPORTS and report_count * 4 >= running * 3
+        if nearly_all_finished and (report_count >= _ALWAYS_SPLIT_REPORTS or backlog()):
+            report_count //= 2
+        report_count = _reserve_room(pending, reports[:report_count])
+        if report_count == len(reports):
             return events
-        now: list[Event] = []
+        # Take the events up to the last report that fits, and leave the others in the inbox.
+        taken: list[Event] = []
         for index, event in enumerate(events):
             if type(event) is not Reported:
-                now.append(event)
+                taken.append(event)
                 continue
-            if len(event.reports) > room:
-                if room:
-                    now.append(Reported(None, event.reports[:room]))
-                self._events = [Reported(event.token, event.reports[room:]), *events[index + 1 :]]
-                return now if pending.room_bytes > 0 else now + self._submissions()
-            room -= len(event.reports)
-            now.append(event)
-        return now
+            if len(event.reports) > report_count:
+                if report_count:
+                    taken.append(Reported(None, event.reports[:report_count]))
+                self._events = [Reported(event.token, event.reports[report_count:]), *events[index + 1 :]]
+                return taken if pending.room_bytes > 0 else taken + self._take_submissions()
+            report_count -= len(event.reports)
+            taken.append(event)
+        return taken
 
-    def _submissions(self) -> list[Event]:
+    def _take_submissions(self) -> list[Event]:
         """Remove and return the submissions queued behind reports only, so that large results do not delay them."""
         front = list(takewhile(lambda event: isinstance(event, Reported | Submit | AdmitTasks), self._events))
         self._events[: len(front)] = [event for event in front if isinstance(event, Reported)]
@@ -94,9 +96,9 @@ class Inbox:
 
     def take_counts(self) -> tuple[int, int]:
         """Return the rows and bytes posted since the last call, and reset both counts."""
-        take_counts = self._rows, self._size_bytes
+        counts = self._rows, self._size_bytes
         self._rows = self._size_bytes = 0
-        return take_counts
+        return counts
 
 
 def _reserve_room(pending: PendingCommit, reports: list[Report]) -> int:

@@ -1,4 +1,4 @@
-"""Renews the owner's lease, which would otherwise expire while there are no commits."""
+"""Renews the leader's lease, which would otherwise expire while there are no commits."""
 
 import asyncio
 import threading
@@ -10,7 +10,7 @@ from wsaios.kernel.ports.ledger import Ledger
 
 _RENEW_FRACTION: Final = 0.3
 MAX_STALL_LEASES: Final = 12
-"""How many lease periods the event loop may be blocked before renewal stops and another owner can take over."""
+"""How many lease periods the event loop may be blocked before renewal stops and another leader can take over."""
 
 
 class Lease:
@@ -48,9 +48,10 @@ class Lease:
         self._stopped.set()
 
     def _run(self, loop: asyncio.AbstractEventLoop) -> None:
-        while not self._stopped.wait(self._ledger.lease_s * _RENEW_FRACTION) and self._call(
-            loop, self._acknowledge_round
-        ):
+        while not self._stopped.wait(self._ledger.lease_s * _RENEW_FRACTION):
+            if not self._schedule(loop, self._acknowledge_round):
+                return
+            # The event loop resets this count when it gets to the acknowledgement.
             self._missed_rounds += 1
             if self._missed_rounds == int(1 / _RENEW_FRACTION) + 1:
                 hint = "if a coroutine makes a blocking call, make it a plain function or await an async equivalent"
@@ -60,9 +61,9 @@ class Lease:
             try:
                 self._ledger.renew()
             except WsaiosError as error:
-                self._call(loop, self._report_lost, error)
+                self._schedule(loop, self._report_lost, error)
 
-    def _call(self, loop: asyncio.AbstractEventLoop, function: Callable[..., None], *arguments: object) -> bool:
+    def _schedule(self, loop: asyncio.AbstractEventLoop, function: Callable[..., None], *arguments: object) -> bool:
         """Schedule a call on the event loop. Return False if the loop was closed without stopping the scheduler."""
         try:
             loop.call_soon_threadsafe(function, *arguments)

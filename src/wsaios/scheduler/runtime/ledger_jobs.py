@@ -21,28 +21,28 @@ class LedgerJobs:
 
     def add(self, function: Callable[..., T], arguments: tuple[object, ...]) -> "asyncio.Future[T]":
         """Queue a call and return a future for its result."""
-        done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self._waiting.append((done, function, arguments))
-        return done
+        future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._waiting.append((future, function, arguments))
+        return future
 
-    async def do(self) -> None:
+    async def run_all(self) -> None:
         """Run all queued calls."""
         waiting = self._waiting
         self._waiting = []
-        for done, function, arguments in waiting:
+        for future, function, arguments in waiting:
             try:
                 value = await self._thread.call(function, *arguments)
             except Exception as error:  # noqa: BLE001  # passed to the caller through the future
-                if not done.done():
-                    done.set_exception(error)
+                if not future.done():
+                    future.set_exception(error)
             else:
-                if not done.done():
-                    done.set_result(value)
+                if not future.done():
+                    future.set_result(value)
 
     def refuse(self, error: Exception) -> None:
         """Fail all queued calls with `error`, without running them."""
         waiting = self._waiting
         self._waiting = []
-        for done, _, _ in waiting:
-            if not done.done():
-                done.set_exception(error)
+        for future, _, _ in waiting:
+            if not future.done():
+                future.set_exception(error)

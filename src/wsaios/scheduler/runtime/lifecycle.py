@@ -34,7 +34,9 @@ class Lifecycle:
         self._reader = reader
         self._pruning = pruning
         self.grace_s = grace_s
-        self._stopped = self._requeued = self.drained = False
+        self._stopped = False
+        self._requeued = False
+        self.drained = False
         self.waits = False
         self.model_grace_s = 0.0
         self.stopping = asyncio.Event()
@@ -61,7 +63,7 @@ class Lifecycle:
         self._loop.use_engine(engine)
 
     def leaving(self) -> bool:
-        """Return whether running tasks are being left to the next owner, after the grace period or a failure."""
+        """Return whether running tasks are being left to the next leader, after the grace period or a failure."""
         return self._requeued or not self._loop.running()
 
     def go(self) -> None:
@@ -99,31 +101,40 @@ class Lifecycle:
         self._stopped = True
         await self._pruning.stop()
         if self._loop.running():
-            self._loop.post(Hold(held=True))
-            # The previous step may still be starting tasks; the engine must receive them before it is drained.
-            dispatched = asyncio.create_task(self._wait_for_dispatch())
-            # No step runs while the ledger is unavailable, so limit this wait to the grace period too.
-            done, _ = await asyncio.wait((dispatched,), timeout=self.grace_s)
-            self.stopping.set()
-            until_s = time.monotonic() + self.model_grace_s
-            # A slow step may be starting model calls, which have their own grace period.
-            while not (dispatched.done() or self._loop.rebuilding()) and (left_s := until_s - time.monotonic()) > 0:
-                await asyncio.wait((dispatched,), timeout=min(left_s, _DRAIN_POLL_S))
-            dispatched.cancel()
-            if not await self._engine.drain(self.grace_s if done else 0.0):
-                await self._wait_for_calls(MODEL, until_s)
+            is_responsive = await self._let_calls_finish()
             if self._loop.running():
-                # Recall attempts that no worker has started, so that even at-most-once tasks can be requeued.
-                self._engine.recall(whole=True)
-                self._requeued = True
-                self._loop.post(RequeueRunning())
-                # Keep the loop running while commands clean up, so that what they print meanwhile is stored.
-                await self._wait_for_calls(COMMAND_HANDLER, time.monotonic() + STOP_S)
-                if done:
+                await self._requeue_running()
+                if is_responsive:
                     await self._pruning.catch_up()
         closing()
         await self._loop.stop()
         self._reader.stop()
+
+    async def _let_calls_finish(self) -> bool:
+        """Start no more tasks, and give running calls their grace period. Return whether the loop responded in time."""
+        self._loop.post(Hold(held=True))
+        # The previous step may still be starting tasks; the engine must receive them before it is drained.
+        dispatched = asyncio.create_task(self._wait_for_dispatch())
+        # No step runs while the ledger is unavailable, so limit this wait to the grace period too.
+        done, _ = await asyncio.wait((dispatched,), timeout=self.grace_s)
+        self.stopping.set()
+        until_s = time.monotonic() + self.model_grace_s
+        # A slow step may be starting model calls, which have their own grace period.
+        while not (dispatched.done() or self._loop.rebuilding()) and (left_s := until_s - time.monotonic()) > 0:
+            await asyncio.wait((dispatched,), timeout=min(left_s, _DRAIN_POLL_S))
+        dispatched.cancel()
+        if not await self._engine.drain(self.grace_s if done else 0.0):
+            await self._wait_for_calls(MODEL, until_s)
+        return bool(done)
+
+    async def _requeue_running(self) -> None:
+        """Put the tasks that are still running back in the queue."""
+        # Recall attempts that no worker has started, so that even at-most-once tasks can be requeued.
+        self._engine.recall(whole=True)
+        self._requeued = True
+        self._loop.post(RequeueRunning())
+        # Keep the loop running while commands clean up, so that what they print meanwhile is stored.
+        await self._wait_for_calls(COMMAND_HANDLER, time.monotonic() + STOP_S)
 
     async def _wait_for_step(self) -> None:
         """Wait until the events posted so far are committed or refused."""

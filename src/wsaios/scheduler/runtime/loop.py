@@ -45,15 +45,21 @@ from wsaios.scheduler.runtime.waiters import Waiters
 _CLOCK_CHECK_S: Final = 5.0
 """The longest wait between two readings of the clock. An event loop's timers stop while the machine sleeps."""
 _FETCH: Final = -1
+"""The codec of an attempt whose arguments are not in memory, and are read from the ledger with the commit."""
 
 T = TypeVar("T")
 
 
 class Loop:
-    """The main loop of the scheduler that owns the ledger.
+    """The main loop of the leader. Each turn gives events to the core (a *step*), commits, and applies the effects.
 
     Events that arrive while a commit is in flight are processed at once, and all their changes go into the next commit.
     After a commit with queries that the core depends on, no event is processed until the core has the answers.
+
+    Attributes:
+        core: None before the start and during a rebuild. Code outside `scheduler` reads it through `service.views`.
+        pending_rows, pending_bytes: How much has been posted and is not yet committed.
+        ended: The error that has stopped the loop, if any.
     """
 
     def __init__(
@@ -81,12 +87,12 @@ class Loop:
         self._state_watchers = state_watchers
         self._thread = CallThread("wsaios-ledger")
         self._inbox = Inbox()
-        self._waker: asyncio.Future[None] | None = None
+        self._wake_up: asyncio.Future[None] | None = None
         self._driver: asyncio.Task[None] | None = None
         self._lease: Lease | None = None
-        self._lost: Exception | None = None
+        self._lease_error: Exception | None = None
         self._stopping = False
-        self._room: list[asyncio.Future[None]] = []
+        self._room_waiters: list[asyncio.Future[None]] = []
         self.core: Core | None = None
         self.waiters = Waiters()
         self._start_look_ups = start_look_ups
@@ -98,20 +104,23 @@ class Loop:
         self.pending_rows = 0
         self.pending_bytes = 0
         self._ignore_posts = False
-        self._answers: list[Committed] = []
-        self._again = True
+        self._query_answers: list[Committed] = []
+        self._step_wanted = True
         self._skipped_inbox = False
-        self._unsent: list[Work] = []
+        # Calls that were not given to the engine, because the lease may have been lost.
+        self._undispatched: list[Work] = []
         self._wake_us: int | None = None
         self._event_loop: asyncio.AbstractEventLoop | None = None
         self._event_loop_thread = 0
         self._recovery = Recovery(ledger, self._thread, clock, build, log)
         self._pipeline = CommitPipeline(ledger.name, self._thread, self._wake)
-        self._next = self._completed = PendingCommit()
+        # The commit that the core is building.
+        self._draft = PendingCommit()
+        self._last_completed = self._draft
         self._linger = Linger(self.waiters, self._wake)
         self._ledger_jobs = LedgerJobs(self._thread)
         self.ended: BaseException | None = None
-        self._over = asyncio.Event()
+        self._failed = asyncio.Event()
         self._loaded = asyncio.Event()
 
     async def start(self, who: str, *, first: Sequence[Event] = ()) -> RecoveryState:
@@ -135,12 +144,12 @@ class Loop:
         except BaseException:
             self._thread.stop()
             raise
-        self._forget()
+        self._reset_for_new_core()
         self._stopping = False
         self.ended = None
         self._recovery.succeeded()
         # An event stays bound to the first event loop that waited for it.
-        self._over = asyncio.Event()
+        self._failed = asyncio.Event()
         self._loaded = asyncio.Event()
         self.core = self._build(opening, died=True)
         self._inbox.put_first([*first, *self._recovery.settings()])
@@ -148,7 +157,7 @@ class Loop:
             self._lease = Lease(self._ledger, self._recall_if_lease_uncertain, self._lease_lost, self._log.warning)
             self._lease.start()
         # After the lease is being renewed, because an engine may wait for its workers.
-        await self._engine.start(self._sink)
+        await self._engine.start(self._receive_reports)
         self._driver = asyncio.get_running_loop().create_task(self._drive(), name="wsaios-driver")
         self.provider_lane.adopt(self.core)
         return opening
@@ -190,7 +199,7 @@ class Loop:
     async def room(self) -> None:
         """Wait until the next commit reduces the pending rows and bytes."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._room.append(future)
+        self._room_waiters.append(future)
         await future
 
     async def run_between_steps(self, function: Callable[..., T], *arguments: object) -> T:
@@ -229,7 +238,7 @@ class Loop:
 
     async def over(self) -> BaseException:
         """Wait until the loop stops because of a failure, and return that error."""
-        await self._over.wait()
+        await self._failed.wait()
         assert self.ended is not None
         return self.ended
 
@@ -261,12 +270,12 @@ class Loop:
         return opening
 
     def _wake(self) -> None:
-        waker = self._waker
-        self._waker = None
+        waker = self._wake_up
+        self._wake_up = None
         if waker is not None and not waker.done():
             waker.set_result(None)
 
-    def _sink(self, reports: Sequence[Report]) -> "asyncio.Future[Any]":
+    def _receive_reports(self, reports: Sequence[Report]) -> "asyncio.Future[Any]":
         # Not a coroutine: the reports must reach the inbox before any later event, such as RequeueRunning.
         self._failpoint("driver.on_report")
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
@@ -289,11 +298,11 @@ class Loop:
         return True
 
     def _lease_lost(self, error: Exception) -> None:
-        self._lost = self._lost or error
+        self._lease_error = self._lease_error or error
         self._wake()
 
     def _recall_if_lease_uncertain(self) -> None:
-        """Recall prefetched attempts if the lease may have expired, because another owner may have started them."""
+        """Recall prefetched attempts if the lease may have expired, because another leader may have started them."""
         if not self._ledger.holds():
             self._engine.recall()
 
@@ -303,16 +312,16 @@ class Loop:
                 pass
         except Fenced as error:
             self._log.error("another scheduler took over the ledger; this one stops", reason=str(error))
-            self._end(error)
+            self._fail(error)
         except Exception as error:  # noqa: BLE001  # waiting callers must be notified of any failure
             self._log.error("the scheduler stopped", reason=f"{type(error).__name__}: {error}")
-            self._end(error)
+            self._fail(error)
         except asyncio.CancelledError:
-            self._end(RuntimeError("its asyncio task was cancelled, for example by code that cancels all tasks"))
+            self._fail(RuntimeError("its asyncio task was cancelled, for example by code that cancels all tasks"))
             raise
         except KeyboardInterrupt:
             # The step is incomplete, and only the ledger shows which of its changes were committed.
-            self._end(RuntimeError("it was interrupted in the middle of a step; stop it, and make a new Scheduler"))
+            self._fail(RuntimeError("it was interrupted in the middle of a step; stop it, and make a new Scheduler"))
             raise
 
     async def _turn(self) -> bool:
@@ -324,9 +333,9 @@ class Loop:
         try:
             completed = self._finish_commit()
             if self._ledger_jobs and self._between_steps():
-                await self._ledger_jobs.do()
-            if self._may_take():
-                self._take()
+                await self._ledger_jobs.run_all()
+            if self._may_step():
+                self._step()
             if self._may_send_commit():
                 self._send_commit()
         except Fenced:
@@ -346,20 +355,21 @@ class Loop:
         Raises:
             Fenced, Exception: the commit failed, its result is unknown, or the lease was lost.
         """
-        lost = self._lost
-        self._lost = None
-        if lost is not None:
-            raise lost
+        lease_error = self._lease_error
+        self._lease_error = None
+        if lease_error is not None:
+            raise lease_error
         pending = self._pipeline.completed()
         if pending is None:
             return None
         committed = None if pending.committed is None else pending.committed.result()
-        self._completed = pending
+        self._last_completed = pending
         self._pipeline.pop()
-        self._settle(pending, committed)
+        self._report_commit(pending, committed)
         return pending
 
-    def _settle(self, pending: PendingCommit, committed: Committed | None) -> None:
+    def _report_commit(self, pending: PendingCommit, committed: Committed | None) -> None:
+        """Tell the core that a commit is durable, and keep the answers to its queries for the next step."""
         assert self.core is not None
         if not pending.effects.again:
             self._recovery.succeeded()
@@ -367,8 +377,8 @@ class Loop:
         self.core.committed(pending.effects)
         if pending.effects.again:
             assert committed is not None
-            self._answers.append(committed)
-            self._again = True
+            self._query_answers.append(committed)
+            self._step_wanted = True
         self._release_pending(pending)
 
     def _release_pending(self, pending: PendingCommit) -> None:
@@ -379,20 +389,20 @@ class Loop:
 
     def _between_steps(self) -> bool:
         """Return whether no commit is in flight or being built, and no answer from the ledger is unprocessed."""
-        return self._pipeline.empty() and not self._answers and not self._drafting()
+        return self._pipeline.empty() and not self._query_answers and not self._drafting()
 
     def _needs_attention(self) -> bool:
         """Return whether a lost lease or a ledger job needs handling."""
-        return self._lost is not None or bool(self._ledger_jobs and self._between_steps())
+        return self._lease_error is not None or bool(self._ledger_jobs and self._between_steps())
 
-    def _may_take(self) -> bool:
+    def _may_step(self) -> bool:
         """Return whether the core has something to process, and need not wait for a commit in flight first."""
         if not self._pipeline.empty() and (self._ledger_jobs or self._pipeline.exclusive()):
             return False
         return (
-            self._again
-            or self._due()
-            or (bool(self._inbox) and self._next.room_bytes > 0 and not self._defers_events())
+            self._step_wanted
+            or self._timer_is_due()
+            or (bool(self._inbox) and self._draft.room_bytes > 0 and not self._defers_events())
         )
 
     def _defers_events(self) -> bool:
@@ -403,30 +413,31 @@ class Loop:
         core = self.core
         if core is None or not core.drafting or not self._pipeline.accepts(core.size):
             return False
-        return self._stopping or bool(self._ledger_jobs) or not self._linger.holds(self._next.events, core.table)
+        return self._stopping or bool(self._ledger_jobs) or not self._linger.holds(self._draft.events, core.table)
 
-    def _due(self) -> bool:
+    def _timer_is_due(self) -> bool:
         wake_us = self._wake_us
         return wake_us is not None and wake_us <= self._clock.now_us()
 
     def _drafting(self) -> bool:
         return self.core is not None and self.core.drafting
 
-    def _take(self) -> None:
+    def _step(self) -> None:
+        """Give the core the posted events and the answers to its queries. Its changes go into the draft commit."""
         core = self.core
-        pending = self._next
+        pending = self._draft
         assert core is not None
-        events = (
-            [] if self._skips_inbox() else self._inbox.take_some(pending, core.executor.slots.taken(), core.backlog)
-        )
+        events = []
+        if not self._skips_inbox():
+            events = self._inbox.take_some(pending, core.executor.slots.taken(), core.backlog)
         self._recovery.remember(events)
         pending.events += events
         rows, size = self._inbox.take_counts()
         pending.rows += rows
         pending.size_bytes += size
-        answers = self._answers
-        self._answers = []
-        self._again = False
+        answers = self._query_answers
+        self._query_answers = []
+        self._step_wanted = False
         now_us = self._clock.now_us()
         for answer in answers[:-1]:
             core.take((), now_us, answer)
@@ -443,13 +454,13 @@ class Loop:
 
     def _skips_inbox(self) -> bool:
         """Return whether this step skips the inbox to let a ledger job run. It alternates, so neither waits long."""
-        self._skipped_inbox = bool(self._ledger_jobs and self._answers) and not self._skipped_inbox
+        self._skipped_inbox = bool(self._ledger_jobs and self._query_answers) and not self._skipped_inbox
         return self._skipped_inbox
 
     def _send_commit(self) -> None:
         """Send the commit that the core has built. If it has nothing to write or query, only its effects are queued."""
         core = self.core
-        pending = self._next
+        pending = self._draft
         assert core is not None
         pending.effects = effects = core.finish()
         self._wake_us = effects.wake_us
@@ -458,14 +469,14 @@ class Loop:
         if commit.writes() or commit.questions or commit.fetch:
             write = self._ledger.prepare(commit)
         core.handed(effects)
-        self._next = PendingCommit()
+        self._draft = PendingCommit()
         self._pipeline.send(pending, write)
 
     async def _apply_effects(self, pending: PendingCommit) -> None:
         """Apply the effects of a durable commit: reply to callers, instruct the engine and notify waiters."""
         effects = pending.effects
         for reply in effects.replies:
-            _answer(reply.token, reply.value, reply.error)
+            _resolve(reply.token, reply.value, reply.error)
         self._failpoint("driver.after_acknowledge")
         # Log before dispatching, because a handler may kill the process at once.
         for message, fields in effects.warnings:
@@ -476,12 +487,14 @@ class Loop:
         if effects.works:
             self.recorders.dispatching(effects.works)
             self._failpoint("driver.before_dispatch")
-            works = await self._complete(effects, None if pending.committed is None else pending.committed.result())
-            # After a long pause another owner may have started the same work; the core is then discarded.
+            works = await self._prepare_calls(
+                effects, None if pending.committed is None else pending.committed.result()
+            )
+            # After a long pause another leader may have started the same work; the core is then discarded.
             if self._ledger.holds() or await self._still_owns():
                 await self._dispatch(works)
             else:
-                self._unsent += works
+                self._undispatched += works
             self._failpoint("driver.after_dispatch")
         if effects.preempts:
             # After the dispatch, because the calls to preempt may include ones that were just dispatched.
@@ -506,14 +519,14 @@ class Loop:
         if effects.resumes:
             self._engine.resume(effects.resumes)
 
-    async def _complete(self, effects: Effects, committed: Committed | None) -> list[Work]:
+    async def _prepare_calls(self, effects: Effects, committed: Committed | None) -> list[Work]:
         """Return the calls to dispatch, with their arguments fetched, their blobs read and their templates filled in.
 
         An attempt whose arguments cannot be built is reported as failed instead.
         """
         works = effects.works
         if committed is not None and committed.payloads:
-            _fill(works, committed)
+            _fill_fetched_payloads(works, committed)
         if self.references is not None and refer_to_blobs(works):
             works, failed = await self.references.resolve(works)
             if failed:
@@ -557,9 +570,9 @@ class Loop:
             except Exception:  # noqa: BLE001  # only the first failure is reported
                 lost.append(pending)
             else:
-                self._settle(pending, committed)
+                self._report_commit(pending, committed)
                 await self._apply_effects(pending)
-        await self._rebuild([*lost, self._next], error)
+        await self._rebuild([*lost, self._draft], error)
 
     async def _rebuild(self, lost: list[PendingCommit], error: Exception) -> None:
         """Discard the core and build a new one from the ledger. Calls in the engine keep running.
@@ -574,66 +587,67 @@ class Loop:
         self._refuse(events, reason)
         if core is not None:
             for token in core.unanswered():
-                _answer(token, None, reason)
+                _resolve(token, None, reason)
         self.core = await self._recovery.rebuild(error, lambda: self._stopping)
         reports = reports_in(events)
         if core is not None:
             coming = [*reports, *self._inbox.reports()]
-            self.core.inherit(core, [pending.effects for pending in lost], reports=coming, unsent=self._unsent)
-        self._forget()
+            self.core.inherit(core, [pending.effects for pending in lost], reports=coming, unsent=self._undispatched)
+        self._reset_for_new_core()
         # Keep the watcher calls, because the changes that they report will be written again.
-        self._next.calls = [call for pending in lost for call in pending.calls]
+        self._draft.calls = [call for pending in lost for call in pending.calls]
         # A call that yielded already has its position in the queue, so that report is not processed again.
-        again = Reported(None, [report for report in reports if type(report) is not Yielded])
-        self._inbox.put_first([*self._recovery.settings(), again])
+        replayed = Reported(None, [report for report in reports if type(report) is not Yielded])
+        self._inbox.put_first([*self._recovery.settings(), replayed])
         for pending in lost:
             self._release_pending(pending)
         self.waiters.missed()
         self.provider_lane.adopt(self.core)
 
-    def _forget(self) -> None:
+    def _reset_for_new_core(self) -> None:
         """Discard the state that belonged to the previous core."""
-        self._unsent = []
-        self._answers = []
-        self._again = True
+        self._undispatched = []
+        self._query_answers = []
+        self._step_wanted = True
         self._wake_us = None
-        self._lost = None
+        self._lease_error = None
         self._pipeline = CommitPipeline(self._ledger.name, self._thread, self._wake)
-        self._next = PendingCommit()
+        self._draft = PendingCommit()
 
     def _refuse(self, events: Sequence[Event], error: WsaiosError) -> None:
         for event in events:
-            _answer(getattr(event, "token", None), None, error)
+            _resolve(getattr(event, "token", None), None, error)
 
     def _refuse_all(self, error: WsaiosError) -> None:
         self._refuse(self._inbox.take(), error)
         if self.core is not None:
             for token in self.core.unanswered():
-                _answer(token, None, error)
+                _resolve(token, None, error)
         self._ledger_jobs.refuse(error)
         self.waiters.fail(error)
         self.pending_rows = self.pending_bytes = 0
         self._inbox.take_counts()
         self._wake_room_waiters()
 
-    def _end(self, error: BaseException) -> None:
+    def _fail(self, error: BaseException) -> None:
+        """Stop the loop after an error that it cannot recover from, and fail all callers that are waiting."""
         self.ended = error
         if self._lease is not None:
             self._lease.stop()
-        # Another owner may start the prefetched attempts.
+        # Another leader may start the prefetched attempts.
         self._engine.recall()
-        self._over.set()
+        self._failed.set()
         self._stopping = True
         reason = Unacknowledged(str(error))
-        self._refuse([*self._completed.events, *self._next.events], reason)
+        self._refuse([*self._last_completed.events, *self._draft.events], reason)
         if self.core is not None:
             for token in self.core.unanswered():
-                _answer(token, None, reason)
+                _resolve(token, None, reason)
         self._refuse_all(error if isinstance(error, WsaiosError) else self.not_running())
 
     def _wake_room_waiters(self) -> None:
-        waiting = self._room
-        self._room = []
+        waiting = self._room_waiters
+        self._room_waiters = []
         for future in waiting:
             if not future.done():
                 future.set_result(None)
@@ -641,14 +655,14 @@ class Loop:
     async def _wait(self) -> bool:
         """Wait until there is something to do. Return False if the loop is stopping and nothing is left."""
         pipeline = self._pipeline
-        if pipeline.completed() is not None or self._may_take() or self._may_send_commit() or self._needs_attention():
+        if pipeline.completed() is not None or self._may_step() or self._may_send_commit() or self._needs_attention():
             # Let callers that have just received a reply post their next events.
             await asyncio.sleep(0)
             return True
         if pipeline.empty() and self._stopping:
             return False
         loop = asyncio.get_running_loop()
-        self._waker = waker = loop.create_future()
+        self._wake_up = waker = loop.create_future()
         # New events need not wake the loop while the core cannot take them.
         self._ignore_posts = not pipeline.empty() and (bool(self._ledger_jobs) or pipeline.exclusive())
         timer = None
@@ -661,7 +675,7 @@ class Loop:
         return True
 
 
-def _fill(works: list[Work], committed: Committed) -> None:
+def _fill_fetched_payloads(works: list[Work], committed: Committed) -> None:
     """Fill in the arguments and checkpoints that the commit fetched from the ledger for these attempts."""
     payloads = committed.payloads
     saved = committed.saved
@@ -675,11 +689,12 @@ def _fill(works: list[Work], committed: Committed) -> None:
                 payload = payloads[task_id]
                 attempt.codec = payload.codec
                 attempt.payload = payload.data
-                if saved and (kept := saved.get(task_id)) is not None:
-                    attempt.saved = kept.data
+                if saved and (checkpoint := saved.get(task_id)) is not None:
+                    attempt.saved = checkpoint.data
 
 
-def _answer(token: Token, value: object, error: Exception | None) -> None:
+def _resolve(token: Token, value: object, error: Exception | None) -> None:
+    """Complete the future of a caller that waits for a reply, if there is one."""
     if token is None or token.done():
         return
     if error is None:

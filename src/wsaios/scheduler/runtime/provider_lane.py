@@ -1,4 +1,7 @@
-"""Connect the lane of provider batches to the loop. Its runner is created only when a batch needs it."""
+"""Connect the lane of provider batches to the loop. Its runner is created only when a batch needs it.
+
+A *job* is one provider batch: rows that are sent together to a provider's batch API.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Protocol
@@ -44,19 +47,19 @@ class ProviderLane:
 
     def adopt(self, core: Core) -> None:
         """Resume tracking the provider batches that a new core has found in the ledger, if there are any."""
-        if core.provider_jobs.adopts and (runner := self._started()) is not None:
+        if core.provider_jobs.adopts and (runner := self._ensure_runner()) is not None:
             runner.adopt()
 
     def divert(self, works: list[Work]) -> list[Work]:
         """Pass the work of the provider lane to the runner, and return the other work.
 
-        Work that arrives during `stop` is left to the next owner.
+        Work that arrives during `stop` is left to the next leader.
         """
-        own = [work for work in works if work.lane == PROVIDER_LANE]
-        if not own:
+        for_provider = [work for work in works if work.lane == PROVIDER_LANE]
+        if not for_provider:
             return works
-        if not self._stopping and (runner := self._started()) is not None:
-            runner.submit(own)
+        if not self._stopping and (runner := self._ensure_runner()) is not None:
+            runner.submit(for_provider)
         return [work for work in works if work.lane != PROVIDER_LANE]
 
     def committed(self, effects: Effects) -> None:
@@ -69,12 +72,12 @@ class ProviderLane:
         return self._runner is not None and self._runner.waits(batch)
 
     async def stop(self, core: Core | None) -> None:
-        """Stop the runner. The jobs go on at their providers, and the next owner adopts them."""
+        """Stop the runner. The jobs go on at their providers, and the next leader adopts them."""
         jobs = () if core is None else core.cycle.provider_rows.jobs.values()
         if core is not None and any(job.batch not in core.table.batches and not job.settled for job in jobs):
             # A batch has ended while its jobs are open, for example because a client cancelled it while no scheduler
             # was running. There may be no runner yet, so create one, which cancels those jobs when it stops.
-            self._started()
+            self._ensure_runner()
         runner = self._runner
         self._runner = None
         self._stopping = True
@@ -84,7 +87,7 @@ class ProviderLane:
         finally:
             self._stopping = False
 
-    def _started(self) -> JobRunner | None:
+    def _ensure_runner(self) -> JobRunner | None:
         if self._runner is None and self.create is not None and not self._stopping:
             self._runner = self.create()
         return self._runner

@@ -17,19 +17,19 @@ from wsaios.scheduler.runtime.prune_steps import StepSweep
 Fact = tuple[str, str, Any]
 RETENTION_S: Final = 7 * 86_400.0
 MAX_RETENTION_S: Final = 1e10
-_FACT: Final = ("retention", "seconds")
-_EVERY_S: Final = 600.0
-_FIRST_S: Final = 60.0
-_LAST_S: Final = 2.0
-_ROWS: Final = 1000
+_RETENTION_FACT: Final = ("retention", "seconds")
+_INTERVAL_S: Final = 600.0
+_FIRST_DELAY_S: Final = 60.0
+_AT_SHUTDOWN_S: Final = 2.0
+_CHUNK_ROWS: Final = 1000
 _PAUSE_S: Final = 0.05
-_UPLOAD_US: Final = 3_600_000_000
+_MIN_BLOB_AGE_US: Final = 3_600_000_000
 """How long a blob is kept at least, because a client stores it before the task that refers to it."""
 
 
 def retention_of(facts: Iterable[Fact]) -> float:
     """Return how many seconds a ledger with these facts keeps finished work."""
-    return float(next((value for component, key, value in facts if (component, key) == _FACT), RETENTION_S))
+    return float(next((value for component, key, value in facts if (component, key) == _RETENTION_FACT), RETENTION_S))
 
 
 class Pruning:
@@ -53,7 +53,7 @@ class Pruning:
         """
         stored_s = retention_of(facts)
         self._retention_us = int((stored_s if wanted_s is None else wanted_s) * 1e6)
-        return [] if wanted_s in {None, stored_s} else [(*_FACT, wanted_s)]
+        return [] if wanted_s in {None, stored_s} else [(*_RETENTION_FACT, wanted_s)]
 
     def start(self) -> None:
         """Start pruning. The first round waits a minute, since the program may want to read or retry old work."""
@@ -72,14 +72,16 @@ class Pruning:
         """At shutdown, prune for up to two seconds if no round has finished, so that short programs prune too."""
         if not (self._done_once or self._loop.rebuilding()):
             with suppress(TimeoutError, WsaiosError):
-                await asyncio.wait_for(self.round(0.0), _LAST_S)
+                await asyncio.wait_for(self.round(0.0), _AT_SHUTDOWN_S)
 
     async def round(self, pause_s: float = _PAUSE_S) -> int:
         """Prune everything past its retention time, and return the number of rows deleted."""
         if self._retention_us is None:
             return 0
         now_us = self._clock.now_us()
-        return await self._round(now_us - self._retention_us, now_us - max(self._retention_us, _UPLOAD_US), pause_s)
+        return await self._prune_before(
+            now_us - self._retention_us, now_us - max(self._retention_us, _MIN_BLOB_AGE_US), pause_s
+        )
 
     async def delete_batch(self, batch_id: int) -> bool:
         """Delete a batch with its rows and the blobs that only they use. Return False if it is unfinished or unknown.
@@ -89,7 +91,8 @@ class Pruning:
         if not await self._loop.run_between_steps(self._ledger.delete_batch, batch_id):
             return False
         try:
-            await self._round(0, 0, 0.0)
+            # No work is older than time 0, so this deletes only what the batch has left behind.
+            await self._prune_before(0, 0, 0.0)
             await self._erase_deleted(compact=True)
         except WsaiosError as error:
             self.not_erased = str(error)
@@ -102,36 +105,37 @@ class Pruning:
         if compact:
             self.not_erased = "" if is_erased else "another program is reading the ledger"
 
-    async def _round(self, before_us: int, blobs_before_us: int, pause_s: float) -> int:
+    async def _prune_before(self, before_us: int, blobs_before_us: int, pause_s: float) -> int:
+        """Delete the work that finished before `before_us`, then its records, and then old unused blobs."""
         total = 0
-        deleted = _ROWS
-        while deleted >= _ROWS and self._loop.running():
-            deleted = await self._loop.run_between_steps(self._prune, before_us)
+        deleted = _CHUNK_ROWS
+        while deleted >= _CHUNK_ROWS and self._loop.running():
+            deleted = await self._loop.run_between_steps(self._prune_chunk, before_us)
             total += deleted
-            if deleted >= _ROWS:
+            if deleted >= _CHUNK_ROWS:
                 await asyncio.sleep(pause_s)
-        total += await self._finish(StepSweep(self._ledger), pause_s)
-        return total + await self._finish(BlobSweep(self._ledger, blobs_before_us), pause_s)
+        total += await self._run_sweep(StepSweep(self._ledger), pause_s)
+        return total + await self._run_sweep(BlobSweep(self._ledger, blobs_before_us), pause_s)
 
-    async def _finish(self, sweep: BlobSweep | StepSweep, pause_s: float) -> int:
+    async def _run_sweep(self, sweep: BlobSweep | StepSweep, pause_s: float) -> int:
         more = True
         while more and self._loop.running():
-            more = await self._loop.run_between_steps(self._sweep, sweep)
+            more = await self._loop.run_between_steps(self._step_sweep, sweep)
             if more:
                 await asyncio.sleep(pause_s)
         return sweep.deleted
 
-    def _sweep(self, sweep: BlobSweep | StepSweep) -> bool:
+    def _step_sweep(self, sweep: BlobSweep | StepSweep) -> bool:
         core = self._loop.core
         return core is not None and sweep.step(core.table.epoch, self._clock.now_us())
 
-    def _prune(self, before_us: int) -> int:
+    def _prune_chunk(self, before_us: int) -> int:
         # This runs between two steps, so the core's set of shards cannot change during the call.
         core = self._loop.core
-        return self._ledger.prune(before_us, _ROWS, core.table.shards if core is not None else None)
+        return self._ledger.prune(before_us, _CHUNK_ROWS, core.table.shards if core is not None else None)
 
     async def _run(self) -> None:
-        await asyncio.sleep(_FIRST_S)
+        await asyncio.sleep(_FIRST_DELAY_S)
         while True:
             try:
                 await self.round()
@@ -139,4 +143,4 @@ class Pruning:
                 await self._erase_deleted(compact=bool(self.not_erased))
             except WsaiosError as error:
                 self._log.warning("pruning failed and will be retried later", reason=str(error))
-            await asyncio.sleep(_EVERY_S)
+            await asyncio.sleep(_INTERVAL_S)

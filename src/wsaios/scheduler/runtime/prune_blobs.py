@@ -28,47 +28,55 @@ class BlobSweep:
         self.deleted = 0
         self._ledger = ledger
         self._before_us = before_us
-        self._epoch = self._now_us = 0
+        self._epoch = 0
+        self._now_us = 0
         self._steps = self._sweep()
 
     def step(self, epoch: int, now_us: int) -> bool:
-        """Do a small part of the pass as the ledger's owner, and return whether more remains. Blocks."""
+        """Do a small part of the pass as the leader, and return whether more remains. Blocks."""
         self._epoch = epoch
         self._now_us = now_us
         return next(self._steps, False)
 
     def _sweep(self) -> Iterator[bool]:
+        """Run the pass, and yield after each page."""
         used: set[str] = set()
         released: set[str] = set()
         began_us = self._now_us
+        # First find the blobs that remaining tasks use, and those that pruned tasks used. The key of a record of use
+        # starts with a task's id, and its value lists blobs.
         for page in self._pages(blobs.USES):
             tasks = {record.key: int(record.key.partition("/")[0]) for record in page}
             answer = self._ask(ById(tuple(set(tasks.values()))))
             remaining = {task.id for task in answer.tasks} | {outcome.id for outcome in answer.outcomes}
             for record in page:
-                (used if tasks[record.key] in remaining else released).update(record.value.decode().split("\n"))
+                blob_keys = used if tasks[record.key] in remaining else released
+                blob_keys.update(record.value.decode().split("\n"))
             self._write([RecordChange(blobs.USES, key, None) for key, task in tasks.items() if task not in remaining])
             yield True
-        low = ""
-        while page := self._page(blobs.LAST_USED, low):
-            unused = [blob.key for blob in page if blob.key not in used and self._expired(blob, released, began_us)]
+        # Then delete the unused blobs, a few in each step.
+        first_key = ""
+        while page := self._page(blobs.LAST_USED, first_key):
+            unused = [blob.key for blob in page if blob.key not in used and self._may_delete(blob, released, began_us)]
             self._write([change for key in unused[:_BLOBS_PER_STEP] for change in blobs.deleting(key)])
             self.deleted += len(unused[:_BLOBS_PER_STEP])
-            low = unused[_BLOBS_PER_STEP] if len(unused) > _BLOBS_PER_STEP else page[-1].key + "\0"
+            first_key = unused[_BLOBS_PER_STEP] if len(unused) > _BLOBS_PER_STEP else page[-1].key + "\0"
             yield True
 
-    def _expired(self, last_use: Record, released: set[str], began_us: int) -> bool:
-        at_once = last_use.key in released and not last_use.value.endswith(blobs.UPLOADED)
-        return int(last_use.value.removesuffix(blobs.UPLOADED)) < (began_us if at_once else self._before_us)
+    def _may_delete(self, last_use: Record, released: set[str], began_us: int) -> bool:
+        lost_last_task = last_use.key in released and not last_use.value.endswith(blobs.UPLOADED)
+        return int(last_use.value.removesuffix(blobs.UPLOADED)) < (began_us if lost_last_task else self._before_us)
 
     def _pages(self, collection: str) -> Iterator[list[Record]]:
-        low = ""
-        while page := self._page(collection, low):
+        first_key = ""
+        while page := self._page(collection, first_key):
             yield page
-            low = page[-1].key + "\0"
+            first_key = page[-1].key + "\0"
 
-    def _page(self, collection: str, low: str) -> list[Record]:
-        return self._ask(RecordsBetween(collection, low, _LAST_KEY, _USES_PER_STEP, descending=False, now_us=0)).records
+    def _page(self, collection: str, first_key: str) -> list[Record]:
+        return self._ask(
+            RecordsBetween(collection, first_key, _LAST_KEY, _USES_PER_STEP, descending=False, now_us=0)
+        ).records
 
     def _ask(self, query: Query) -> QueryResult:
         return self._ledger.commit(Commit(self._epoch, self._now_us, questions=[query])).answers[0]

@@ -1,4 +1,7 @@
-"""Delete the steps, events, logs, answers, accounts and texts of pruned work, and release its children and keys."""
+"""Delete the records that belong to pruned work: durable steps, events, logs, answers, accounts and texts.
+
+A pruned parent also stops protecting its subtasks and their idempotency keys from being pruned.
+"""
 
 from collections.abc import Iterator
 from typing import Final
@@ -26,14 +29,14 @@ from wsaios.kernel.task_log import LOGGED, LOGS, log_keys, task_in
 from wsaios.kernel.usage import DAY_US
 from wsaios.scheduler.core.tasks.kept_answers import KEPT_ANSWERS
 
-_PAGE: Final = 1000
+_PAGE_RECORDS: Final = 1000
 _TASKS_PER_STEP: Final = 100
 _CAP_KEPT_US: Final = 90 * DAY_US
 """How long an account with a cap outlasts its work, because work that it started may still be unfinished."""
 
 
 class StepSweep:
-    """One pass over the records that live as long as a task.
+    """One pass over the records that live as long as a task, batch or run.
 
     Attributes:
         deleted: The number of records deleted so far.
@@ -42,33 +45,35 @@ class StepSweep:
     def __init__(self, ledger: Ledger) -> None:
         self.deleted = 0
         self._ledger = ledger
-        self._epoch = self._now_us = 0
+        self._epoch = 0
+        self._now_us = 0
         self._steps = self._sweep()
 
     def step(self, epoch: int, now_us: int) -> bool:
-        """Do a small part of the pass as the ledger's owner, and return whether more remains. Blocks."""
+        """Do a small part of the pass as the leader, and return whether more remains. Blocks."""
         self._epoch = epoch
         self._now_us = now_us
         return next(self._steps, False)
 
     def _sweep(self) -> Iterator[bool]:
+        """Go through each collection of records, and yield after each small part."""
         for page in self._pages(FUNCTIONS, ""):
-            gone = sorted(self._gone({int(record.key.rstrip("/")) for record in page}))
-            for start in range(0, len(gone), _TASKS_PER_STEP):
-                self._delete_functions(gone[start : start + _TASKS_PER_STEP])
+            pruned = sorted(self._pruned_tasks({int(record.key.rstrip("/")) for record in page}))
+            for start in range(0, len(pruned), _TASKS_PER_STEP):
+                self._delete_functions(pruned[start : start + _TASKS_PER_STEP])
                 yield True
             yield True
         for page in self._pages(LOGGED, ""):
             self._delete_logs([record.key for record in page])
             yield True
         for page in self._pages(KEPT_ANSWERS, ""):
-            gone = sorted(self._gone({int(record.key) for record in page}))
-            changes = [RecordChange(KEPT_ANSWERS, str(task), None) for task in gone]
+            pruned = sorted(self._pruned_tasks({int(record.key) for record in page}))
+            changes = [RecordChange(KEPT_ANSWERS, str(task), None) for task in pruned]
             self._write(Commit(self._epoch, self._now_us, records=changes))
             yield True
         for page in self._pages(KEPT, ""):
-            parents = self._gone({_parent(record) for record in page})
-            self._release([record for record in page if _parent(record) in parents])
+            parents = self._pruned_tasks({_parent_of(record) for record in page})
+            self._release_children([record for record in page if _parent_of(record) in parents])
             yield True
         for page in self._pages(accounts.ACCOUNTS, ""):
             self._delete_accounts(page)
@@ -79,42 +84,44 @@ class StepSweep:
 
     def _delete_texts(self, links: list[str]) -> None:
         """Delete the texts of documents whose batch or run has been deleted or pruned."""
-        gone = self._gone_work({link.partition("/")[0] for link in links})
+        pruned = self._pruned_work({link.partition("/")[0] for link in links})
         changes = []
         for link in links:
             work, _, key = link.partition("/")
-            if work in gone:
+            if work in pruned:
                 changes += [RecordChange(STORED_TEXTS, key, None), RecordChange(TEXTS_BY_WORK, link, None)]
         self._write(Commit(self._epoch, self._now_us, records=changes))
 
     def _delete_accounts(self, page: list[Record]) -> None:
         """Delete those of these records whose work has been pruned, or let them expire if that work had a cap."""
-        owners = {record: record.key.partition("/")[0] for record in page if not record.expires_us}
-        gone = self._gone_work(set(owners.values()))
-        if not gone:
+        work_of = {record: record.key.partition("/")[0] for record in page if not record.expires_us}
+        pruned = self._pruned_work(set(work_of.values()))
+        if not pruned:
             return
-        terms = self._ask(RecordsByKey(accounts.ACCOUNTS, tuple(map(accounts.terms_key, sorted(gone))), 0)).records
+        terms = self._ask(RecordsByKey(accounts.ACCOUNTS, tuple(map(accounts.terms_key, sorted(pruned))), 0)).records
         by_key = {record.key: msgspec.json.decode(record.value, type=accounts.Terms) for record in terms}
         capped = {key for key, stored in by_key.items() if stored.cap is not None}
-        # Work below an account without terms cannot start, and what a command's run has started may go on for ever.
-        lasting = {key for key, stored in by_key.items() if stored.command and stored.started_work} - capped
-        changes = [
-            RecordChange(accounts.ACCOUNTS, record.key, record.value, self._now_us + _CAP_KEPT_US)
-            if accounts.terms_key(name) in capped
-            else RecordChange(accounts.ACCOUNTS, record.key, None)
-            for record, name in owners.items()
-            if name in gone and record.key not in lasting
-        ]
+        # Work cannot start without the terms of the accounts above it. What a command's run has started may go on for
+        # ever, so those terms are never deleted.
+        kept_for_ever = {key for key, stored in by_key.items() if stored.command and stored.started_work} - capped
+        changes = []
+        for record, name in work_of.items():
+            if name not in pruned or record.key in kept_for_ever:
+                continue
+            if accounts.terms_key(name) in capped:
+                changes.append(RecordChange(accounts.ACCOUNTS, record.key, record.value, self._now_us + _CAP_KEPT_US))
+            else:
+                changes.append(RecordChange(accounts.ACCOUNTS, record.key, None))
         self._write(Commit(self._epoch, self._now_us, records=changes))
 
-    def _gone_work(self, names: set[str]) -> set[str]:
+    def _pruned_work(self, names: set[str]) -> set[str]:
         """Return those of these tasks, runs and batches that the ledger no longer has."""
         tasks = {decode(name) for name in names if accounts.kind_of(name) == "task"}
         runs = {decode(name, "run") for name in names if accounts.kind_of(name) == "run"}
         runs -= {run.id for run in self._ask(RunsById(tuple(runs))).runs}
         batches = [name for name in names if accounts.kind_of(name) == "batch"]
-        gone = {name for name in batches if not self._ask(BatchById(decode(name, "batch"))).batches}
-        return gone | set(map(encode, self._gone(tasks))) | {encode(run_id, "run") for run_id in runs}
+        pruned = {name for name in batches if not self._ask(BatchById(decode(name, "batch"))).batches}
+        return pruned | set(map(encode, self._pruned_tasks(tasks))) | {encode(run_id, "run") for run_id in runs}
 
     def _delete_functions(self, tasks: list[int]) -> None:
         changes = [
@@ -128,37 +135,41 @@ class StepSweep:
 
     def _delete_logs(self, prefixes: list[str]) -> None:
         """Delete the logs of those of these tasks that have been pruned."""
-        gone = self._gone({task_in(prefix) for prefix in prefixes})
-        prefixes = [prefix for prefix in prefixes if task_in(prefix) in gone]
+        pruned = self._pruned_tasks({task_in(prefix) for prefix in prefixes})
+        prefixes = [prefix for prefix in prefixes if task_in(prefix) in pruned]
         changes = [RecordChange(LOGS, key, None) for prefix in prefixes for key in log_keys(prefix)]
         changes += [RecordChange(LOGGED, prefix, None) for prefix in prefixes]
         self._write(Commit(self._epoch, self._now_us, records=changes))
 
-    def _release(self, records: list[Record]) -> None:
+    def _release_children(self, records: list[Record]) -> None:
         """Delete the records that protect children from pruning.
 
         A child's idempotency key gets its usual expiry back, unless another parent still protects the child.
         """
-        going = {record.key for record in records}
+        deleted_keys = {record.key for record in records}
         keys = {}
         for record in records:
             if record.value:
                 row = msgspec.json.decode(record.value, type=IdempotencyRow)
-                if all(record.key in going for page in self._pages(KEPT, prefix_of(row.task)) for record in page):
+                protections = (other for page in self._pages(KEPT, prefix_of(row.task)) for other in page)
+                if all(protection.key in deleted_keys for protection in protections):
                     keys[row.tenant, row.key] = row
-        changes = [RecordChange(KEPT, key, None) for key in sorted(going)]
+        changes = [RecordChange(KEPT, key, None) for key in sorted(deleted_keys)]
         self._write(Commit(self._epoch, self._now_us, records=changes, keys=list(keys.values())))
 
-    def _gone(self, tasks: set[int]) -> set[int]:
+    def _pruned_tasks(self, tasks: set[int]) -> set[int]:
+        """Return those of these tasks that the ledger no longer has."""
         answer = self._ask(ById(tuple(tasks)))
         return tasks - {task.id for task in answer.tasks} - {outcome.id for outcome in answer.outcomes}
 
     def _pages(self, collection: str, prefix: str) -> Iterator[list[Record]]:
         low = prefix
         high = end_of(prefix)
-        while page := self._ask(RecordsBetween(collection, low, high, _PAGE, descending=False, now_us=0)).records:
+        while page := self._ask(
+            RecordsBetween(collection, low, high, _PAGE_RECORDS, descending=False, now_us=0)
+        ).records:
             yield page
-            if len(page) < _PAGE:
+            if len(page) < _PAGE_RECORDS:
                 return
             low = page[-1].key + "\0"
 
@@ -171,5 +182,5 @@ class StepSweep:
             self.deleted += len(commit.records)
 
 
-def _parent(record: Record) -> int:
+def _parent_of(record: Record) -> int:
     return int(record.key.partition("/")[2])

@@ -1,4 +1,4 @@
-"""Passes each commit to the recorders, and keeps their exceptions from stopping the scheduler."""
+"""Passes each commit to the recorders, such as metrics and traces, whose exceptions must not stop the scheduler."""
 
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Effects

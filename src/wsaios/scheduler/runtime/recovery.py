@@ -31,7 +31,7 @@ class CoreFactory(Protocol):
     """Builds a core from the state recovered from the ledger."""
 
     def __call__(self, opening: RecoveryState, *, died: bool) -> Core:
-        """Return a new core. `died=False` marks a rebuild by a running owner, which does not count as a crash."""
+        """Return a new core. `died=False` marks a rebuild by a running leader, which does not count as a crash."""
 
 
 class Recovery:
@@ -83,19 +83,20 @@ class Recovery:
 
     async def _reopen(self, stopping: Callable[[], bool]) -> RecoveryState:
         """Reopen the ledger, retrying while its server is down or its disk is full."""
-        last: LedgerUnavailable | None = None
+        last_error: LedgerUnavailable | None = None
         # Back off also when the ledger opens but then rejects every commit.
         first_s = _REBUILD_WAITS_S[min(self._failures, len(_REBUILD_WAITS_S)) - 1]
-        for count, wait_s in enumerate(chain((first_s, *_REBUILD_WAITS_S[1:2]), repeat(_LONGEST_WAIT_S))):
-            if last is not None and stopping():
+        second_s = _REBUILD_WAITS_S[1]
+        for count, wait_s in enumerate(chain((first_s, second_s), repeat(_LONGEST_WAIT_S))):
+            if last_error is not None and stopping():
                 break
             await asyncio.sleep(wait_s)
             try:
                 return await self._thread.call(self._ledger.reopen, self._clock.now_us())
             except LedgerUnavailable as error:
-                if count % _LOG_EVERY == 0 or str(error) != str(last):
+                if count % _LOG_EVERY == 0 or str(error) != str(last_error):
                     self._log.warning("cannot reopen the ledger yet; retrying", reason=str(error))
-                last = error
+                last_error = error
                 self.problem = error.reason
-        assert last is not None
-        raise last
+        assert last_error is not None
+        raise last_error

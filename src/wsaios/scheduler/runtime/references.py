@@ -1,4 +1,7 @@
-"""Replace the blob references in a model's arguments at dispatch, so that engines and workers never see one."""
+"""Replace the blob references in a model's arguments at dispatch, so that engines and workers never see one.
+
+A *blob* is large content, such as an image, that is stored once and named in the arguments of tasks.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -34,9 +37,11 @@ class References:
         failed: list[Report] = []
         for work in works:
             if work.handler.startswith(MODEL):
-                ends = [await self._resolve(attempt) for attempt in work.attempts]
-                failed += filter(None, ends)
-                work.attempts = [attempt for attempt, end in zip(work.attempts, ends, strict=True) if end is None]
+                failures = [await self._resolve(attempt) for attempt in work.attempts]
+                failed += filter(None, failures)
+                work.attempts = [
+                    attempt for attempt, failure in zip(work.attempts, failures, strict=True) if failure is None
+                ]
         return [work for work in works if work.attempts], failed
 
     async def _resolve(self, attempt: Attempt) -> Ended | None:

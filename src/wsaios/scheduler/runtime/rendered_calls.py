@@ -1,4 +1,7 @@
-"""Complete the calls of batches whose definition renders their rows, just before an engine gets them."""
+"""Turn the stored rows of batches into the arguments of their calls, just before an engine gets them.
+
+A batch stores only its rows' columns. Its definition has the prompt and the options that all rows share.
+"""
 
 from collections.abc import Mapping
 from typing import Final
@@ -56,9 +59,11 @@ def _add_examples(work: Work, attempt: Attempt, examples: str, spec: HandlerSpec
 
 
 def _render(attempt: Attempt, definition: BatchDefinition, handler: str, specs: Mapping[str, HandlerSpec]) -> None:
+    """Replace a stored row, which has the codec ``RAW``, by the JSON arguments of its call."""
     if attempt.codec == Codec.RAW:
         spec = specs.get(handler)
         expensive = specs.get(definition.expensive_handler)
+        # Leave out the results that were appended for stages after this one.
         stored = attempt.payload.rsplit(RESULT_SEPARATOR, attempt.later_stages)[0]
         attempt.payload = render_payload(definition, stored, handler, spec, expensive)
         attempt.codec = _JSON

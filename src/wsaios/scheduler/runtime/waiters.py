@@ -29,6 +29,7 @@ class Waiters:
     def __init__(self) -> None:
         self._tasks: dict[int, list[asyncio.Future[Closed | None]]] = {}
         self._batches: dict[int, list[asyncio.Future[BatchOrRun | None]]] = {}
+        # For each listener, whether it counts as a waiting caller; see `listen`.
         self._listeners: dict[Listener, bool] = {}
         self.changes = ChangeFeed()
         self.on_wait: Callable[[], None] = _nothing
@@ -127,7 +128,7 @@ class Waiters:
         self.changes.missed()
         for future in self._take_futures():
             future.set_exception(error)
-            future.exception()
+            future.exception()  # asyncio would log an exception that nobody retrieves
         for listener in list(self._listeners):
             listener([])
 
