@@ -44,10 +44,10 @@ def is_public(base_url: str) -> bool:
 
 
 @lru_cache(maxsize=1024)
-def published_price(base_url: str, model: str, runs: str | None = None) -> PriceList | None:
+def published_price(base_url: str, model: str, underlying_model: str | None = None) -> PriceList | None:
     """Return a model's price at the provider whose API is at `base_url`; None if either is unknown.
 
-    `model` is the name that the server is asked for, and `runs` that of the model behind it, if that is known.
+    `model` is the name that the server is asked for. `underlying_model` is the model behind that name, if it is known.
     """
     # Loading the data takes 0.4 s, which a server on a private network should not cost.
     if not is_public(base_url) or not installed():
@@ -60,7 +60,7 @@ def published_price(base_url: str, model: str, runs: str | None = None) -> Price
     cloud = cloud_of(base_url)
     at_address = (provider for provider in providers if _is_at(provider.api_pattern, origin, url.path))
     provider = next(at_address, None) or next((known for known in providers if known.id == _CLOUDS.get(cloud)), None)
-    info = None if provider is None else _find_model(provider, providers, model, runs or model)
+    info = None if provider is None else _find_model(provider, providers, model, underlying_model or model)
     if provider is None or info is None:
         return None
     periods = _periods(info, _tiers(provider, info))
@@ -71,19 +71,21 @@ def published_price(base_url: str, model: str, runs: str | None = None) -> Price
     return PriceList(periods, USD, f"genai-prices {__version__} for {provider.name}'s {info.id}")
 
 
-def _find_model(provider: "Provider", providers: "list[Provider]", model: str, runs: str) -> "ModelInfo | None":
-    """Find the entry of the model `runs`, under any form of its name that this provider has."""
+def _find_model(
+    provider: "Provider", providers: "list[Provider]", model: str, underlying_model: str
+) -> "ModelInfo | None":
+    """Find the entry of `underlying_model`, under any form of its name that this provider has."""
     # What a name adds to the same model, such as ``global.`` or ``:free``, may decide the price.
-    says_more = plain_name(model) != model.lower() and undated_name(model) == undated_name(runs)
-    name = model if says_more else runs
+    name_affects_price = plain_name(model) != model.lower() and undated_name(model) == undated_name(underlying_model)
+    name = model if name_affects_price else underlying_model
     info = provider.find_model(name, all_providers=providers)
     if info is not None or provider.id not in _RESELLERS or name.endswith(":free"):
         return info
     other_scope = "regional." if model.startswith("global.") else "global."
     listed = (known for known in provider.models if not known.id.startswith(other_scope))
-    alike = [known for known in listed if undated_name(known.id) == undated_name(name)]
+    same_model = [known for known in listed if undated_name(known.id) == undated_name(name)]
     return provider.find_model(plain_name(name), all_providers=providers) or min(
-        alike, key=lambda known: len(known.id), default=None
+        same_model, key=lambda known: len(known.id), default=None
     )
 
 
@@ -94,7 +96,7 @@ def _is_at(pattern: str, origin: str, path: str) -> bool:
 
 
 def _tiers(provider: "Provider", info: "ModelInfo") -> list[Any]:
-    """Return the model's price variants that apply. One that resells it has none, but Azure has OpenAI's flex tier."""
+    """Return the price variants that apply. A reseller of the model has none, but Azure has OpenAI's flex tier."""
     variants = info.price_variants or []
     if any(info is listed for listed in provider.models):
         return variants
@@ -156,15 +158,15 @@ def _rates(prices: "ModelPrice") -> tuple[Rates, ...]:
     all_rates = []
     for start in starts:
         rate = {key: _rate_above(value, start) for key, value in given.items()}
-        read = rate.get("input_mtok", 0.0)
-        written = rate.get("output_mtok", 0.0)
+        input_rate = rate.get("input_mtok", 0.0)
+        output_rate = rate.get("output_mtok", 0.0)
         all_rates.append(
             Rates(
-                input=read,
-                output=written,
-                cached_input=rate.get("cache_read_mtok", read),
-                cache_write=rate.get("cache_write_mtok", read),
-                reasoning=rate.get("output_reasoning_mtok", written),
+                input=input_rate,
+                output=output_rate,
+                cached_input=rate.get("cache_read_mtok", input_rate),
+                cache_write=rate.get("cache_write_mtok", input_rate),
+                reasoning=rate.get("output_reasoning_mtok", output_rate),
                 requests=rate.get("requests_kcount", 0.0) * 1000,
                 above_tokens=start,
                 long_cache_write=rate.get("cache_write_1h_mtok"),

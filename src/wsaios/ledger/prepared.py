@@ -98,31 +98,31 @@ class PreparedCommit(NamedTuple):
     fetch: list[int]
 
 
-def prepare(ledger: str, batch: Commit, makers: Makers) -> PreparedCommit:
+def prepare(ledger: str, commit: Commit, makers: Makers) -> PreparedCommit:
     """Build the statements of a commit, family by family, in the order in which they must run.
 
     Raises:
         LedgerBroken: a result has no matching outcome in the commit.
     """
-    strays = {item.id for item in batch.results}.difference([outcome.id for outcome in batch.ended])
+    strays = {item.id for item in commit.results}.difference([outcome.id for outcome in commit.ended])
     if strays:
         raise LedgerBroken(ledger, f"{len(strays)} results belong to no finished task; nothing was written")
-    batch = _with_packed_vectors(batch)
-    owner = {"epoch": batch.epoch, "id_high": batch.id_high, "now_us": batch.now_us}
-    families = [(family, list(_writes(batch, family, makers))) for family in FAMILIES if getattr(batch, family)]
+    commit = _with_packed_vectors(commit)
+    owner = {"epoch": commit.epoch, "id_high": commit.id_high, "now_us": commit.now_us}
+    families = [(family, list(_writes(commit, family, makers))) for family in FAMILIES if getattr(commit, family)]
     return PreparedCommit(
-        owner, families, list(batch.purged), batch.purge_rows, list(batch.questions), list(batch.fetch)
+        owner, families, list(commit.purged), commit.purge_rows, list(commit.questions), list(commit.fetch)
     )
 
 
-def _with_packed_vectors(batch: Commit) -> Commit:
+def _with_packed_vectors(commit: Commit) -> Commit:
     """Return a commit whose vectors take less space. Every read must undo that, with `unpacked` or `payload_of`."""
     changes = {}
     for field in _MAY_HOLD_VECTORS:
-        items = getattr(batch, field)
+        items = getattr(commit, field)
         if any(len(item.data) >= MIN_BYTES for item in items):
             changes[field] = [msgspec.structs.replace(item, data=packed(item.data)) for item in items]
-    return msgspec.structs.replace(batch, **changes) if changes else batch
+    return msgspec.structs.replace(commit, **changes) if changes else commit
 
 
 def payload_of(task: int, codec: int, data: bytes) -> Payload:
@@ -130,25 +130,25 @@ def payload_of(task: int, codec: int, data: bytes) -> Payload:
     return Payload(task, codec, unpacked(data) if MARK in data and codec != Codec.MSGPACK else data)
 
 
-def _writes(batch: Commit, family: str, makers: Makers) -> Iterator[Write]:
+def _writes(commit: Commit, family: str, makers: Makers) -> Iterator[Write]:
     """Yield the statements of one family, split into chunks if its data exceeds `STATEMENT_BYTES`."""
-    heavy = getattr(batch, _BINARY_FIELDS[family]) if family in _BINARY_FIELDS else ()
-    sizes = [len(item.data) for item in heavy]
+    binary_items = getattr(commit, _BINARY_FIELDS[family]) if family in _BINARY_FIELDS else ()
+    sizes = [len(item.data) for item in binary_items]
     if sum(sizes) <= STATEMENT_BYTES:
-        yield from makers[family](batch)
+        yield from makers[family](commit)
         return
-    rows = getattr(batch, family)
-    step = max(1, STATEMENT_BYTES // max(sizes))
-    for first in range(0, len(rows), step):
-        yield from makers[family](msgspec.structs.replace(batch, **{family: rows[first : first + step]}))
+    rows = getattr(commit, family)
+    rows_per_statement = max(1, STATEMENT_BYTES // max(sizes))
+    for first in range(0, len(rows), rows_per_statement):
+        yield from makers[family](msgspec.structs.replace(commit, **{family: rows[first : first + rows_per_statement]}))
 
 
-def record_changes(batch: Commit) -> tuple[list[RecordChange], list[RecordChange]]:
+def record_changes(commit: Commit) -> tuple[list[RecordChange], list[RecordChange]]:
     """Return the records that a commit stores and those that it deletes, going by the last change of each key."""
-    latest = {(change.collection, change.key): change for change in batch.records}.values()
-    return [change for change in latest if change.value is not None], [
-        change for change in latest if change.value is None
-    ]
+    latest = {(change.collection, change.key): change for change in commit.records}.values()
+    stored = [change for change in latest if change.value is not None]
+    deleted = [change for change in latest if change.value is None]
+    return stored, deleted
 
 
 def entries_of(rows: Iterable[Sequence[Any]]) -> list[IndexEntry]:
@@ -161,10 +161,10 @@ def entries_of(rows: Iterable[Sequence[Any]]) -> list[IndexEntry]:
     ]
 
 
-def entry_changes(batch: Commit) -> list[tuple[str, list[IndexEntry]]]:
+def entry_changes(commit: Commit) -> list[tuple[str, list[IndexEntry]]]:
     """Return the statements that write a commit's entries of the index of answers, each with its distinct entries."""
-    put = {(entry.task, entry.handler): entry for entry in batch.entries if entry.digest}
-    changed = {(entry.task, entry.handler): entry for entry in batch.entries if not entry.digest}
+    put = {(entry.task, entry.handler): entry for entry in commit.entries if entry.digest}
+    changed = {(entry.task, entry.handler): entry for entry in commit.entries if not entry.digest}
     return [
         (name, [*entries.values()]) for name, entries in (("answers_put", put), ("answers_change", changed)) if entries
     ]

@@ -1,4 +1,4 @@
-"""A commit that fails between two parts of a verb: a run is what was said of it all the same."""
+"""A run keeps its state when a commit fails between two parts of an operation on it."""
 
 import asyncio
 from collections.abc import Callable

@@ -345,7 +345,7 @@ class BatchDriver:
         checked = await self._host.checked(plan, self._listener, self._handler_wait_s)
         self._listener.phase("accept", plan.checked.rows)
         rows = partial(self._counted, checked)
-        options = {"then": plan.request.way, **checked.definition(), **plan.request.changeable()}
+        options = {"then": plan.request.stored_stages, **checked.definition(), **plan.request.changeable()}
         options |= {"reuse": True} if plan.reuses or plan.reuses_after_function else {}
         meta = plan.meta() | ({FRESH: True} if plan.request.fresh and not plan.request.cache else {})
         try:

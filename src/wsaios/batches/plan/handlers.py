@@ -124,7 +124,10 @@ def check_definition(request: BatchRequest, registry: Registry, prompts: Prompts
     options = {name: value for name, value in request.given(OPTIONS).items() if name not in CHANGEABLE}
     try:
         new_definition(
-            options | request.changeable(), request.callee, stages_of(request.callee, request.way or ()), spec_of
+            options | request.changeable(),
+            request.callee,
+            stages_of(request.callee, request.stored_stages or ()),
+            spec_of,
         )
     except InvalidInput as error:
         if error.code == "no_price":

@@ -106,6 +106,6 @@ def key_of(
         mapping=columns,
         id_column=request.id_column,
         handler=request.callee,
-        options={"way": request.way, **request.identity(BatchRequest), **own_answers, **fingerprints},
+        options={"way": request.stored_stages, **request.identity(BatchRequest), **own_answers, **fingerprints},
         limit=request.limit,
     )

@@ -278,7 +278,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "lane": request.lane,
             "batch_size": request.batch_size,
             "max_attempts": request.max_attempts,
-            "way": request.way,
+            "way": request.stored_stages,
             "revisions": self.revisions,
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
             **({RESULT_TYPE: msgspec.to_builtins(self.layout.answer)} if self._type_is_in_settings else {}),
@@ -514,7 +514,7 @@ def _with_handlers(
     check_model_settings(request, models)
     handler, required, accepted = add_callee(request, registry, folder, given, whole_requests=lines is not None)
     prompts = _prompts(request, models, lines)
-    stages_of(request.callee, request.way or ())
+    stages_of(request.callee, request.stored_stages or ())
     for stage in request.then:
         add_stage(stage, request, registry, folder, given)
     then_prompts = stage_prompts(request.then_prompt or (), request.then)

@@ -179,10 +179,10 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
         return () if self.cheap_model is None else (MODEL + self.cheap_model,)
 
     @property
-    def way(self) -> list[dict[str, object]] | None:
+    def stored_stages(self) -> list[dict[str, object]] | None:
         """The later stages in the form that the ledger stores, or None if there are none."""
-        way = [{"handler": handler, "buffer": self.buffer, "overflow": self.overflow} for handler in self.then]
-        return way or None
+        stages = [{"handler": handler, "buffer": self.buffer, "overflow": self.overflow} for handler in self.then]
+        return stages or None
 
     def given(self, names: Iterable[str]) -> dict[str, Any]:
         """Return those of the named options that have a value."""

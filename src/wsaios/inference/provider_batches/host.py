@@ -37,7 +37,6 @@ from wsaios.kernel.ports.job_actions import JobAction, StopSending, UpdateJob
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.provider_batch import Job
 from wsaios.kernel.task import MODEL
-from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.records import RecordService

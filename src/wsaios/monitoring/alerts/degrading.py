@@ -36,34 +36,53 @@ class Degrading:
         self, config: AlertsConfig, now_s: float, conditions: Mapping[str, Condition], scaled: Mapping[str, Scaled]
     ) -> None:
         """Degrade if a condition has lasted `watch_s` beyond its lane's latest scale-out, and recover without one."""
-        self._since_s = {
-            key: self._since_s.get(key, now_s) for key, condition in conditions.items() if condition.degrades
-        }
-        out_s = {f"lane:{lane}": scaling.out_s for lane, scaling in scaled.items()}
-        overdue = [
-            key
-            for key, since_s in self._since_s.items()
-            if now_s - max(since_s, out_s.get(conditions[key].subject, since_s)) >= config.watch_s
-        ]
+        overdue = self._overdue_conditions(config, now_s, conditions, scaled)
         if self.degraded is None and overdue and config.degrade is not None:
             self.degraded = Degraded([], conditions[overdue[0]].message, now_s)
         degraded = self.degraded
         if degraded is None:
             return
+        self._add_alerts(degraded, overdue, conditions, now_s)
+        if config.degrade is not None and self._lasts(degraded, conditions):
+            self._record_settings(degraded, config.degrade, now_s)
+        else:
+            self._leave(degraded, now_s)
+
+    def _overdue_conditions(
+        self, config: AlertsConfig, now_s: float, conditions: Mapping[str, Condition], scaled: Mapping[str, Scaled]
+    ) -> list[str]:
+        """Note since when each degrading condition has held, and return the keys of those that have held too long."""
+        self._since_s = {
+            key: self._since_s.get(key, now_s) for key, condition in conditions.items() if condition.degrades
+        }
+        scaled_out_s = {f"lane:{lane}": scaling.out_s for lane, scaling in scaled.items()}
+        return [
+            key
+            for key, since_s in self._since_s.items()
+            if now_s - max(since_s, scaled_out_s.get(conditions[key].subject, since_s)) >= config.watch_s
+        ]
+
+    def _add_alerts(
+        self, degraded: Degraded, overdue: list[str], conditions: Mapping[str, Condition], now_s: float
+    ) -> None:
+        """Add the alerts of overdue conditions to the causes of this period."""
         for key in overdue:
             if key not in degraded.alerts:
                 degraded.alerts.append(key)
                 self._log.record(key, "degrade", "scheduler", "degraded mode", conditions[key].message, now_s)
                 self._log.events.append(("alert.degraded", key))
+
+    def _lasts(self, degraded: Degraded, conditions: Mapping[str, Condition]) -> bool:
+        """Return whether any of the alerts that caused this period is still a reason for it."""
         # After a restart, an alert may be firing before its source has confirmed the condition.
         firing = {alert.id for alert in self._log.firing()}
-        lasting = any(key in firing and (key in self._since_s or key not in conditions) for key in degraded.alerts)
-        if lasting and config.degrade is not None:
-            self._record_settings(degraded, config.degrade, now_s)
-        else:
-            self.degraded = None
-            final = {f"workflow:{name}" for name, rollback in degraded.rollbacks.items() if not rollback.restore}
-            self._log.undo(now_s, lambda action: action.kind in _KINDS and action.target not in final)
+        return any(key in firing and (key in self._since_s or key not in conditions) for key in degraded.alerts)
+
+    def _leave(self, degraded: Degraded, now_s: float) -> None:
+        """End degraded mode and undo its actions, except the rollbacks that are permanent."""
+        self.degraded = None
+        permanent = {f"workflow:{name}" for name, rollback in degraded.rollbacks.items() if not rollback.restore}
+        self._log.undo(now_s, lambda action: action.kind in _KINDS and action.target not in permanent)
 
     def roll_back(self, workflow: str, rollback: Rollback, cause: str, now_s: float) -> None:
         """Roll a failing canary back, once in each period: an operator who routes to it again means it."""

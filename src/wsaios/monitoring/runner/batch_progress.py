@@ -1,7 +1,5 @@
 """Tell the batches that make progress from those that have stalled."""
 
-from wsaios.kernel.parked import Parked
-from wsaios.kernel.task import lane_of
 from wsaios.scheduler.service.views.load import LoadView
 
 

@@ -23,7 +23,6 @@ from wsaios.monitoring.runner.anomalies import AnomalyWatch
 from wsaios.monitoring.runner.pools import check_scaling, pools_of
 from wsaios.monitoring.runner.sampler import Sampler
 from wsaios.monitoring.runner.webhook import Webhook, notifications, signing_keys
-from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.views.load import LoadView
 

@@ -8,11 +8,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Closed, Effects
 from wsaios.kernel.ports.filters import ID_MAX
-from wsaios.kernel.states import State
-from wsaios.kernel.task import Shard, lane_of
+from wsaios.kernel.task import Shard
 from wsaios.monitoring.alerts.canaries import Canaries
 from wsaios.monitoring.alerts.source import LaneSample, RunningTask, Sample, Source
 from wsaios.monitoring.runner.batch_progress import BatchProgress
@@ -169,4 +167,3 @@ def _percentile(weighted: list[tuple[int, int]]) -> int:
     weighted.sort()
     totals = list(accumulate(weight for _, weight in weighted))
     return next(value for (value, _), total in zip(weighted, totals, strict=True) if total >= _PERCENTILE * totals[-1])
-

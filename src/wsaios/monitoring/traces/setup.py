@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 from wsaios.config.traces import TracesConfig, export_target
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.task import Batch, Task
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.views.work import WorkView
 
