@@ -22,4 +22,4 @@ def test_texts_that_are_read_back_from_a_ledger_keep_their_wording():
     assert reports._INTERRUPTED == "its program was interrupted"
     assert stages.DROPPED == "dropped for a newer row"
     assert risky_steps.HELD == "held by degraded mode"
-    assert batch_runs._REPLACED == "replaced by a fresh run"
+    assert batch_runs._REPLACED_REASON == "replaced by a fresh run"

@@ -194,7 +194,7 @@ async def test_failing_reads_beside_a_healthy_owner_are_not_retried_for_ever(
     def refused(*_: object) -> None:
         raise LedgerUnavailable("the ledger", "the server has no connection left")
 
-    monkeypatch.setattr("wsaios.scheduler.service.storage.read_retry._LONGEST_S", 0.1)
+    monkeypatch.setattr("wsaios.scheduler.service.storage.read_retry._GIVE_UP_AFTER_S", 0.1)
     async with asyncio.timeout(LIMIT_S), Scheduler(postgres.fresh()) as scheduler:
         batch = await scheduler.submit_many("nobody", [{}])
         monkeypatch.setattr(PostgresReads, "ended_ids", refused)

@@ -130,7 +130,7 @@ async def test_the_steps_of_an_unfinished_run_are_counted_without_all_their_task
 
     await eventually(settled)
     loaded = []
-    monkeypatch.setattr(run_views, "_span", lambda task: loaded.append(task) or (1, None))
+    monkeypatch.setattr(run_views, "_start_and_end", lambda task: loaded.append(task) or (1, None))
     finished, running = await run.steps()
     assert (finished.failed, finished.failure.kind, running.state) == (1, "ZeroDivisionError", "running")
     assert len(loaded) == run_views.SAMPLED_TASKS

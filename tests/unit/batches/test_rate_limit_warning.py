@@ -8,7 +8,7 @@ from wsaios.kernel.reuse import REUSED
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.usage import Spend
-from wsaios.scheduler.service.inspection.inspect import batch_view
+from wsaios.scheduler.service.inspection.batch_views import batch_view
 
 
 def progress(succeeded=2, reused=0, tokens=10, rate_limit="limit: 0"):

@@ -20,7 +20,7 @@ from wsaios.kernel.ids import decode
 from wsaios.kernel.task import HandlerSpec
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.service.inspection.inspect import ID_COLUMN
+from wsaios.scheduler.service.inspection.batch_views import ID_COLUMN
 from wsaios.tables.output.formats import writer_for
 from wsaios.tables.output.jsonl_file import write_jsonl
 from wsaios.tables.output.layout import INPUT_PREFIX, ResultLayout, free_name, free_names

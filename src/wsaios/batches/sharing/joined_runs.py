@@ -15,7 +15,7 @@ from wsaios.batches.sharing.run_needs import HandlerNeed, Needs
 from wsaios.bootstrap.log import log_line
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import LedgerOwned, ModelUnavailable, WsaiosError
-from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.events import RestrictToWork, Scope
 from wsaios.kernel.task import Batch, HandlerSpec
 from wsaios.scheduler.api import requests

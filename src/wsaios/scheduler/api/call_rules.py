@@ -25,7 +25,12 @@ _UNKNOWN: Final = {"task": UnknownTask, "batch": UnknownBatch, "run": UnknownRun
 
 
 class Caller:
-    """A running call. `attempts` are those of its rows that are still current; a micro-batch may span tenants."""
+    """A running call.
+
+    Attributes:
+        attempts: Those of its rows that are still current. A micro-batch may span tenants.
+        confined: Whether it may reach only its own tenants' work, as every call does but those of ``default``.
+    """
 
     def __init__(self, service: Service, attempts: Sequence[Attempt]) -> None:
         self._service = service
@@ -53,9 +58,9 @@ class Caller:
     async def _tenant_of(self, kind: Kind, work_id: int) -> str:
         if kind == "task":
             return (await self._service.inspector.status(work_id)).tenant
-        return (
-            await (self._service.batch(work_id) if kind == "batch" else self._service.workflows.view(work_id))
-        ).tenant
+        if kind == "batch":
+            return (await self._service.batch(work_id)).tenant
+        return (await self._service.workflows.view(work_id)).tenant
 
 
 Rule = Callable[[Caller, Any], Awaitable[Request[Any]]]
@@ -82,7 +87,8 @@ async def of_tenant(caller: Caller, request: Any) -> Any:
     return replace(request, tenant=caller.tenant(request.tenant)) if caller.confined else request
 
 
-async def _submitted(caller: Caller, request: Any) -> Any:
+async def _submit_rule(caller: Caller, request: Any) -> Any:
+    """Give new work the call's tenant, and let it depend only on that tenant's tasks."""
     if not caller.confined:
         return request
     for parent in request.options.get("depends_on") or ():
@@ -99,23 +105,23 @@ def batch_key_of(tenant: str, key: str) -> str:
     return f"call:{tenant}:{key}"
 
 
-async def _keyed(caller: Caller, request: Any) -> Any:
+async def _batch_key_rule(caller: Caller, request: Any) -> Any:
     return replace(request, key=batch_key_of(caller.attempts[0].tenant, request.key)) if caller.confined else request
 
 
-async def _opened(caller: Caller, request: requests.BatchOpen) -> Any:
-    return await _keyed(caller, await _submitted(caller, request))
+async def _open_batch_rule(caller: Caller, request: requests.BatchOpen) -> Any:
+    return await _batch_key_rule(caller, await _submit_rule(caller, request))
 
 
-async def _acted(caller: Caller, request: requests.ActOn) -> requests.ActOn:
+async def _act_rule(caller: Caller, request: requests.ActOn) -> requests.ActOn:
     kind = request.scope.kind
     if kind == "all" or kind == "lane":  # noqa: PLR1714  # narrows the type
-        return await _only_default(caller, request)  # type: ignore[no-any-return]
+        return await _default_tenant_only(caller, request)  # type: ignore[no-any-return]
     await caller.check(kind, request.scope.number)
     return request
 
 
-async def _followed(caller: Caller, request: requests.FollowOpen) -> requests.FollowOpen:
+async def _follow_rule(caller: Caller, request: requests.FollowOpen) -> requests.FollowOpen:
     # A range is one task or a part of one batch.
     if caller.confined:
         for first, length in request.ranges:
@@ -124,20 +130,21 @@ async def _followed(caller: Caller, request: requests.FollowOpen) -> requests.Fo
     return request
 
 
-async def _locked(caller: Caller, request: requests.LockAct) -> requests.LockAct:
+async def _lock_rule(caller: Caller, request: requests.LockAct) -> requests.LockAct:
+    """Allow a shared lock, or one of the call's tenant."""
     if request.tenant not in {"", DEFAULT_TENANT}:
         caller.tenant(request.tenant)
     return request
 
 
-async def _of_models(_: Caller, request: requests.GetRecords | requests.PutRecords) -> Request[Any]:
-    named = request.edits if isinstance(request, requests.PutRecords) else [request]
-    if any(record.collection not in {MODEL_CACHE, CACHED_BY_BATCH, RESPONSE_IDS} for record in named):
+async def _model_records_rule(_: Caller, request: requests.GetRecords | requests.PutRecords) -> Request[Any]:
+    records = request.edits if isinstance(request, requests.PutRecords) else [request]
+    if any(record.collection not in {MODEL_CACHE, CACHED_BY_BATCH, RESPONSE_IDS} for record in records):
         raise Forbidden("a call can use no records but those that models keep")
     return request
 
 
-async def _only_default(caller: Caller, request: Any) -> Any:
+async def _default_tenant_only(caller: Caller, request: Any) -> Any:
     if caller.confined:
         name = request.__struct_config__.tag
         tenant = caller.attempts[0].tenant
@@ -145,12 +152,12 @@ async def _only_default(caller: Caller, request: Any) -> Any:
     return request
 
 
-async def _signalled(caller: Caller, request: requests.SignalTask) -> requests.SignalTask:
+async def _signal_rule(caller: Caller, request: requests.SignalTask) -> requests.SignalTask:
     await caller.check("task", request.task)
     return replace(request, sender=encode(caller.attempts[0].task))
 
 
-async def _own_step(caller: Caller, request: Any) -> Any:
+async def _own_step_rule(caller: Caller, request: Any) -> Any:
     """Allow a request about the steps of the call's own attempt."""
     if not any((attempt.task, attempt.fence) == (request.task, request.fence) for attempt in caller.attempts):
         raise Forbidden("a call can use no steps but its own")
@@ -158,7 +165,7 @@ async def _own_step(caller: Caller, request: Any) -> Any:
 
 
 _RULES: Final[dict[type, Rule]] = {
-    requests.SubmitOne: _submitted,
+    requests.SubmitOne: _submit_rule,
     requests.ResultOf: owned("task"),
     requests.StatusOf: owned("task"),
     requests.HistoryOf: owned("task"),
@@ -166,27 +173,27 @@ _RULES: Final[dict[type, Rule]] = {
     requests.TaskLogs: owned("task"),
     requests.WhyOf: owned("task"),
     requests.ListTasks: of_tenant,
-    requests.ActOn: _acted,
-    requests.SignalTask: _signalled,
+    requests.ActOn: _act_rule,
+    requests.SignalTask: _signal_rule,
     requests.TaskSteps: owned("task"),
     requests.ListWaits: of_tenant,
-    requests.LoadSteps: _own_step,
-    requests.SaveStep: _own_step,
-    requests.AwaitStep: _own_step,
-    requests.StopAwaiting: _own_step,
-    requests.SuspendCall: _own_step,
-    requests.ParkCall: _own_step,
-    requests.ResumeCall: _own_step,
-    requests.FollowOpen: _followed,
+    requests.LoadSteps: _own_step_rule,
+    requests.SaveStep: _own_step_rule,
+    requests.AwaitStep: _own_step_rule,
+    requests.StopAwaiting: _own_step_rule,
+    requests.SuspendCall: _own_step_rule,
+    requests.ParkCall: _own_step_rule,
+    requests.ResumeCall: _own_step_rule,
+    requests.FollowOpen: _follow_rule,
     requests.FollowNext: unchanged,
     requests.FollowEnd: unchanged,
-    requests.BatchOpen: _opened,
+    requests.BatchOpen: _open_batch_rule,
     requests.BatchRows: unchanged,
     requests.BatchSeal: unchanged,
     requests.BatchAbort: unchanged,
-    requests.BatchFind: _keyed,
-    requests.BatchLookUp: _keyed,
-    requests.BatchResume: _keyed,
+    requests.BatchFind: _batch_key_rule,
+    requests.BatchLookUp: _batch_key_rule,
+    requests.BatchResume: _batch_key_rule,
     requests.BatchStatusOf: owned("batch"),
     requests.BatchProgressOf: owned("batch"),
     requests.BatchDefine: owned("batch"),
@@ -200,7 +207,7 @@ _RULES: Final[dict[type, Rule]] = {
     requests.StoreRunTexts: owned("run"),
     requests.StoreTexts: owned("batch"),
     requests.HandlerOf: unchanged,
-    requests.RunStart: _submitted,
+    requests.RunStart: _submit_rule,
     requests.RunStatus: owned("run"),
     requests.RunEnd: owned("run"),
     requests.RunResult: owned("run"),
@@ -212,15 +219,15 @@ _RULES: Final[dict[type, Rule]] = {
     requests.EmitEvent: of_tenant,
     requests.GetUsage: of_tenant,
     requests.OverviewOf: of_tenant,
-    requests.LockAct: _locked,
+    requests.LockAct: _lock_rule,
     requests.CallComponent: unchanged,
     requests.StateHistory: unchanged,
-    requests.GetRecords: _of_models,
-    requests.PutRecords: _of_models,
+    requests.GetRecords: _model_records_rule,
+    requests.PutRecords: _model_records_rule,
     requests.Flush: unchanged,
 }
 
 
 def rule_of(request: Request[Any]) -> Rule:
     """Return the rule for a request. One that is not listed is only for calls of the tenant ``default``."""
-    return _RULES.get(type(request), _only_default)
+    return _RULES.get(type(request), _default_tenant_only)

@@ -39,9 +39,10 @@ from wsaios.scheduler.service.components.receipts import Receipts
 from wsaios.scheduler.service.service import Service
 
 Key = tuple[int, int]
+"""The (task id, fence) of an attempt. That of a call's first attempt identifies the call."""
 Holds = Callable[[Key], bool]
 """Returns whether an engine is running the attempt (task, fence) and has not reported its outcome."""
-_SWEEP_S: Final = 1.0
+_END_CHECK_INTERVAL_S: Final = 1.0
 
 
 def stale(task: int) -> NotPossible:
@@ -63,7 +64,7 @@ class CallDispatcher:
 
     A call that was cancelled is answered until it ends, so that it can release its locks and cancel its subtasks.
 
-    Workers send requests as soon as a new owner has adopted their calls. These wait until the core has loaded its
+    Workers send requests as soon as a new leader has adopted their calls. These wait until the core has loaded its
     tasks, because until then every attempt would seem to be over.
     """
 
@@ -71,14 +72,15 @@ class CallDispatcher:
         self._service = service
         self._receipts = Receipts(loop, service.component_calls, service.records, clock)
         self._loop = loop
-        self._shared = Dispatcher(service)
-        self._own: dict[Key, Dispatcher] = {}
+        self._shared_dispatcher = Dispatcher(service)
+        # A call that opens an upload or a stream gets a dispatcher of its own, which holds the handles.
+        self._call_dispatchers: dict[Key, Dispatcher] = {}
         self._uploads: dict[Key, dict[int, _Upload]] = {}
 
     def caller(self, attempts: Sequence[Attempt], holds: Holds) -> Caller:
         """Return the call with those of `attempts` that are current. Raises `NotPossible` if none is."""
         current = [
-            attempt for attempt in attempts if holds((attempt.task, attempt.fence)) and not self._replaced(attempt)
+            attempt for attempt in attempts if holds((attempt.task, attempt.fence)) and not self._is_replaced(attempt)
         ]
         if not current:
             raise stale(attempts[0].task)
@@ -94,15 +96,15 @@ class CallDispatcher:
         await self._loop.wait_loaded()
         caller = self.caller(attempts, holds)
         allowed = await self._with_lineage(caller, await rule_of(request)(caller, request))
-        # The rule may have waited for the ledger.
+        # The rule may have waited for the ledger, so check again that the attempts are current.
         self.caller(caller.attempts, holds)
         key = attempts[0].task, attempts[0].fence
-        if key not in self._own and isinstance(request, BatchOpen | FollowOpen):
-            # A handle that an earlier owner gave out must not be valid here.
-            self._own[key] = Dispatcher(self._service, first_handle=1 + secrets.randbits(48))
+        if key not in self._call_dispatchers and isinstance(request, BatchOpen | FollowOpen):
+            # A handle that an earlier leader gave out must not be valid here.
+            self._call_dispatchers[key] = Dispatcher(self._service, first_handle=1 + secrets.randbits(48))
             self._close_when_over(key, holds)
         with self._count_bytes(caller, key, allowed):
-            answer: A = await self._own.get(key, self._shared).ask(allowed)
+            answer: A = await self._call_dispatchers.get(key, self._shared_dispatcher).ask(allowed)
         await self._keep_subtask(key, allowed, answer)
         return answer
 
@@ -121,18 +123,19 @@ class CallDispatcher:
 
     async def _keep_subtask(self, key: Key, request: Request[Any], answer: Any) -> None:
         """Protect work that a call submitted with an idempotency key from pruning, while the call's task exists."""
+        task_id, _ = key
         durable = self._service.durable
         replay = self._service.subtask_replay
         if isinstance(request, SubmitOne):
-            await durable.keep(key[0], "task", request.options)
+            await durable.keep(task_id, "task", request.options)
             await replay.after_submit(answer, request.options)
         elif isinstance(request, RunStart):
-            await durable.keep(key[0], "run", request.options)
+            await durable.keep(task_id, "run", request.options)
         elif isinstance(request, BatchOpen):
             self._uploads.setdefault(key, {})[answer] = _Upload(request.options)
         elif isinstance(request, BatchSeal):
             options = self._end_upload(key, request.handle)
-            await durable.keep(key[0], "batch", options)
+            await durable.keep(task_id, "batch", options)
             await replay.after_submit(answer, options)
         elif isinstance(request, BatchAbort):
             self._end_upload(key, request.handle)
@@ -178,7 +181,7 @@ class CallDispatcher:
             quotas.take(tenant, 0, sum(map(len, request.rows)))
         return nullcontext()
 
-    def _replaced(self, attempt: Attempt) -> bool:
+    def _is_replaced(self, attempt: Attempt) -> bool:
         core = self._loop.core
         task: Any = None if core is None else core.table.tasks.get(attempt.task)
         return task is not None and task.state == State.RUNNING and task.fence > attempt.fence
@@ -186,8 +189,8 @@ class CallDispatcher:
     def _close_when_over(self, key: Key, holds: Holds) -> None:
         """Abort the uploads and stop the completion streams that a call leaves open."""
         if holds(key):
-            asyncio.get_running_loop().call_later(_SWEEP_S, self._close_when_over, key, holds)
+            asyncio.get_running_loop().call_later(_END_CHECK_INTERVAL_S, self._close_when_over, key, holds)
         else:
             for upload in self._uploads.pop(key, {}).values():
                 upload.room.close()
-            self._own.pop(key).close()
+            self._call_dispatchers.pop(key).close()

@@ -21,14 +21,12 @@ def is_compatible(protocol: int, version: str) -> bool:
 
 
 def check_known(request: Request[Any], refusal: str) -> None:
-    """Check that a scheduler did not refuse a request because its release lacks it.
+    """Raise `WrongVersion` if a scheduler has refused a request because its release does not know it.
 
     Released schedulers say so only by passing on the message of their decoder, which `refusal` may contain.
-
-    Raises:
-        WrongVersion: it did.
     """
     tag = str(request.__struct_config__.tag)
+    # The tag is at the first path in a bare request, and at the second in a `RequestFrame`.
     if any(f"Invalid value {tag!r} - at `{place}`" in refusal for place in ("$[0]", "$[2][0]")):
         raise WrongVersion.unknown_request(tag, __version__)
 

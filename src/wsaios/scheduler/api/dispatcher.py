@@ -163,7 +163,7 @@ class Dispatcher:
         self._routes: dict[type, Callable[[Any], Awaitable[Any]]] = {
             SubmitOne: self._submit,
             BatchOpen: self._batch_open,
-            BatchRows: lambda request: _open_stream(self._feeds, request.handle).add(request.rows),
+            BatchRows: lambda request: _stream_of(self._feeds, request.handle).add(request.rows),
             BatchSeal: self._batch_seal,
             BatchAbort: self._batch_abort,
             BatchDefine: lambda request: service.control.define(request.batch, request.options),
@@ -179,14 +179,8 @@ class Dispatcher:
                 out=request.out,
             ),
             BatchLookUp: lambda request: service.batch_runs.look_up(request.key),
-            BatchResume: lambda request: service.batch_runs.resume(
-                request.key,
-                request.options,
-                request.out,
-                pauses_others=request.pauses_others,
-                restricted=request.restricted,
-            ),
-            BatchProgressOf: lambda request: service.batch_runs.progress(request.batch, explain=request.explain),
+            BatchResume: self._batch_resume,
+            BatchProgressOf: lambda request: service.batch_progress.read(request.batch, explain=request.explain),
             HandlerOf: lambda request: service.batch_runs.handler(request.name),
             ResultOf: self.wait,
             StatusOf: lambda request: inspector.status(request.task),
@@ -264,7 +258,7 @@ class Dispatcher:
                 service.records, request.by, request.tenant, request.batch, request.since
             ),
             OverviewOf: lambda request: inspector.overview(
-                _filter("tenant", request.tenant), live_only=request.live_only, sized=request.sized
+                _checked_filter("tenant", request.tenant), live_only=request.live_only, sized=request.sized
             ),
             ListAlerts: lambda request: list_alerts(service.records, request.limit),
             ListWorkers: lambda _: service.workers.list(),
@@ -352,9 +346,9 @@ class Dispatcher:
             WsaiosError: the service refused the operation or failed.
         """
         if type(request) is SubmitOne:
-            return self.start_submit(request), _first
+            return self.start_submit(request), _first_id
         if type(request) is ResultOf:
-            return self._service.waits.outcome_future(request.task), _result_of
+            return self._service.waits.outcome_future(request.task), _result_or_none
         return None
 
     def abort_idle_uploads(self, idle_s: float) -> None:
@@ -406,7 +400,7 @@ class Dispatcher:
         return handle
 
     async def _batch_seal(self, request: BatchSeal) -> Batch:
-        sealed = await _open_stream(self._feeds, request.handle).seal()
+        sealed = await _stream_of(self._feeds, request.handle).seal()
         self._feeds.pop(request.handle, None)
         return sealed
 
@@ -414,6 +408,18 @@ class Dispatcher:
         feed = self._feeds.pop(request.handle, None)
         if feed is not None:
             await feed.abort()
+
+    async def _batch_resume(self, request: BatchResume) -> Batch:
+        batch_runs = self._service.batch_runs
+        if request.options is None:
+            return await batch_runs.replace_others(request.key, request.out, pause=request.pauses_others)
+        return await batch_runs.resume(
+            request.key,
+            request.options,
+            request.out,
+            pauses_others=request.pauses_others,
+            restricted=request.restricted,
+        )
 
     async def _batch_results(self, request: BatchResults) -> list[RowResult]:
         limit = check_integer("limit", request.limit, 1, _MAX_LIST)
@@ -496,8 +502,8 @@ class Dispatcher:
             request.states,
             request.before,
             check_integer("limit", request.limit, 1, _MAX_LIST),
-            _filter("tenant", request.tenant),
-            _filter("workflow", request.workflow),
+            _checked_filter("tenant", request.tenant),
+            _checked_filter("workflow", request.workflow),
             with_input=request.with_input,
         )
 
@@ -509,7 +515,7 @@ class Dispatcher:
         return handle
 
     async def _follow_next(self, request: FollowNext) -> Ranges:
-        return await _open_stream(self._streams, request.handle).next(check_integer("most", request.most, 1, _MAX_PAGE))
+        return await _stream_of(self._streams, request.handle).next(check_integer("most", request.most, 1, _MAX_PAGE))
 
     async def _follow_end(self, request: FollowEnd) -> None:
         stream = self._streams.pop(request.handle, None)
@@ -521,8 +527,8 @@ class Dispatcher:
         for word in request.states:
             if word not in known:
                 raise InvalidInput("states", f"unknown batch state {word!r:.80}; the states are {', '.join(known)}")
-        tenant = _filter("tenant", request.tenant)
-        handler = _filter("handler", request.handler)
+        tenant = _checked_filter("tenant", request.tenant)
+        handler = _checked_filter("handler", request.handler)
         where = BatchFilter(
             request.before or MAX_NUMBER, tenant, handler, tuple(map(known.__getitem__, request.states))
         )
@@ -530,10 +536,10 @@ class Dispatcher:
 
     async def _tasks(self, request: ListTasks) -> list[Status]:
         limit = check_integer("limit", request.limit, 1, _MAX_LIST)
-        tenant = _filter("tenant", request.tenant)
-        handler = _filter("handler", request.handler)
+        tenant = _checked_filter("tenant", request.tenant)
+        handler = _checked_filter("handler", request.handler)
         where = TaskFilter(tuple(request.states), tenant, request.batch, handler, request.newest_first)
-        search = TaskSearch(_filter("name", request.name), request.since_us, request.until_us)
+        search = TaskSearch(_checked_filter("name", request.name), request.since_us, request.until_us)
         return await search_tasks(self._service.inspector, where, search, request.after, limit)
 
     def _new_handle(self, streams: dict[int, S]) -> int:
@@ -547,20 +553,20 @@ async def _refuse_to_join(_: Request[Any]) -> NoReturn:
     raise InvalidInput("request", "only a command on a SQLite ledger can be joined")
 
 
-def _open_stream(streams: dict[int, S], handle: int) -> S:
+def _stream_of(streams: dict[int, S], handle: int) -> S:
     stream = streams.get(handle)
     if stream is None:
         raise InvalidInput("handle", f"{handle} is not open on this connection")
     return stream
 
 
-def _filter(field: str, name: str) -> str:
+def _checked_filter(field: str, name: str) -> str:
     return name and check_name(field, name)
 
 
-def _first(ids: list[int]) -> int:
+def _first_id(ids: list[int]) -> int:
     return ids[0]
 
 
-def _result_of(closed: Closed | None) -> bytes | None:
+def _result_or_none(closed: Closed | None) -> bytes | None:
     return None if closed is None else result_of(closed)

@@ -30,8 +30,8 @@ def encode_error(error: BaseException) -> EncodedError:
 
 def decode_error(encoded: EncodedError) -> WsaiosError:
     """Rebuild an error. An unknown class becomes a `WsaiosError` with the same message and attributes."""
-    kind = _error_classes().get(encoded.kind, WsaiosError)
-    error = kind.__new__(kind)
+    error_class = _error_classes().get(encoded.kind, WsaiosError)
+    error = error_class.__new__(error_class)
     error.args = tuple(encoded.args)
     error.__dict__.update(encoded.attributes)
     return error
@@ -39,7 +39,9 @@ def decode_error(encoded: EncodedError) -> WsaiosError:
 
 def _error_classes() -> dict[str, type[WsaiosError]]:
     return {
-        name: kind for name, kind in vars(errors).items() if isinstance(kind, type) and issubclass(kind, WsaiosError)
+        name: member
+        for name, member in vars(errors).items()
+        if isinstance(member, type) and issubclass(member, WsaiosError)
     }
 
 

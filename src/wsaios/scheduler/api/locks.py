@@ -19,8 +19,8 @@ SERVER_TENANT: Final = "wsaios:server"
 """The tenant of the servers' own locks. No credential can have this name, and access control refuses to act for it."""
 _RENEWALS_PER_LEASE: Final = 3
 _FIRST_PAUSE_S: Final = 0.01
-_PAUSE_S: Final = 0.25
-_RELEASE_S: Final = 10.0
+_MAX_PAUSE_S: Final = 0.25
+_RELEASE_TIMEOUT_S: Final = 10.0
 
 
 class HeldLock:
@@ -34,12 +34,12 @@ class HeldLock:
     def __init__(self, name: str) -> None:
         self.name = name
         self.token = 0
-        self._until_s = -math.inf
+        self._valid_until_s = -math.inf
 
     @property
     def held(self) -> bool:
         """Whether the lease is still valid, by this process's clock."""
-        return time.monotonic() < self._until_s
+        return time.monotonic() < self._valid_until_s
 
 
 class LockHolder(HeldLock):
@@ -74,7 +74,7 @@ class LockHolder(HeldLock):
                 if left_s <= 0:
                     raise TimeoutError(f"the lock {self.name!r} was not acquired within {timeout_s:g} s")
                 await pause(min(left_s, pause_s * random.uniform(1, 1.5)))  # noqa: S311  # only spreads the waiters
-                pause_s = min(pause_s * 2, _PAUSE_S)
+                pause_s = min(pause_s * 2, _MAX_PAUSE_S)
         self._renewing = asyncio.create_task(self._renew(), name="wsaios-lock")
 
     async def confirm(self) -> None:
@@ -87,9 +87,9 @@ class LockHolder(HeldLock):
         """Release the lock. If the scheduler cannot be reached, the lock is released when its lease expires."""
         if self._renewing is not None:
             self._renewing.cancel()
-        self._until_s = -math.inf
+        self._valid_until_s = -math.inf
         with suppress(WsaiosError, TimeoutError):
-            async with asyncio.timeout(min(self._lease_s, _RELEASE_S)):
+            async with asyncio.timeout(min(self._lease_s, _RELEASE_TIMEOUT_S)):
                 await self._send("release")
 
     @asynccontextmanager
@@ -98,7 +98,7 @@ class LockHolder(HeldLock):
     ) -> AsyncIterator[HeldLock]:
         """Hold the lock during the block. If the lease ends first, cancel the block and raise `LockLost`."""
         await self.acquire(timeout_s, pause)
-        expiry = asyncio.timeout(max(0.0, self._until_s - time.monotonic()))
+        expiry = asyncio.timeout(max(0.0, self._valid_until_s - time.monotonic()))
         try:
             async with expiry:
                 self._expiry = expiry
@@ -115,23 +115,26 @@ class LockHolder(HeldLock):
 
     async def _renew(self) -> None:
         while self.held:
-            due_in_s = self._until_s - time.monotonic() - self._lease_s * (1 - 1 / _RENEWALS_PER_LEASE)
-            await asyncio.sleep(max(due_in_s, _PAUSE_S))
-            # The owner may be changing; keep trying for as long as the lease lasts.
+            due_in_s = self._valid_until_s - time.monotonic() - self._lease_s * (1 - 1 / _RENEWALS_PER_LEASE)
+            await asyncio.sleep(max(due_in_s, _MAX_PAUSE_S))
+            # The leader may be changing; keep trying for as long as the lease lasts.
             with suppress(WsaiosError):
                 await self._extend("renew")
             if self._expiry is not None and not self._expiry.expired():
-                self._expiry.reschedule(asyncio.get_running_loop().time() + max(0.0, self._until_s - time.monotonic()))
+                self._expiry.reschedule(
+                    asyncio.get_running_loop().time() + max(0.0, self._valid_until_s - time.monotonic())
+                )
 
     async def _extend(self, verb: LockVerb) -> None:
+        """Acquire or renew the lock, and record until when it is held. A lease that has lapsed is not revived."""
         # Count the lease from before the request, so that it never expires later here than in the ledger.
         sent_s = time.monotonic()
         token = await self._send(verb)
         if token and (verb == "acquire" or self.held):
             self.token = token
-            self._until_s = sent_s + self._lease_s
+            self._valid_until_s = sent_s + self._lease_s
         else:
-            self._until_s = -math.inf
+            self._valid_until_s = -math.inf
 
     async def _send(self, verb: LockVerb) -> int:
         token: int = await self._ask(LockAct(verb, self.name, self._id, self._lease_s, self._tenant))

@@ -19,6 +19,8 @@ from wsaios.scheduler.api.requests import (
 
 PROTOCOL: Final = 3
 _encode: Final = msgspec.msgpack.Encoder().encode
+_REQUEST_DECODER: Final = msgspec.msgpack.Decoder(AnyRequest)
+_FIELD_INDEX: Final = re.compile(r"\$\[(\d+)\]")
 
 
 def encode_request(message: msgspec.Struct) -> bytes:
@@ -30,7 +32,8 @@ def encode_request(message: msgspec.Struct) -> bytes:
     try:
         request = message.ask if isinstance(message, RequestFrame) else message
         if not getattr(request, "prechecked", False):
-            _CHECK.decode(_encode(request))
+            # Encoding checks no types, so decode the request once, as the scheduler will.
+            _REQUEST_DECODER.decode(_encode(request))
         return _encode(message)
     except msgspec.ValidationError as error:
         # Index 0 of the encoded array is the tag, so the fields start at index 1.
@@ -115,7 +118,3 @@ def answer_type(request: type[Request[Any]]) -> Any:
     """Return the type of the answer to a request class."""
     (base,) = (base for base in getattr(request, "__orig_bases__", ()) if get_args(base))
     return get_args(base)[0]
-
-
-_CHECK: Final = msgspec.msgpack.Decoder(AnyRequest)
-_FIELD_INDEX: Final = re.compile(r"\$\[(\d+)\]")

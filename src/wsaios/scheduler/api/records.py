@@ -1,4 +1,4 @@
-"""One collection of records, from the owner or from any other process."""
+"""One collection of records, from the leader or from any other process."""
 
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any

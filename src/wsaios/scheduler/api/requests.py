@@ -1,4 +1,4 @@
-"""The operations that a client can request, one class each."""
+"""The operations that a client can request, one class each. The *owner* of a ledger is its leader."""
 
 from collections.abc import Sequence
 from datetime import date, datetime
@@ -263,9 +263,9 @@ class EditedFilesOf(Request[list[str]], frozen=True, tag="edited_files"):
 
 
 class JoinRun(Request[str], frozen=True, tag="run_join"):
-    """Ask the command or `map` that owns the ledger to run another run's handlers, which `needs` describes.
+    """Ask the command or `map` that owns the ledger to run another command's handlers, which `needs` describes.
 
-    The answer says why it cannot, or is empty. The run has joined until its connection closes.
+    The answer says why it cannot, or is empty. The asking command has joined until its connection closes.
     """
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.OWNER
@@ -273,9 +273,9 @@ class JoinRun(Request[str], frozen=True, tag="run_join"):
 
 
 class FollowBatch(Write[list[str]], frozen=True, tag="batch_follow"):
-    """Let the rows of a joined run's batch start, and return notes on their limits.
+    """Let the rows of a joined command's batch start, and return notes on their limits.
 
-    A paused batch is refused, unless the run `continues` it after a change of the owner.
+    A paused batch is refused, unless the command `continues` it after a change of the owner.
     """
 
     batch: Number
@@ -373,7 +373,7 @@ class HistoryOf(Read[list[Transition]], frozen=True, tag="history"):
 
 
 class ArgumentsOf(Read[bytes], frozen=True, tag="arguments"):
-    """Return the arguments of a task as JSON; ``null`` for an online call.
+    """Return the arguments of a task as JSON; ``null`` for a gateway request.
 
     With `first_stage`, a row of a batch gives those of its first handler, also after it has moved to a later one.
     """
@@ -865,7 +865,7 @@ class GetRecords(Read[list[Record]], frozen=True, tag="records_get"):
 
 
 WRITTEN_FILES: Final = "written_files"
-"""The collection of records that says which output files runs have written."""
+"""The collection of records that says which output files commands have written."""
 
 
 class WrittenFilesOf(Write[list[Record]], frozen=True, tag="written_files"):

@@ -15,9 +15,9 @@ from wsaios.scheduler.runtime.change_feed import ChangeFeed
 
 Kind = Literal["task", "batch", "run"]
 FeedSource = Callable[[], ChangeFeed | None]
-"""Returns the owner's change feed, or None while this process does not own the ledger."""
+"""Returns the leader's change feed, or None while this process is not the leader."""
 
-_PAUSE_S: Final = 0.05
+_MIN_INTERVAL_S: Final = 0.05
 _FIRST_POLL_S: Final = 0.2
 _LONGEST_POLL_S: Final = 5.0
 _STEP_ENDED: Final = frozenset({"skipped", *(state.word for state in ENDED)})
@@ -52,46 +52,46 @@ async def updates(
     """
     changed = asyncio.Event()
     clock = asyncio.get_running_loop().time
-    subscribed: ChangeFeed | None = None
-    work_ids: set[int] = set()
-    wanted = {work_id}
-    last = None
+    change_feed: ChangeFeed | None = None
+    subscribed_ids: set[int] = set()
+    relevant_ids = {work_id}
+    last_update = None
     poll_s = _FIRST_POLL_S
     yielded_s = clock()
     try:
         while True:
-            if subscribed is not None:
-                subscribed.unsubscribe(work_ids, changed.set)
-            subscribed = feed()
-            work_ids = wanted
-            if subscribed is not None:
-                subscribed.subscribe(work_ids, changed.set)
+            if change_feed is not None:
+                change_feed.unsubscribe(subscribed_ids, changed.set)
+            change_feed = feed()
+            subscribed_ids = relevant_ids
+            if change_feed is not None:
+                change_feed.subscribe(subscribed_ids, changed.set)
             changed.clear()
-            update, wanted = await _read(responder, kind, work_id)
-            if update != last:
+            update, relevant_ids = await _read(responder, kind, work_id)
+            if update != last_update:
                 yield update
                 if update.ended:
                     return
-                last = update
+                last_update = update
                 poll_s = _FIRST_POLL_S
                 yielded_s = clock()
-            if subscribed is None:
+            if change_feed is None:
                 await asyncio.sleep(poll_s)
                 poll_s = min(_LONGEST_POLL_S, poll_s * 1.5)
                 if idle_s is not None and clock() - yielded_s >= idle_s:
                     yielded_s = clock()
                     yield None
                 continue
-            await asyncio.sleep(_PAUSE_S)
-            # A step's task that was not subscribed to may have changed since the read.
-            while wanted <= work_ids and not await _is_set(changed, idle_s):
+            await asyncio.sleep(_MIN_INTERVAL_S)
+            # Wait for a change, unless a step has a new task. That may have changed unnoticed, so read again at once.
+            while relevant_ids <= subscribed_ids and not await _wait_until_set(changed, idle_s):
                 yield None
     finally:
-        if subscribed is not None:
-            subscribed.unsubscribe(work_ids, changed.set)
+        if change_feed is not None:
+            change_feed.unsubscribe(subscribed_ids, changed.set)
 
 
-async def _is_set(event: asyncio.Event, timeout_s: float | None) -> bool:
+async def _wait_until_set(event: asyncio.Event, timeout_s: float | None) -> bool:
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             await event.wait()
@@ -105,13 +105,21 @@ async def _read(responder: Responder, kind: Kind, work_id: int) -> tuple[Update,
         progress = 1.0 if task.state == "succeeded" else task.progress
         return Update(task.id, task.state, task.ended_at is not None, progress, task.note), {work_id}
     if kind == "batch":
-        batch = await responder.ask(requests.BatchStatusOf(work_id))
-        state = "paused" if batch.paused else batch.state
-        if batch.finished:
-            state = "finished"
-        share = batch.done / batch.rows if batch.rows else float(batch.finished)
-        ended = state in {"finished", "aborted"}
-        return Update(batch.id, "running" if state == "sealed" else state, ended, share, counts=batch.ended), {work_id}
+        return await _read_batch(responder, work_id), {work_id}
+    return await _read_run(responder, work_id)
+
+
+async def _read_batch(responder: Responder, work_id: int) -> Update:
+    batch = await responder.ask(requests.BatchStatusOf(work_id))
+    state = "paused" if batch.paused else batch.state
+    if batch.finished:
+        state = "finished"
+    share = batch.done / batch.rows if batch.rows else float(batch.finished)
+    ended = state in {"finished", "aborted"}
+    return Update(batch.id, "running" if state == "sealed" else state, ended, share, counts=batch.ended)
+
+
+async def _read_run(responder: Responder, work_id: int) -> tuple[Update, set[int]]:
     run = await responder.ask(requests.RunStatus(work_id))
     steps = await responder.ask(requests.RunSteps(work_id))
     counts: dict[str, int] = {}

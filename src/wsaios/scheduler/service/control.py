@@ -27,7 +27,7 @@ from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.workflows.runs import WorkflowService
 
-Elsewhere = Callable[[Verb, Scope, str], Awaitable[int]]
+ActOnIntake = Callable[[Verb, Scope, str], Awaitable[int]]
 
 
 class ControlService:
@@ -42,7 +42,7 @@ class ControlService:
         self._post = partial(post, loop)
         self._workflows = workflows
         self._accounts = accounts
-        self.act_on_intake: Elsewhere | None = None
+        self.act_on_intake: ActOnIntake | None = None
 
     async def act(self, verb: Verb, scope: Scope, reason: str = "", *, latest: bool = False) -> str | int:
         """Cancel, pause, resume or replay the work in `scope`. With `latest`, a run replays on its newest version.
@@ -75,11 +75,14 @@ class ControlService:
     async def define(
         self, batch: int, options: Mapping[str, Any], *, anew: bool = False, restricted: bool = False
     ) -> None:
-        """Change options of a batch as a whole. With `anew`, those that are not given return to their defaults.
+        """Change options of a batch as a whole.
 
-        A `restricted` change is a submitter's, which cannot override an operator's caps or pause. A batch that is
-        run `anew` belongs to the call in the option `LINEAGE` from now on. Without one, it leaves its accounts unless
-        the change is `restricted`.
+        Args:
+            batch: The batch's id.
+            options: The new values. With the option `LINEAGE`, the batch belongs to that call from now on.
+            anew: The batch is being run again, so the options that are not given return to their defaults. Without
+                `LINEAGE`, it also leaves its accounts, unless the change is `restricted`.
+            restricted: The change is a submitter's, which cannot override an operator's caps or pause.
 
         Raises:
             InvalidInput, NotPossible, UnknownBatch: nothing changed.
@@ -90,8 +93,8 @@ class ControlService:
             lineage = check_lineage(given.pop(LINEAGE))
         elif anew and not restricted:
             lineage = NO_LINEAGE
-        own = changes_of(given)
-        await self._post(lambda token: DefineBatch(token, batch, own, anew, restricted, lineage))
+        changes = changes_of(given)
+        await self._post(lambda token: DefineBatch(token, batch, changes, anew, restricted, lineage))
 
     async def end_stop(self, batch: int, *, restricted: bool) -> None:
         """Resume a batch. If `restricted`, one that an operator has paused stays paused."""

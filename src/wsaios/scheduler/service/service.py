@@ -1,4 +1,4 @@
-"""The entry point through which every gateway uses a scheduler."""
+"""The entry point through which every protocol and API uses a scheduler."""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -20,6 +20,7 @@ from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.service.admin.settings import SettingsService
 from wsaios.scheduler.service.admin.workers import WorkerService
 from wsaios.scheduler.service.batches.batch_deletion import BatchDeletion
+from wsaios.scheduler.service.batches.batch_progress import ProgressReader
 from wsaios.scheduler.service.batches.batch_runs import BatchRunService
 from wsaios.scheduler.service.batches.stored_texts import TextService
 from wsaios.scheduler.service.calls.durable import DurableService
@@ -84,7 +85,7 @@ class Service:
             limits: bounds on uncommitted work and on payload size.
             check_params: validates a batch's parameters for its model. None if this process does not check them.
             describe: describes a handler to a client. None if this process offers no handlers to clients.
-            pruning: deletes batches. None in a client that sends all writes to the owner.
+            pruning: deletes batches. None in a client that sends all writes to the leader.
             specs: the registered handlers; later additions to the mapping are seen.
             parsers: validate triggers when they are declared; without them a trigger is validated when it is loaded.
             expressions: validate workflow definitions that clients send.
@@ -92,7 +93,7 @@ class Service:
             importers: register the handlers that workflows and triggers name.
         """
         specs = {} if specs is None else specs
-        posted = partial(post, loop)
+        post_event = partial(post, loop)
         self._reads = reads
         self.work = WorkView(loop)
         self.commands = CommandsView(loop, reads)
@@ -131,6 +132,7 @@ class Service:
         self.batch_runs = BatchRunService(
             loop, self.batch_by_key, self.inspector, self.waits, self.control, self.records, describe
         )
+        self.batch_progress = ProgressReader(loop, self.inspector, self.records)
         self.batch_deletion = BatchDeletion(pruning, self.inspector, self.records)
         self.reuse = ReuseService(loop, reads, specs)
         self.fits = FitService(loop, reads)
@@ -138,8 +140,10 @@ class Service:
         self.rollouts = RolloutService(self.workflows, self.records, clock)
         self.goals = GoalService(loop, self.records)
         self.locks = LockService(loop, self.records, clock)
-        check = self.workflows.versions.check_start
-        self.triggers = TriggerService(posted, limits.payload_bytes, parsers, check, specs.get, importers.for_trigger)
+        check_start = self.workflows.versions.check_start
+        self.triggers = TriggerService(
+            post_event, limits.payload_bytes, parsers, check_start, specs.get, importers.for_trigger
+        )
 
     async def batch(self, batch_id: int) -> Batch:
         """Return the stored record of a batch.

@@ -5,7 +5,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.scheduler.service.admin.interrupted_work import log_interrupted_work

@@ -9,11 +9,9 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.definitions.workflow.definition import handlers_of
 from wsaios.engines.invoke.handler_import import is_import_path
 from wsaios.kernel.errors import WsaiosError
-from wsaios.kernel.ids import encode
 from wsaios.kernel.run import Run
 from wsaios.kernel.task import MODEL
 from wsaios.registry.registry import Registry
-from wsaios.scheduler.core.core import Core
 from wsaios.sdk.workflow_command.step_sources import functions_of
 
 _CHANGED_BY_OTHER_WORK: Final = (

@@ -14,10 +14,8 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.cli_work import work_command
 from wsaios.kernel.errors import LedgerOwned
-from wsaios.kernel.ports.events import Scope
 from wsaios.registry.working_dir import lanes_from, ledger_flag
 from wsaios.scheduler.api.requests import A, AskForLedger, FollowRun, InterruptWork, IsRunFollowed, Request, RunStart
-from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.service import Service
 from wsaios.scheduler.service.storage.read_retry import read_with_retry
 from wsaios.sdk.embedded.scheduler import Scheduler
@@ -197,4 +195,3 @@ def interrupted_note(name: str, ledger: str | None) -> str:
         f"{name} was interrupted and stays paused until you repeat its command, cancel it, or hand it to a running "
         f"scheduler with `{work_command('resume', name)}{ledger_flag(ledger)}`"
     )
-

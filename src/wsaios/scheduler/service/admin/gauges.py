@@ -18,7 +18,7 @@ from wsaios.scheduler.service.storage.async_reads import AsyncReads
 _REUSE_FACTOR: Final = 50
 """A count is reused for this many times as long as it took, so that counting takes at most 2 % of the time."""
 _MAX_REUSE_S: Final = 60.0
-_WAIT_S: Final = 2.0
+_COUNT_TIMEOUT_S: Final = 2.0
 """How long a reading waits for a count, before it uses the previous one."""
 
 
@@ -30,7 +30,7 @@ class GaugeReader:
         self._reads = reads
         self._workers = workers
         self._queued: dict[str, int] = {}
-        self._waiting: Counter[str] | None = None
+        self._waiting_by_model: Counter[str] | None = None
         self._fresh_until_s = 0.0
         self._counting: asyncio.Task[None] | None = None
 
@@ -40,8 +40,8 @@ class GaugeReader:
         if core is None or not self._loop.running():
             return Gauges(leader=False)
         if (self._counting is None or self._counting.done()) and time.monotonic() >= self._fresh_until_s:
-            self._counting = asyncio.create_task(self._count(core))
-            await asyncio.wait([self._counting], timeout=_WAIT_S)
+            self._counting = asyncio.create_task(self._count_queued(core))
+            await asyncio.wait([self._counting], timeout=_COUNT_TIMEOUT_S)
         executor = core.executor
         slots = core.executor.slots
         lanes = {name: LaneLoad(slots.slots(name), slots.slots(name) - slots.free(name)) for name in executor.lanes}
@@ -62,11 +62,12 @@ class GaugeReader:
         for handler, spec in core.executor.handlers.items():
             if handler.startswith(MODEL) and (limiter := slots.limiters.of_handler(handler)) is not None:
                 most = min(limiter.most, slots.slots(spec.lane)) if spec.lane in core.executor.lanes else 0
-                waiting = None if self._waiting is None else self._waiting[handler]
+                waiting = None if self._waiting_by_model is None else self._waiting_by_model[handler]
                 models[handler.removeprefix(MODEL)] = ModelLoad(most, limiter.running, waiting)
         return models
 
-    async def _count(self, core: Core) -> None:
+    async def _count_queued(self, core: Core) -> None:
+        """Count the ready tasks of each lane and each model in the ledger."""
         begun_s = time.monotonic()
         lanes = core.executor.lanes
         shards: dict[tuple[str, str], list[int]] = defaultdict(list)
@@ -85,9 +86,9 @@ class GaugeReader:
         except WsaiosError:
             # The other metrics matter most while the ledger is unavailable.
             self._queued = {}
-            self._waiting = None
+            self._waiting_by_model = None
             return
         now_s = time.monotonic()
         self._queued = queued
-        self._waiting = waiting
+        self._waiting_by_model = waiting
         self._fresh_until_s = now_s + min(_MAX_REUSE_S, (now_s - begun_s) * _REUSE_FACTOR)

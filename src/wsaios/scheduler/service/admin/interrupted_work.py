@@ -14,9 +14,8 @@ def log_interrupted_work(opening: RecoveryState, log: Log) -> None:
     if not records:
         return
     # A record outlasts its work until the next start.
-    unfinished = {encode(run.id, "run") for run in opening.runs} | {
-        encode(batch.id, "batch") for batch in opening.batches
-    }
+    unfinished = {encode(run.id, "run") for run in opening.runs}
+    unfinished |= {encode(batch.id, "batch") for batch in opening.batches}
     for name in sorted(name for name in records.keys() & unfinished if records[name].interrupted):
         advice = f"to resume it, repeat its command, or run `{work_command('resume', name)}` on this ledger"
         log.warning("work is paused, because its command was interrupted", work=name, reason=advice)

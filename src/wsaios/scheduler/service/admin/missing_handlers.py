@@ -6,6 +6,7 @@ from typing import Final
 
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.task import Batch
+from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspection.explain import (
     Blocker,
@@ -35,7 +36,7 @@ class MissingHandlerLog:
         self.provide: Callable[[Batch, str], None] = lambda _batch, _handler: None
         self._requested: set[tuple[int, str]] = set()
         self._timer: asyncio.TimerHandle | None = None
-        self._seen: set[Blocker] = set()
+        self._missing_before: set[Blocker] = set()
         self._logged: set[Blocker] = set()
 
     def start(self) -> None:
@@ -55,16 +56,19 @@ class MissingHandlerLog:
         missing = set() if core is None else {*missing_handlers_and_lanes(core), *missing_resources(core)}
         if self.expects_worker():
             missing = {blocker for blocker in missing if blocker.cause != "no_worker"}
-        for absence in sorted(missing & self._seen - self._logged):
-            self._logged.add(absence)
+        for blocker in sorted((missing & self._missing_before) - self._logged):
+            self._logged.add(blocker)
             self._log.warning(
-                "tasks wait for a worker" if absence.cause == "no_worker" else _MISSING, reason=absence.detail
+                "tasks wait for a worker" if blocker.cause == "no_worker" else _MISSING, reason=blocker.detail
             )
-        self._seen = missing
+        self._missing_before = missing
         self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self._check)
         if core is not None:
-            waiting = {(shard.batch, shard.handler) for shard in unserved_shards(core)}
-            for batch_id, handler in waiting - self._requested:
-                if (batch := core.table.batches.get(batch_id)) is not None:
-                    self._requested.add((batch_id, handler))
-                    self.provide(batch, handler)
+            self._request_handlers(core)
+
+    def _request_handlers(self, core: Core) -> None:
+        waiting = {(shard.batch, shard.handler) for shard in unserved_shards(core)}
+        for batch_id, handler in waiting - self._requested:
+            if (batch := core.table.batches.get(batch_id)) is not None:
+                self._requested.add((batch_id, handler))
+                self.provide(batch, handler)

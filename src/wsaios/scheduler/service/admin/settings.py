@@ -30,11 +30,11 @@ class SettingsService:
             NotRunning: the scheduler is not running.
         """
         core = await self._core()
-        now = core.executor.ordering
-        wanted = ordering_of(now, policy, fair_share=fair_share)
+        current = core.executor.ordering
+        wanted = ordering_of(current, policy, fair_share=fair_share)
         # "No fair share" is stored even if nothing changes, or a service would later apply its default.
-        if wanted == now and fair_share is not False:
-            return now
+        if wanted == current and fair_share is not False:
+            return current
         ordering: Ordering = await post(self._loop, lambda token: Reorder(token, wanted))
         return ordering
 
@@ -49,9 +49,9 @@ class SettingsService:
         core = await self._core()
         lanes = core.executor.lanes
         for limit in wanted:
-            kind, _, which = limit.on.partition(":")
-            if lanes and limit.bounds and kind == "lane" and which not in (*lanes, EACH):
-                raise InvalidInput("limit.on", f"there is no lane {which!r}; known lanes: {', '.join(sorted(lanes))}")
+            kind, _, lane = limit.on.partition(":")
+            if lanes and limit.bounds and kind == "lane" and lane not in (*lanes, EACH):
+                raise InvalidInput("limit.on", f"there is no lane {lane!r}; known lanes: {', '.join(sorted(lanes))}")
         views: list[LimitView] = await post(self._loop, lambda token: SetLimits(token, wanted))
         return views
 

@@ -47,11 +47,12 @@ class BatchDeletion:
             state = f"still at its provider, and {waiting[0]} waits for those answers"
             raise NotPossible("delete", view.id, state, "try again when the provider has returned them")
         if view.finished:
-            # First, because after a crash nothing would come back to the entries of a batch that is gone.
+            # Delete these first. Once the batch is gone, nothing would delete them after a crash.
             await self._delete_cached_answers(batch_id)
         if await self._pruning.delete_batch(batch_id):
             reason = self._pruning.not_erased
             return replace(view, meta={**view.meta, NOT_ERASED: reason}) if reason else view
+        # The batch is unfinished. Read it again, to say how far it has got.
         view = await self._inspector.batch(batch_id)
         if view.state != "sealed":
             raise NotPossible("delete", view.id, "not completely uploaded", "try again later")

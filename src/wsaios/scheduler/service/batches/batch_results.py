@@ -25,7 +25,8 @@ from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Failure, Flag, Ou
 from wsaios.kernel.usage import NOTHING
 from wsaios.kernel.value_type import ValueType
 from wsaios.kernel.views import CUT_PROMPT, RowResult
-from wsaios.scheduler.service.inspection.inspect import ID_COLUMN, Inspector
+from wsaios.scheduler.service.inspection.batch_views import ID_COLUMN
+from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.inspection.task_inputs import arguments_json, stored_columns
 from wsaios.scheduler.service.storage.records import RecordService
 from wsaios.scheduler.service.waiting.wait import WaitService
@@ -46,23 +47,24 @@ _decode_ids: Final = msgspec.json.Decoder(list[str | int | None]).decode
 
 async def results_page(waits: WaitService, batch: Batch, after: int, limit: int) -> list[RowResult]:
     """Return up to `limit` rows that follow the first `after`; fewer once their results exceed 8 MiB."""
-    window = list(_window(batch, after, limit))
-    rows = {
-        task_id: row for row, task_id in enumerate(chain(*(part.span(0, part.length) for part in window)), after + 1)
-    }
+    id_ranges = list(_id_ranges(batch, after, limit))
+    task_ids = chain(*(part.span(0, part.length) for part in id_ranges))
+    row_numbers = {task_id: row for row, task_id in enumerate(task_ids, after + 1)}
     finished: dict[int, RowResult] = {}
     size_bytes = 0
     stages = handlers_of(batch)
     cheap_model = definition_of(batch.meta).cheap_model
-    async for outcome, result in waits.outcomes([(part.first, part.length) for part in window]):
-        finished[outcome.id] = _row_result(batch, rows[outcome.id], outcome, result, stages, cheap_model)
+    async for outcome, result in waits.outcomes([(part.first, part.length) for part in id_ranges]):
+        finished[outcome.id] = _row_result(batch, row_numbers[outcome.id], outcome, result, stages, cheap_model)
         size_bytes += len(result) + len(outcome.body.thinking)
         if size_bytes > _PAGE_BYTES:
-            rows = dict(islice(rows.items(), rows[outcome.id] - after))
+            # End the page with this row.
+            row_numbers = dict(islice(row_numbers.items(), row_numbers[outcome.id] - after))
             break
-    absent = "pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished"
+    state_without_outcome = "pruned" if sum(batch.ended.values()) >= batch.rows else "unfinished"
     return [
-        finished.get(task_id) or RowResult(row, encode(task_id), absent, b"", None) for task_id, row in rows.items()
+        finished.get(task_id) or RowResult(row, encode(task_id), state_without_outcome, b"", None)
+        for task_id, row in row_numbers.items()
     ]
 
 
@@ -73,6 +75,7 @@ def _row_result(
     name = encode(outcome.id)
     if outcome.state != State.SUCCEEDED:
         failure = outcome.failure or Failure("", body.reason or "")
+        # `then` has the stages that the row has not reached.
         stage = stages[-1 - len(body.then)] if len(stages) > 1 else ""
         return RowResult(row, name, State(outcome.state).word, result, failure, thinking=body.thinking, handler=stage)
     spend = body.spend or NOTHING
@@ -201,7 +204,8 @@ def _with_input(row: RowResult, payload: Payload, id_column: str | None, *, colu
     return replace(row, input_id=input_id, arguments=msgspec.json.encode(stored) if columns else b"")
 
 
-def _window(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
+def _id_ranges(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
+    """Yield the task ids of the `count` rows that follow the first `skip`, as ranges."""
     for part in (IdRange(*bounds) for bounds in batch.ranges):
         length = min(part.length - skip, count)
         if length > 0:

@@ -1,4 +1,8 @@
-"""Find, resume, replace and follow the batches that are identified by a key, as in ``batch run`` and `map`."""
+"""Find, resume and replace the batches that are identified by a key, as in ``batch run`` and `map`.
+
+The key is a digest of a *plan*: the input and the options that shape its requests. A batch *replaces* the unfinished
+batches that have its key or its output file.
+"""
 
 import asyncio
 import re
@@ -7,12 +11,11 @@ from typing import Any, Final
 
 from wsaios.kernel.accounts import LINEAGE, NO_LINEAGE
 from wsaios.kernel.batch_definition import STOP
-from wsaios.kernel.batch_progress import BatchProgress, FoundBatch, HandlerInfo
+from wsaios.kernel.batch_progress import FoundBatch, HandlerInfo
 from wsaios.kernel.errors import NoOwner, UnknownBatch
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.events import Scope
-from wsaios.kernel.ports.filters import ID_MAX, BatchFilter, TaskFilter
+from wsaios.kernel.ports.filters import ID_MAX, BatchFilter
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
@@ -20,21 +23,19 @@ from wsaios.scheduler.core.accounts.spared import CANCELLED_ABOVE
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.control import ControlService
 from wsaios.scheduler.service.inspection.inspect import Inspector
-from wsaios.scheduler.service.inspection.usage import batch_spend
 from wsaios.scheduler.service.storage.records import RecordService
 from wsaios.scheduler.service.waiting.wait import WaitService
 
 MAX_BATCHES: Final = 10_000
 """How many of the newest batches are searched for those that a batch replaces."""
 _CHUNK_ROWS: Final = 1000
-_REPLACED: Final = "replaced by a fresh run"
-_PAUSED: Final = "replaced_batches"
+_REPLACED_REASON: Final = "replaced by a fresh run"
+_PAUSED_BY_REPLACEMENT: Final = "replaced_batches"
 """The records, by id, of the batches that are paused only because another batch replaced them."""
-_NUMBERED: Final = re.compile(r"(.+)/[0-9]{1,9}")
+_NUMBERED_KEY: Final = re.compile(r"(.+)/[0-9]{1,9}")
 """The key under which a client uploads a further batch of the same plan: the plan's key and a number."""
 _LAST_NUMBERED: Final = "numbered_batches"
 """The records, by a plan's key, of the numbered key that was run last."""
-_WAITING: Final = (State.PENDING, State.READY, State.PAUSED)
 
 
 class BatchRunService:
@@ -81,10 +82,20 @@ class BatchRunService:
             return None
         return FoundBatch(batch, not _is_finished(batch) or bool(await self._replaced_rows(batch)))
 
+    async def replace_others(self, key: str, out: str, *, pause: bool) -> Batch:
+        """Let the newest batch with this key replace the others, as `resume` does, and return it unchanged.
+
+        Raises:
+            UnknownBatch: no accepted batch has this key.
+        """
+        batch = await self._select(key)
+        await self._stop_others(batch, out, pause=pause)
+        return batch
+
     async def resume(
         self,
         key: str,
-        options: Mapping[str, Any] | None,
+        options: Mapping[str, Any],
         out: str,
         *,
         pauses_others: bool = False,
@@ -94,8 +105,8 @@ class BatchRunService:
 
         `options` replace the batch's earlier options, and a stopped batch continues. The tenant's other unfinished
         batches with the same key or the same output file `out` are cancelled, or with `pauses_others` paused, because
-        this one replaces them. If this batch was itself replaced earlier, that is undone. If `options` is None, the
-        other batches are replaced and nothing else happens. If `restricted`, an operator's caps stay as they are.
+        this one replaces them. If this batch was itself replaced earlier, that is undone. If `restricted`, an
+        operator's caps stay as they are.
 
         Raises:
             NotPossible: the call is `restricted`, and an operator has paused the batch, or has given the stopped batch
@@ -103,58 +114,34 @@ class BatchRunService:
             UnknownBatch: no accepted batch has this key.
             InvalidInput: an option is invalid or could have no effect.
         """
-        batch = await self._newest(key)
         control = self._control
-        if batch is None or batch.state != BatchState.SEALED:
-            raise UnknownBatch(key)
-        if numbered := _NUMBERED.fullmatch(key):
-            await self._records.write([RecordChange(_LAST_NUMBERED, numbered[1], key.encode())])
+        batch = await self._select(key)
         rows = await self._replaced_rows(batch)
-        await self._replace_others(batch, out, pause=pauses_others)
-        if options is None or (_is_finished(batch) and not rows):
+        await self._stop_others(batch, out, pause=pauses_others)
+        if _is_finished(batch) and not rows:
             return batch
         # On a running scheduler, rows start at once, so the new caps must come first.
         await control.define(batch.id, options, anew=True, restricted=restricted)
         caller = (await self._inspector.accounts.resolved(options)).get(LINEAGE, NO_LINEAGE)
         for first in range(0, len(rows), _CHUNK_ROWS):
-            some = rows[first : first + _CHUNK_ROWS]
-            await asyncio.gather(*(control.resubmit(row, caller) for row in some))
-        was_replaced = await self._records.get(_PAUSED, [str(batch.id)])
+            chunk = rows[first : first + _CHUNK_ROWS]
+            await asyncio.gather(*(control.resubmit(row, caller) for row in chunk))
+        was_replaced = await self._records.get(_PAUSED_BY_REPLACEMENT, [str(batch.id)])
         if STOP in batch.meta or was_replaced:
             await control.end_stop(batch.id, restricted=restricted)
         if was_replaced:
-            await self._records.write([RecordChange(_PAUSED, str(batch.id), None)])
+            await self._records.write([RecordChange(_PAUSED_BY_REPLACEMENT, str(batch.id), None)])
         return await self._newest(key) or batch
 
-    async def progress(self, batch_id: int, *, explain: bool) -> BatchProgress:
-        """Return how far a batch has got; with `explain`, also what its rows wait for. Raises `UnknownBatch`."""
-        view = await self._inspector.batch(batch_id)
-        below = (await self._inspector.accounts.statement(view.id)).below
-        spent = below + await batch_spend(self._records, batch_id)
-        core = self._loop.core
-        if core is None:
-            return BatchProgress(view, spent)
-        fault = core.cycle.provider_failures.holding(batch_id)
-        outage = str(fault.failure) if fault is not None and fault.cause == Cause.OUTAGE else None
-        if not explain:
-            waits = self._loop.provider_lane.waits(batch_id)
-            awaits_others = batch_id in core.reuse.awaited.batches
-            rate_limit = core.cycle.provider_failures.rate_limits.get(batch_id)
-            return BatchProgress(
-                view, spent, outage, waits_for_provider=waits, awaits_others=awaits_others, rate_limit=rate_limit
-            )
-        shards = core.table.shards
-        rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == batch_id]
-        # When many rows await a retry, only those that are due soonest are in memory.
-        if retrying := [task for task in rows if task.state == State.RETRYING]:
-            soonest = min(retrying, key=lambda task: task.due_us or 0)
-            return BatchProgress(view, spent, outage, soonest.body.reason or "")
-        if any(task.state == State.RUNNING for task in rows):
-            return BatchProgress(view, spent, outage)
-        # Prefer a ready row: in a batch with a cheap model, the pending rows are only waiting for the ready ones.
-        waiting = await self._inspector.tasks(TaskFilter((State.READY,), batch=batch_id), 0, 1)
-        waiting = waiting or await self._inspector.tasks(TaskFilter(_WAITING, batch=batch_id), 0, 1)
-        return BatchProgress(view, spent, outage, waiting=decode(waiting[0].id) if waiting else 0)
+    async def _select(self, key: str) -> Batch:
+        """Return the newest accepted batch with this key, and record a numbered key as its plan's last."""
+        batch = await self._newest(key)
+        if batch is None or batch.state != BatchState.SEALED:
+            raise UnknownBatch(key)
+        if numbered := _NUMBERED_KEY.fullmatch(key):
+            plan_key = numbered[1]
+            await self._records.write([RecordChange(_LAST_NUMBERED, plan_key, key.encode())])
+        return batch
 
     async def _newest(self, key: str) -> Batch | None:
         """Return the newest batch of a plan, whether it has the plan's key or a client has numbered it."""
@@ -169,10 +156,11 @@ class BatchRunService:
         return [
             outcome.id
             async for outcome, _ in self._waits.outcomes(batch.ranges)
-            if (outcome.body.reason or "").startswith((_REPLACED, CANCELLED_ABOVE))
+            if (outcome.body.reason or "").startswith((_REPLACED_REASON, CANCELLED_ABOVE))
         ]
 
-    async def _replace_others(self, batch: Batch, out: str, *, pause: bool) -> None:
+    async def _stop_others(self, batch: Batch, out: str, *, pause: bool) -> None:
+        """Cancel or pause the tenant's other unfinished batches with this batch's key, or with the output `out`."""
         shared = {name: value for name, value in (("key", batch.meta.get("key")), ("out", out)) if value}
         where = BatchFilter(ID_MAX, batch.tenant, "", (int(BatchState.SEALED),))
         for other in await self._inspector.batches(MAX_BATCHES, where):
@@ -181,9 +169,9 @@ class BatchRunService:
                 continue
             scope = Scope("batch", decode(other.id, "batch"))
             if not pause:
-                await self._control.act("cancel", scope, _REPLACED)
+                await self._control.act("cancel", scope, _REPLACED_REASON)
             elif not other.paused:
-                await self._records.write([RecordChange(_PAUSED, str(scope.number), b"1")])
+                await self._records.write([RecordChange(_PAUSED_BY_REPLACEMENT, str(scope.number), b"1")])
                 await self._control.act("pause", scope)
 
 

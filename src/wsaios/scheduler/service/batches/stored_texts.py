@@ -1,4 +1,7 @@
-"""Store the texts of the documents of a batch or a workflow run, and find them again."""
+"""Store the texts of the documents of a batch or a workflow run, and find them again.
+
+A text is not stored twice. Its record only points to the cell that has it, in a batch's row or in a run's input.
+"""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -32,7 +35,8 @@ class _Entry(msgspec.Struct, frozen=True, array_like=True):
 
     Attributes:
         work: The id of its batch or run.
-        task: That of the batch's row that has the text, or 0.
+        stored: What was read from the document, without the text itself.
+        task: The task id of the batch's row that has the text, or 0.
         input_name: The run's input that has the text, or empty.
     """
 
@@ -122,10 +126,12 @@ async def _cells_of_runs(reads: AsyncReads, entries: Mapping[str, _Entry]) -> di
 
 
 def _link(work: str, key: str, value: bytes | None) -> RecordChange:
+    """Return the record that ties a text to its batch or run, for pruning. A `value` of None deletes it."""
     return RecordChange(TEXTS_BY_WORK, f"{work}/{key}", value)
 
 
 def _task_of(batch: Batch, row: int) -> int:
+    """Return the task id of a batch's row, counted from 1."""
     index = row - 1
     for first, length in batch.ranges:
         if 0 <= index < length:

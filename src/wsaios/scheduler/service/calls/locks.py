@@ -37,7 +37,7 @@ class LockService:
         self._loop = loop
         self._records = records
         self._clock = clock
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._mutexes: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def act(self, verb: LockVerb, tenant: str, name: str, holder: str, lease_s: float) -> int:
         """Return the fencing token of `holder`, or 0 if the lock is not its own. A repeated call does no harm.
@@ -47,14 +47,14 @@ class LockService:
         """
         key = msgspec.json.encode([check_name("tenant", tenant), check_name("name", name)]).decode()
         lease_us = int(seconds("lease_s", lease_s, MIN_LEASE_S, MAX_LEASE_S) * 1e6)
-        # Shield the change from cancellation. If it released its turn before its commit, the next caller would read the
-        # old record.
+        # Shield the change from cancellation. If it released the mutex before its commit, the next caller would read
+        # the old record.
         change = asyncio.ensure_future(self._change(verb, key, check_name("holder", holder), lease_us))
         change.add_done_callback(lambda done: done.cancelled() or done.exception())
         return await asyncio.shield(change)
 
     async def _change(self, verb: LockVerb, key: str, holder: str, lease_us: int) -> int:
-        async with self._turns.setdefault(key, asyncio.Lock()):
+        async with self._mutexes.setdefault(key, asyncio.Lock()):
             last = await self._read(key)
             now_us = self._clock.now_us()
             if last.holder == holder:

@@ -18,7 +18,7 @@ _CHUNK_ROWS: Final = 1000
 
 
 class SubtaskReplay:
-    """Lets a handler have the subtasks that it submits, although the cancellation of their parent has ended them."""
+    """Reruns cancelled subtasks when a handler submits them again, as it does after its own task was replayed."""
 
     def __init__(self, accounts: AccountReader, waits: WaitService, control: ControlService) -> None:
         self._accounts = accounts
@@ -37,14 +37,14 @@ class SubtaskReplay:
             return
         caller: Lineage = (await self._accounts.resolved(options))[LINEAGE]
 
-        def is_due(outcome: Outcome) -> bool:
+        def should_replay(outcome: Outcome) -> bool:
             lineage = lineage_in(work.meta) if isinstance(work, Batch) else outcome.body.lineage or Lineage()
             is_cancelled_above = (outcome.body.reason or "").startswith(CANCELLED_ABOVE)
             can_call_now = not caller.spared_from and _was_refused(outcome, lineage)
             return (is_cancelled_above or can_call_now) and set(caller.accounts) <= set(lineage.accounts)
 
         ranges = work.ranges if isinstance(work, Batch) else [(work, 1)]
-        tasks = [outcome.id async for outcome, _ in self._waits.outcomes(ranges) if is_due(outcome)]
+        tasks = [outcome.id async for outcome, _ in self._waits.outcomes(ranges) if should_replay(outcome)]
         for first in range(0, len(tasks), _CHUNK_ROWS):
             await asyncio.gather(*(self._replay(task, caller) for task in tasks[first : first + _CHUNK_ROWS]))
 

@@ -1,8 +1,7 @@
 """Durable access to the state and the relations, for other processes."""
 
 from collections.abc import Sequence
-from itertools import accumulate
-from typing import Any
+from typing import Any, NamedTuple
 
 from wsaios.kernel.codec.json_value import same
 from wsaios.kernel.errors import Unacknowledged, WsaiosError
@@ -56,14 +55,29 @@ class ComponentCallService:
         parts = parts_of(key)
         if self.components is not None and self._loop.running():
             await post(self._loop, Barrier)
-        logs = []
-        for depth, holder in enumerate(accumulate(parts, "{}.{}".format), start=1):
-            if log := (await self._reads.asked(FactLog(STATE, holder))).facts:
-                logs.append((log, parts[depth:]))
-        if not logs:
+        # The key may be inside a dict that was set as one value, so read the logs of the keys above it too.
+        holders = []
+        for depth in range(1, len(parts) + 1):
+            log = (await self._reads.asked(FactLog(STATE, ".".join(parts[:depth])))).facts
+            if log:
+                holders.append(_Holder(log, parts[depth:]))
+        if not holders:
             return []
-        # The key may be inside a dict that was set as one value: use the fact that holds it now, or held it last.
-        return _changes(*max(logs, key=lambda log: (log[0][-1][0] is not None, log[0][-1][1])))[::-1]
+        holder = max(holders, key=_recency)
+        return _changes(holder.log, holder.inside)[::-1]
+
+
+class _Holder(NamedTuple):
+    """A fact that may hold a key: its (stored value, time) pairs, oldest first, and the key's path inside it."""
+
+    log: Sequence[tuple[Any, int]]
+    inside: Sequence[str]
+
+
+def _recency(holder: _Holder) -> tuple[bool, int]:
+    """Rank the fact that holds a key now highest, and otherwise the one that held it last."""
+    stored, at_us = holder.log[-1]
+    return stored is not None, at_us
 
 
 def _changes(log: Sequence[tuple[Any, int]], inside: Sequence[str]) -> list[StateChange]:
@@ -74,8 +88,13 @@ def _changes(log: Sequence[tuple[Any, int]], inside: Sequence[str]) -> list[Stat
         value = fact.value
         version = fact.version
         for part in inside:
-            value, version = (value[part], version) if isinstance(value, dict) and part in value else (None, 0)
+            if isinstance(value, dict) and part in value:
+                value = value[part]
+            else:
+                value = None
+                version = 0
         last_value, last_version = (changes[-1].value, changes[-1].version) if changes else (None, 0)
+        # Version 0 means that the key has no value.
         if bool(version) != bool(last_version) or not same(value, last_value):
             changes.append(StateChange(value, version, moment(at_us)))
     return changes

@@ -1,7 +1,7 @@
-"""Apply a worker's write of the state or the relations once, even if it is sent again to another owner."""
+"""Apply a worker's write of the state or the relations once, even if it is sent again to another leader."""
 
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -18,6 +18,11 @@ _KEEP_US: Final = 24 * 3600 * 1_000_000
 _RECEIPT: Final = msgspec.msgpack.Decoder(tuple[int, bytes])
 
 
+class _Receipt(NamedTuple):
+    number: int
+    answer: bytes
+
+
 class Receipts:
     """Stores a receipt with each write: its id and its answer.
 
@@ -30,7 +35,7 @@ class Receipts:
         self._records = records
         self._clock = clock
         # After a failed commit the components keep their changes, and commit them again without the receipt.
-        self._uncommitted: dict[str, tuple[int, bytes]] = {}
+        self._uncommitted: dict[str, _Receipt] = {}
 
     async def write(
         self, call: ComponentCall, key: str, number: int, check: Callable[[], object], *, again: bool
@@ -45,20 +50,20 @@ class Receipts:
         """
         if again:
             for record in await self._records.get(RECEIPTS, [key]):
-                stored, answer = _RECEIPT.decode(record.value)
-                if stored == number:
+                stored_number, answer = _RECEIPT.decode(record.value)
+                if stored_number == number:
                     return answer
         if not self._loop.running():
             raise self._loop.not_running()
         receipt = self._uncommitted.get(key)
-        if receipt is None or receipt[0] != number:
+        if receipt is None or receipt.number != number:
             check()
-            receipt = self._uncommitted[key] = number, call.answer(self._calls.components)
-        change = RecordChange(RECEIPTS, key, msgspec.msgpack.encode(receipt), self._clock.now_us() + _KEEP_US)
+            receipt = self._uncommitted[key] = _Receipt(number, call.answer(self._calls.components))
+        change = RecordChange(RECEIPTS, key, msgspec.msgpack.encode(tuple(receipt)), self._clock.now_us() + _KEEP_US)
         self._loop.take_inbox_next()
         try:
             await self._records.write([change])
         except WsaiosError as error:
             raise Unacknowledged(str(error)) from error
         self._uncommitted.pop(key, None)
-        return receipt[1]
+        return receipt.answer

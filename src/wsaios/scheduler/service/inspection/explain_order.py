@@ -19,6 +19,7 @@ async def why_in_queue(reads: AsyncReads, view: TaskView, turn: Turn, most_count
         first_id = task_in(entries[0].value)
         task_ahead = encode(first_id)
         first = await reads.task_view(first_id)
+        # A negative entry marks a task whose call is still running after its end.
         if first is None or first.live is None or int(entries[0].value) < 0:
             detail += f"; {task_ahead} has the turn, and has ended but not yet stopped"
         else:
@@ -30,7 +31,7 @@ async def why_in_queue(reads: AsyncReads, view: TaskView, turn: Turn, most_count
         state=State.PENDING.word,
         waits_for="order",
         detail=detail,
-        since=moment(view.row.body.history[-1][1]),
+        since=moment(view.row.body.changed_us),
         ahead=len(entries),
         cause="order_key",
         limit=turn.key,

@@ -7,7 +7,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Flag, Task
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.durable.functions import describe
-from wsaios.scheduler.service.inspection.explain import Blocker, absent
+from wsaios.scheduler.service.inspection.explain import Blocker, missing_handler_or_lane
 
 
 def waits_of(core: Core | None, task: Task) -> Blocker | None:
@@ -31,7 +31,7 @@ def waits_of(core: Core | None, task: Task) -> Blocker | None:
     for wait in waits:
         if core is not None and wait.kind in {"call", "call_many"}:
             spec = core.executor.handlers.get(wait.subject)
-            missing = absent(core, wait.subject, "" if spec is None else spec.lane)
+            missing = missing_handler_or_lane(core, wait.subject, "" if spec is None else spec.lane)
             if missing is not None:
                 return Blocker(kind, f"{detail}; {missing.detail}", missing.cause)
     return Blocker(kind, detail)

@@ -23,13 +23,14 @@ def cancelled_threads(core: Core) -> dict[str, list[str]]:
     task_ids = defaultdict(list)
     for call in _reservations(core, core.executor.slots):
         handler = call.shard.handler
-        # A model's probe has no running task either.
+        # Look for calls without a running task. Skip models, because a probe is such a call too.
         if call.overdue or call.away or handler.startswith(MODEL) or core.table.served(call.refs[0]):
             continue
         # The kind of a handler that only remote workers have is unknown.
         spec = core.executor.handlers.get(handler)
         if spec is not None and spec.kind in {"thread", None}:
-            task_ids[handler].append(encode(call.refs[0][0]))
+            task_id, _ = call.refs[0]
+            task_ids[handler].append(encode(task_id))
     return dict(task_ids)
 
 
@@ -61,6 +62,7 @@ def _reservations(core: Core, attempts: Iterable[Ref]) -> list[Reservation]:
 
 
 def _blocks(core: Core, call: Reservation, window: ShardWindow) -> bool:
+    """Return whether the first task of a window waits for something that this call holds."""
     slots = core.executor.slots
     shard = window.shard
     task = window.head()

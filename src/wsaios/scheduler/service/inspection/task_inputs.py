@@ -24,7 +24,10 @@ def arguments_json(payload: Payload | None) -> bytes:
         return NOT_KEPT
     if payload.codec == Codec.MSGPACK:
         return msgspec.json.encode(msgspec.msgpack.decode(payload.data))
-    return b'{"previous_result":%b}' % payload.data[1:-1] if payload.data[:1] == b"[" else payload.data
+    # A later stage's payload is a JSON list whose only item is the previous result.
+    if payload.data.startswith(b"["):
+        return b'{"previous_result":%b}' % payload.data[1:-1]
+    return payload.data
 
 
 def rendered_json(definition: BatchDefinition, stored: bytes, handler: str, spec: HandlerSpec | None) -> bytes:

@@ -30,11 +30,12 @@ async def usage_rows(
             raise InvalidInput("by", f"must be one of {', '.join(GROUPS)}, not {name!r:.80}")
     first_day = 0 if since is None else max(0, (since - _EPOCH).days)
     collection = BY_BATCH if batch or "batch" in by else BY_TENANT
-    owner = tenant if collection == BY_TENANT else batch or None
+    # The keys of a collection start with the tenant or the batch, so only those of one owner need to be read.
+    owner = tenant if collection == BY_TENANT else (batch or None)
     sums: dict[tuple[Any, ...], Spend] = {} if by else {(): NOTHING}
     async for subtotal in _subtotals(records, collection, owner, first_day):
         if subtotal.day >= first_day and tenant in {None, subtotal.tenant}:
-            group = tuple(_value(subtotal, name) for name in by)
+            group = tuple(_group_value(subtotal, name) for name in by)
             sums[group] = sums.get(group, NOTHING) + subtotal.spend
     return [
         UsageRow(**msgspec.structs.asdict(sums[group].view()), **dict(zip(by, group, strict=True)))
@@ -60,7 +61,7 @@ async def _subtotals(
         after = page[-1].key
 
 
-def _value(subtotal: Subtotal, group: str) -> str | date | None:
+def _group_value(subtotal: Subtotal, group: str) -> str | date | None:
     match group:
         case "model":
             return subtotal.handler.removeprefix(MODEL)

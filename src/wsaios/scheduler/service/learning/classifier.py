@@ -21,15 +21,20 @@ Vectors = Mapping[int, ArrayLike]
 
 
 class Classifier:
-    """Is fitted on those rows of `labels` that have a vector. It uses one thread, so equal rows give equal results."""
+    """Predicts labels from vectors. The constructor fits it on those rows of `labels` that have a vector.
+
+    It uses one thread, so that equal rows give equal results.
+    """
 
     def __init__(self, vectors: Vectors, labels: Mapping[int, str]) -> None:
         rows = sorted(labels.keys() & vectors.keys())
         self._names = sorted({labels[row] for row in rows})
         self._threads = ThreadpoolController()
-        is_choice = len(self._names) > 1
+        has_several_labels = len(self._names) > 1
         self._model = (
-            LogisticRegression(C=_INVERSE_PENALTY, max_iter=_MAX_ITERATIONS) if is_choice else DummyClassifier()
+            LogisticRegression(C=_INVERSE_PENALTY, max_iter=_MAX_ITERATIONS)
+            if has_several_labels
+            else DummyClassifier()
         )
         numbers = {name: number for number, name in enumerate(self._names)}
         if rows:
@@ -39,25 +44,30 @@ class Classifier:
                 self._model.fit(_matrix(vectors, rows), [numbers[labels[row]] for row in rows])
 
     def predict(self, vectors: Vectors, sought: Collection[str] = ()) -> dict[int, Prediction]:
-        """Return a prediction for each row; none if there were no training rows."""
+        """Return each row's likeliest label, its lead over the next, and the probability of the `sought` labels.
+
+        Without training rows, there are no predictions.
+        """
         if not vectors or not self._names:
             return {}
         with self._threads.limit(limits=1):
-            chances = self._model.predict_proba(_matrix(vectors, list(vectors)))
+            probabilities = self._model.predict_proba(_matrix(vectors, list(vectors)))
         # The column of zeros is the second highest if there is only one label.
-        ordered = np.sort(np.pad(chances, ((0, 0), (1, 0))))
-        labels = [self._names[number] for number in chances.argmax(axis=1)]
+        ordered = np.sort(np.pad(probabilities, ((0, 0), (1, 0))))
+        labels = [self._names[number] for number in probabilities.argmax(axis=1)]
         margins = (ordered[:, -1] - ordered[:, -2]).tolist()
-        of_sought = chances[:, [name in sought for name in self._names]].sum(axis=1).tolist()
-        return dict(zip(vectors, map(Prediction, labels, margins, of_sought), strict=True))
+        sought_probabilities = probabilities[:, [name in sought for name in self._names]].sum(axis=1).tolist()
+        return dict(zip(vectors, map(Prediction, labels, margins, sought_probabilities), strict=True))
 
 
 def cross_validate(vectors: Vectors, labels: Mapping[int, str], rows: Sequence[int]) -> dict[int, Prediction]:
     """Predict each of these training rows with a classifier that was fitted without it."""
     predictions: dict[int, Prediction] = {}
     for fold in range(min(_FOLDS, len(rows))):
-        hidden = {row: vectors[row] for row in rows[fold::_FOLDS] if row in vectors}
-        predictions |= Classifier(vectors, {row: labels[row] for row in labels.keys() - hidden.keys()}).predict(hidden)
+        held_out = {row: vectors[row] for row in rows[fold::_FOLDS] if row in vectors}
+        predictions |= Classifier(vectors, {row: labels[row] for row in labels.keys() - held_out.keys()}).predict(
+            held_out
+        )
     return predictions
 
 

@@ -38,7 +38,7 @@ class FitService:
         self._loop = loop
         self._reads = reads
         self._running: set[asyncio.Task[None]] = set()
-        self._turn = asyncio.Lock()
+        self._one_at_a_time = asyncio.Lock()
 
     def start(self, fits: list[Fit]) -> None:
         """Start each fit."""
@@ -48,17 +48,17 @@ class FitService:
             task.add_done_callback(self._running.discard)
 
     def stop(self) -> None:
-        """Abandon all fits. The next owner of the ledger starts them again."""
+        """Abandon all fits. The next leader starts them again."""
         for task in self._running:
             task.cancel()
-        self._turn = asyncio.Lock()
+        self._one_at_a_time = asyncio.Lock()
 
     async def _run(self, fit: Fit) -> None:
         predictions = dict[int, Prediction]()
         error = ""
         while self._loop.running():
             try:
-                async with self._turn:
+                async with self._one_at_a_time:
                     predictions = await self._predict(fit)
                 break
             except LedgerUnavailable:
@@ -66,7 +66,7 @@ class FitService:
             except Exception as cause:  # noqa: BLE001  # whatever it is, the batch must not wait forever
                 error = str(cause) if isinstance(cause, WsaiosError) else f"{type(cause).__name__}: {cause}"
                 break
-        # If this is lost, so is the core that asked, and the next one asks again.
+        # This event is lost only together with the core that asked, and the next core asks again.
         with suppress(WsaiosError):
             await post(self._loop, lambda token: Fitted(token, fit, predictions, error))
 
@@ -76,9 +76,11 @@ class FitService:
         await asyncio.to_thread(import_module, f"{__package__}.classifier")
         from wsaios.scheduler.service.learning.classifier import Classifier, cross_validate  # noqa: PLC0415
 
-        known = {row: vector async for part in self._vectors(fit, list(fit.labels)) for row, vector in part.items()}
-        predictions = await asyncio.to_thread(cross_validate, known, fit.labels, fit.checked)
-        classifier = await asyncio.to_thread(Classifier, known, fit.labels)
+        training_vectors = {
+            row: vector async for part in self._vectors(fit, list(fit.labels)) for row, vector in part.items()
+        }
+        predictions = await asyncio.to_thread(cross_validate, training_vectors, fit.labels, fit.checked)
+        classifier = await asyncio.to_thread(Classifier, training_vectors, fit.labels)
         async for part in self._vectors(fit, fit.rows):
             predictions |= await asyncio.to_thread(classifier.predict, part, fit.sought)
         return predictions

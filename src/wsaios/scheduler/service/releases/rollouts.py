@@ -1,4 +1,8 @@
-"""Staged rollouts: a test run, a canary, then promotion or rollback. The leader drives them from stored records."""
+"""Staged rollouts: a test run, a canary, then promotion or rollback. The leader drives them from stored records.
+
+The *candidate* is the new version of a workflow, and *stable* the one before it. As a *canary*, it gets a share of the
+new runs. The *route* has each version's share in percent.
+"""
 
 import asyncio
 import time
@@ -56,7 +60,7 @@ class RolloutService:
         after = ""
         while page := await self._records.scan(_COLLECTION, "", after, _PAGE, descending=False):
             for record in page:
-                self._follow(msgspec.json.decode(record.value, type=Rollout))
+                self._start_driving(msgspec.json.decode(record.value, type=Rollout))
             after = page[-1].key
 
     async def end(self) -> None:
@@ -79,7 +83,7 @@ class RolloutService:
             UnknownWorkflow: there is no earlier version to return to.
             NotPossible: another rollout is in progress, the route is split, or the plan is already in use.
         """
-        _check(plan, options)
+        _check_options(plan, options)
         if plan.name in self._starting:
             raise NotPossible("roll out", f"workflow {plan.name!r}", "being rolled out")
         self._starting.add(plan.name)
@@ -92,27 +96,27 @@ class RolloutService:
         name = plan.name
         what = f"workflow {plan.name!r}"
         try:
-            known = await self._versions.published(name)
+            published = await self._versions.published(name)
         except UnknownWorkflow:
             raise UnknownWorkflow(name, "a rollout needs a version to return to; publish the first one") from None
         latest = await self.status(name)
         if latest is not None and not latest.ended:
-            if (_version(known, latest.candidate), latest.options) == (plan.version, options):
+            if (_version_of(published, latest.candidate), latest.options) == (plan.version, options):
                 return latest
             hint = "wait for it, or end it by cancelling its test run or by routing all runs to one version"
             raise NotPossible("roll out", what, f"in the rollout of v{latest.candidate}", hint)
-        if len(known.route) > 1:
+        if len(published.route) > 1:
             raise NotPossible("roll out", what, "split between versions", "route all runs to one version first")
-        (stable,) = known.route
-        if _version(known, stable) == plan.version:
+        (stable,) = published.route
+        if _version_of(published, stable) == plan.version:
             raise NotPossible("roll out", what, f"already using this definition, as v{stable}")
         candidate = await self._versions.publish(plan, note, who, routed=False)
         rollout = Rollout(name, "testing", stable, candidate, options, who, moment(self._clock.now_us()))
         await self._store(rollout)
-        self._follow(rollout)
+        self._start_driving(rollout)
         return rollout
 
-    def _follow(self, rollout: Rollout) -> None:
+    def _start_driving(self, rollout: Rollout) -> None:
         if self._leads and not rollout.ended:
             task = asyncio.create_task(self._drive(rollout), name="wsaios-rollout")
             self._tasks.add(task)
@@ -135,20 +139,22 @@ class RolloutService:
                 await asyncio.sleep(min(_RETRY_S, max(POLL_S, (time.monotonic() - began_s) / _MAX_BUSY_SHARE)))
 
     async def _advance(self, rollout: Rollout) -> Rollout:
-        known = await self._versions.published(rollout.name)
-        if known.route == {rollout.candidate: ALL}:
+        """Take a rollout's next step, judging by the workflow's current route, and return the updated rollout."""
+        published = await self._versions.published(rollout.name)
+        if published.route == {rollout.candidate: ALL}:
             return self._ended(rollout, "promoted", "all new runs were routed to it")
-        if known.route.keys() == {rollout.stable, rollout.candidate}:
+        if published.route.keys() == {rollout.stable, rollout.candidate}:
             # Someone may have changed the share; the canary is judged all the same.
             canary = replace(rollout, state="canary", canary_at=rollout.canary_at or moment(self._clock.now_us()))
-            return await self._judge(canary, _version(known, rollout.candidate))
-        if known.route != {rollout.stable: ALL}:
+            return await self._judge(canary, _version_of(published, rollout.candidate))
+        if published.route != {rollout.stable: ALL}:
             return self._ended(rollout, "superseded", "another version was published or routed to")
         if rollout.state == "canary":
             return self._ended(rollout, "rolled_back", f"all new runs were routed back to v{rollout.stable}")
-        return await self._test(rollout, _version(known, rollout.candidate))
+        return await self._test(rollout, _version_of(published, rollout.candidate))
 
     async def _test(self, rollout: Rollout, version: str) -> Rollout:
+        """Start or check the test run, if there is one. Once it has succeeded, route a share of runs to the canary."""
         options = rollout.options
         if options.test_input is not None:
             try:
@@ -222,7 +228,7 @@ class RolloutService:
         await self._records.write([RecordChange(_COLLECTION, rollout.name, msgspec.json.encode(rollout))])
 
 
-def _check(plan: WorkflowPlan, options: RolloutOptions) -> None:
+def _check_options(plan: WorkflowPlan, options: RolloutOptions) -> None:
     check_integer("share", options.share, 1, ALL - 1)
     check_integer("min_runs", options.min_runs, 1, 10_000)
     seconds("max_error_rate", options.max_error_rate, 0.0, 1.0, what="number")
@@ -231,5 +237,5 @@ def _check(plan: WorkflowPlan, options: RolloutOptions) -> None:
         bind_input(plan.definition, options.test_input)
 
 
-def _version(known: Published, number: int) -> str:
-    return next(published.version for published in known.versions if published.number == number)
+def _version_of(published: Published, number: int) -> str:
+    return next(entry.version for entry in published.versions if entry.number == number)

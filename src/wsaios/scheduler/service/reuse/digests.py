@@ -14,10 +14,10 @@ from wsaios.definitions.model_inputs import TOKEN_LIMITS
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.reuse import DEFAULTS_SEPARATOR, model_in, split_serving
 
-_LIMITS: Final = {"params": frozenset(TOKEN_LIMITS), "body": frozenset({*TOKEN_LIMITS, "max_output_tokens"})}
+_TOKEN_LIMIT_NAMES: Final = {"params": frozenset(TOKEN_LIMITS), "body": frozenset({*TOKEN_LIMITS, "max_output_tokens"})}
 """The names of the token limit. `params` go to the chat API, whose servers may ignore ``max_output_tokens``."""
 _MAX_LIMIT: Final = 1 << 62
-_DIGITS: Final = 32
+_DIGEST_LENGTH: Final = 32
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -51,17 +51,26 @@ def request_of(arguments: object) -> Request:
     for name in ("prompt", "text"):
         if name in request and "messages" not in request:
             request["messages"] = [{"role": "user", "content": request.pop(name)}]
-    for name, limits in _LIMITS.items():
+    for name, limit_names in _TOKEN_LIMIT_NAMES.items():
         if isinstance(request.get(name), dict):
             values: dict[str, Any] = dict(request.pop(name))
-            names = [*limits.intersection(values)]
-            if len(names) == 1 and type(values[names[0]]) is int and 0 < values[names[0]] < _MAX_LIMIT:
-                limit = values.pop(names[0])
+            limit = _pop_token_limit(values, limit_names) or limit
             if name == "params":
                 settings |= {f"params.{key}": _digest(_plain_number(value)) for key, value in values.items()}
             elif values:
                 request[name] = sorted((key, _plain_number(value)) for key, value in values.items())
     return Request(_digest(sorted(request.items())), limit, settings)
+
+
+def _pop_token_limit(values: dict[str, Any], limit_names: frozenset[str]) -> int:
+    """Remove and return the token limit, if exactly one is given and it is a positive integer. Otherwise return 0."""
+    names = limit_names.intersection(values)
+    if len(names) != 1:
+        return 0
+    (name,) = names
+    if type(values[name]) is not int or not 0 < values[name] < _MAX_LIMIT:
+        return 0
+    return int(values.pop(name))
 
 
 def fingerprint_with(model: str, defaults: Mapping[str, object]) -> str:
@@ -71,7 +80,7 @@ def fingerprint_with(model: str, defaults: Mapping[str, object]) -> str:
 
 
 def _digest(value: object) -> str:
-    return sha256(_encode(value)).hexdigest()[:_DIGITS]
+    return sha256(_encode(value)).hexdigest()[:_DIGEST_LENGTH]
 
 
 def _plain_number(value: object) -> object:
@@ -80,7 +89,10 @@ def _plain_number(value: object) -> object:
 
 
 class ModelScope:
-    """One tenant's requests to one model. `fingerprints` are those of the model's `HandlerSpec`."""
+    """One tenant's requests to one model.
+
+    `fingerprints` are those of the model's `HandlerSpec`: texts that identify the model, its server and its settings.
+    """
 
     def __init__(self, tenant: str, fingerprints: Sequence[str]) -> None:
         self.tenant = tenant
@@ -107,7 +119,7 @@ class ModelScope:
         return self._digest(self.completed(request), model)
 
     def _digest(self, completed: Request, model: str) -> str:
-        return sha256(f"{self.tenant}\0{model}\0{completed.key()}".encode()).hexdigest()[:_DIGITS]
+        return sha256(f"{self.tenant}\0{model}\0{completed.key()}".encode()).hexdigest()[:_DIGEST_LENGTH]
 
 
 def is_valid_under(entry: IndexEntry, token_limit: int) -> bool:
@@ -119,9 +131,9 @@ def is_valid_under(entry: IndexEntry, token_limit: int) -> bool:
     if entry.token_limit == token_limit:
         return True
     is_higher = not token_limit or 0 < entry.token_limit < token_limit
-    ended = entry.completion
-    if ended is None:
+    completion = entry.completion
+    if completion is None:
         return is_higher
-    if ended.finish_reason is None and entry.token_limit and not 0 < ended.output_tokens < entry.token_limit:
+    if completion.finish_reason is None and entry.token_limit and not 0 < completion.output_tokens < entry.token_limit:
         return False
-    return not ended.truncated and (is_higher or 0 < ended.output_tokens <= token_limit)
+    return not completion.truncated and (is_higher or 0 < completion.output_tokens <= token_limit)

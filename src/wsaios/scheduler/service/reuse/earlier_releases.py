@@ -33,12 +33,17 @@ _UNTIL: Final = "until_us"
 _HISTORY: Final = "model_history"
 """The fact component with each handler's fingerprints, oldest first, each with the time from which it applied."""
 _PAGE: Final = 500
-_EMPTY: Final = frozenset({b'""', b"null"})
-_COMPLETE: Final = frozenset({None, "stop", "length"})
+_EMPTY_ANSWERS: Final = frozenset({b'""', b"null"})
+_COMPLETE_FINISH_REASONS: Final = frozenset({None, "stop", "length"})
 
 
 class Part(NamedTuple):
-    """Some rows of a batch, and the periods (µs UTC, without their ends) in which one of its handlers had the model."""
+    """Some rows of a batch, which one of its handlers may have answered with the model.
+
+    Attributes:
+        periods: The (start, end) times in µs UTC during which that handler had the model. The end is excluded.
+        jobs: By task id, the token of the open provider batch that has the row.
+    """
 
     batch: Batch
     handler: str
@@ -75,8 +80,8 @@ class EarlierAnswers:
                     if periods := self._periods(batch, handler):
                         ids = iter(walk([IdRange(*bounds) for bounds in batch.ranges]))
                         jobs = self._jobs(batch, handler)
-                        while some := tuple(islice(ids, _PAGE)):
-                            yield Part(batch, handler, periods, some, jobs)
+                        while chunk := tuple(islice(ids, _PAGE)):
+                            yield Part(batch, handler, periods, chunk, jobs)
             where = msgspec.structs.replace(where, before=page[-1].id)
 
     def entries(self, part: Part) -> list[IndexEntry]:
@@ -85,7 +90,8 @@ class EarlierAnswers:
         batch = part.batch
         # A row that finishes between these two reads is in both.
         rows: dict[int, tuple[Body, bytes]] = {task.id: (task.body, b"") for task in reads.asked(ById(part.ids)).tasks}
-        rows |= {outcome.id: (outcome.body, result) for outcome, result, _ in reads.ends(part.ids)[0]}
+        finished, _ = reads.ends(part.ids)
+        rows |= {outcome.id: (outcome.body, result) for outcome, result, _ in finished}
         for entry in reads.asked(EntriesOfRows(batch.id, part.handler, part.ids)).entries:
             rows.pop(entry.task, None)
         payloads = reads.payloads(list(rows))
@@ -93,19 +99,22 @@ class EarlierAnswers:
         return [entry for entry in entries if entry is not None]
 
     def _periods(self, batch: Batch, handler: str) -> list[tuple[int, int]]:
+        """Return the periods since the batch was created in which a handler had this model."""
         if not handler.startswith(MODEL):
             return []
         revisions = batch.meta.get("revisions")
         # Release 0.2.0 had no histories, but its ``batch run`` stored the model with the batch.
-        first = f"{batch.meta.get('models')}/{revisions.get(batch.handler)}" if isinstance(revisions, dict) else ""
+        first_fingerprint = (
+            f"{batch.meta.get('models')}/{revisions.get(batch.handler)}" if isinstance(revisions, dict) else ""
+        )
         history: list[tuple[int, str]] = next(iter(self._reads.asked(FactOf(_HISTORY, handler)).facts), [])
-        changes = [(0, first if handler == batch.handler else ""), *history, (self._until_us + 1, "")]
-        own = (
+        changes = [(0, first_fingerprint if handler == batch.handler else ""), *history, (self._until_us + 1, "")]
+        of_this_model = (
             (start, end)
             for (start, fingerprint), (end, _) in pairwise(changes)
             if fingerprint in self._scope.fingerprints
         )
-        return [(start, end) for start, end in own if end > batch.created_us]
+        return [(start, end) for start, end in of_this_model if end > batch.created_us]
 
     def _jobs(self, batch: Batch, handler: str) -> dict[int, str]:
         """Return, by row, the token of the open job that has it."""
@@ -115,16 +124,18 @@ class EarlierAnswers:
         return {ref[0]: record.key for record in records for ref, *_ in msgspec.msgpack.decode(record.value)["rows"]}
 
     def _entry(self, part: Part, payload: Payload, body: Body, result: bytes) -> IndexEntry | None:
+        """Return the entry for one row's answer, or None if its request, its answer or its model is not certain."""
         handlers = handlers_of(part.batch)
         definition = definition_of(part.batch.meta)
+        # `stage` is the index of the part's handler (0 for a cheap model), and `reached` that of the row's last one.
         stage = handlers.index(part.handler) if part.handler in handlers else 0
-        at = len(handlers) - 1 - len(body.then)
-        (row, *passed) = payload.data.split(RESULT_SEPARATOR)
-        results = dict(enumerate(passed[:at]))
-        if 0 < len(passed) < at:
+        reached = len(handlers) - 1 - len(body.then)
+        row, *stage_results = payload.data.split(RESULT_SEPARATOR)
+        results = dict(enumerate(stage_results[:reached]))
+        if 0 < len(stage_results) < reached:
             # A row that reused an answer has no results for the stages before that one.
-            results = {at - 1: passed[-1]}
-        if stage > at or (stage and stage - 1 not in results) or (at and payload.codec != Codec.RAW):
+            results = {reached - 1: stage_results[-1]}
+        if stage > reached or (stage and stage - 1 not in results) or (reached and payload.codec != Codec.RAW):
             return None
         try:
             stored = row + RESULT_SEPARATOR + results[stage - 1] if stage else row
@@ -133,19 +144,20 @@ class EarlierAnswers:
             entry = self._scope.entry(part.batch.id, payload.id, part.handler, request_of(arguments_in(stored)))
         except (InvalidInput, msgspec.DecodeError):
             return None
-        answer = result if stage == at else results.get(stage, b"")
-        if stage == at and body.reason == AT_PROVIDER and payload.id in part.jobs:
+        answer = result if stage == reached else results.get(stage, b"")
+        if stage == reached and body.reason == AT_PROVIDER and payload.id in part.jobs:
             entry.job = part.jobs[payload.id]
         elif part.handler not in handlers:
             entry.completion, entry.data = _cheap_answer(body, answer)
         elif answer and (stage or not is_kept(body.cascade)):
-            later_models = any(name.startswith(MODEL) for name in handlers[stage + 1 : at + 1])
+            later_models = any(name.startswith(MODEL) for name in handlers[stage + 1 : reached + 1])
             entry.completion = _completion(body, is_last=not later_models)
-            entry.data = b"" if stage == at else answer
+            entry.data = b"" if stage == reached else answer
         period = self._period_of(part, body)
         # Release 0.2.0 let rows succeed with answers that were empty, filtered or broken off.
-        is_doubtful = answer in _EMPTY or (body.spend or NOTHING).finish_reason not in _COMPLETE
-        is_known = period is not None and not (period[0] == 0 and is_doubtful)
+        is_doubtful = answer in _EMPTY_ANSWERS or (body.spend or NOTHING).finish_reason not in _COMPLETE_FINISH_REASONS
+        is_of_release_0_2 = period is not None and period[0] == 0
+        is_known = period is not None and not (is_of_release_0_2 and is_doubtful)
         return entry if is_known and (entry.job or entry.completion) else None
 
     def _period_of(self, part: Part, body: Body) -> tuple[int, int] | None:
@@ -158,9 +170,9 @@ class EarlierAnswers:
         else:
             first_us, last_us = (starts[0], starts[-1]) if starts else (body.accepted_us, body.accepted_us)
         if SHOWN not in part.batch.meta:
-            # A provider's batch keeps its model, but an online call may have met the next one.
-            last_us = max(last_us, min(body.history[-1][1], self._until_us))
-        return next((period for period in part.periods if period[0] <= first_us and last_us < period[1]), None)
+            # A provider's batch keeps its model, but a direct call may have reached the next one.
+            last_us = max(last_us, min(body.changed_us, self._until_us))
+        return next(((start, end) for start, end in part.periods if start <= first_us and last_us < end), None)
 
 
 def _completion(body: Body, *, is_last: bool) -> Completion | None:

@@ -45,7 +45,8 @@ class Forecast:
             other = reads.batch(job.batch) if job.tenant == scope.tenant and job.settled < job.rows else None
             if other and waits_for_jobs(provider_batch=provider_batch, out=out, other_out=other.meta.get("out")):
                 self._jobs[job.token] = job.origin
-        self._earlier: dict[str, list[IndexEntry]] = {}
+        # By digest, the entries for answers of earlier releases that the index does not have yet.
+        self._unindexed: dict[str, list[IndexEntry]] = {}
         earlier = EarlierAnswers(reads, scope, {})
         seen = Counter[tuple[int, str]]()
         for part in earlier.parts():
@@ -53,7 +54,7 @@ class Forecast:
                 entry.occurrence = seen[entry.batch, entry.digest]
                 entry.data = b""
                 seen[entry.batch, entry.digest] += 1
-                self._earlier.setdefault(entry.digest, []).append(entry)
+                self._unindexed.setdefault(entry.digest, []).append(entry)
 
     def answered(self, requests: Sequence[NumberedRequest]) -> list[int]:
         """Return the positions of the requests that would not be paid for."""
@@ -62,7 +63,7 @@ class Forecast:
         for entry, (_, occurrence) in zip(entries, requests, strict=True):
             entry.occurrence = occurrence
         unstored = [
-            earlier for digest in {entry.digest for entry in entries} for earlier in self._earlier.get(digest, ())
+            earlier for digest in {entry.digest for entry in entries} for earlier in self._unindexed.get(digest, ())
         ]
         offers = offers_for(self._reads, entries, origins, unstored=unstored)
-        return [at for at, offered in enumerate(offers) if offered]
+        return [position for position, row_offers in enumerate(offers) if row_offers]

@@ -1,4 +1,8 @@
-"""Read the index of answers. All functions block while they read."""
+"""Read the index of answers. All functions block while they read.
+
+The index has an *entry* for each request that a row has made, under the request's digest. Equal requests within a batch
+are told apart by their *occurrence* number. An *offer* is another batch's entry whose answer a row may reuse.
+"""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -45,7 +49,7 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     scope = ModelScope(shard.tenant, spec.fingerprints)
     payloads = reads.payloads(look_up.tasks)
     origins = Origins(reads, scope, look_up.jobs)
-    default = None if spec.model is None else spec.model.schema
+    default_schema = None if spec.model is None else spec.model.schema
     matches: list[tuple[FoundRow, Schema]] = []
     requests: dict[int, Request] = {}
     schemas: dict[str | None, Schema] = {}  # by digest, since each row's arguments have a copy of their own
@@ -59,29 +63,35 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
             matches.append((FoundRow(task, None), None))
             continue
         requests[task] = request = request_of(arguments)
-        own = arguments if isinstance(arguments, dict) else {}
-        schema = schemas.setdefault(request.settings.get("schema"), own.get("schema", default))
+        named_arguments = arguments if isinstance(arguments, dict) else {}
+        schema = schemas.setdefault(request.settings.get("schema"), named_arguments.get("schema", default_schema))
         entry = origins.entry(shard.batch, task, shard.handler, request)
-        matches.append((FoundRow(task, entry), None if "body" in own else schema))
+        matches.append((FoundRow(task, entry), None if "body" in named_arguments else schema))
     rows = [(row, row.entry) for row, _ in matches if row.entry is not None]
     number_entries(reads, [entry for _, entry in rows], origins.aliases)
     if shard.handler == look_up.definition.expensive_handler and look_up.definition.cheap_model:
         for row, entry in rows:
             row.cascade_key = _cascade_key(scope.completed(requests[row.task]), entry.occurrence)
     if look_up.definition.reuse or look_up.jobs:
-        is_cheap = shard.handler == look_up.definition.cheap_handler and kind_of(spec) is not EMBEDDING_MODEL
-        offers = offers_for(reads, [entry for _, entry in rows], origins, is_cheap=is_cheap)
-        if look_up.sources is not None:
-            offers = _from_sources(reads, offers, look_up.sources)
-        for (row, _), offered in zip(rows, offers, strict=True):
-            row.job = next((offer.job for offer in offered if offer.completion is None), "")
-        if look_up.definition.reuse:
-            _take_answers(
-                reads, [(row, row_offers) for (row, _), row_offers in zip(rows, offers, strict=True) if row_offers]
-            )
-            _take_roles(reads, [row for row, _ in rows])
-            _take_cut_marks(reads, [row for row, _ in rows])
+        _match_offers(reads, look_up, origins, [row for row, _ in rows], [entry for _, entry in rows])
     return matches
+
+
+def _match_offers(
+    reads: Reads, look_up: LookUp, origins: Origins, rows: list[FoundRow], entries: list[IndexEntry]
+) -> None:
+    """Give each row the open job that owes its answer and, if the batch reuses answers, the answer that exists."""
+    definition = look_up.definition
+    is_cheap = look_up.shard.handler == definition.cheap_handler and kind_of(look_up.spec) is not EMBEDDING_MODEL
+    offers = offers_for(reads, entries, origins, is_cheap=is_cheap)
+    if look_up.sources is not None:
+        offers = _from_sources(reads, offers, look_up.sources)
+    for row, offered in zip(rows, offers, strict=True):
+        row.job = next((offer.job for offer in offered if offer.completion is None), "")
+    if definition.reuse:
+        _take_answers(reads, [(row, offered) for row, offered in zip(rows, offers, strict=True) if offered])
+        _take_roles(reads, rows)
+        _take_cut_marks(reads, rows)
 
 
 def arguments_in(payload: bytes) -> object:
@@ -101,13 +111,18 @@ def number_entries(reads: Reads, entries: Sequence[IndexEntry], aliases: Mapping
     batch = entries[0].batch
     handler = entries[0].handler
     stored = reads.asked(EntriesOfRows(batch, handler, tuple(entry.task for entry in entries))).entries
-    own = {digest: entry.digest for entry in entries for digest in (entry.digest, *aliases.get(entry.digest, ()))}
-    numbers = {(entry.task, own.get(entry.digest)): entry.occurrence for entry in stored}
-    occurrences = reads.asked(LastOccurrences(batch, tuple(own))).occurrences
-    last = {own[digest]: occurrences[digest] for digest in sorted(occurrences, key=occurrences.__getitem__)}
+    current_digest = {
+        digest: entry.digest for entry in entries for digest in (entry.digest, *aliases.get(entry.digest, ()))
+    }
+    numbers = {(entry.task, current_digest.get(entry.digest)): entry.occurrence for entry in stored}
+    occurrences = reads.asked(LastOccurrences(batch, tuple(current_digest))).occurrences
+    # Sorted, so that the highest number among the aliases of a digest wins.
+    last_occurrence = {
+        current_digest[digest]: occurrences[digest] for digest in sorted(occurrences, key=occurrences.__getitem__)
+    }
     for entry in entries:
         if (number := numbers.get((entry.task, entry.digest))) is None:
-            number = last[entry.digest] = last.get(entry.digest, -1) + 1
+            number = last_occurrence[entry.digest] = last_occurrence.get(entry.digest, -1) + 1
         entry.occurrence = number
 
 
@@ -125,10 +140,7 @@ def offers_for(
     stored = reads.asked(EntriesOfRequests(tuple(wanted))).entries
     by_request = defaultdict[tuple[str, int], list[IndexEntry]](list)
     for candidate in sorted((*stored, *unstored), key=lambda candidate: -candidate.batch):
-        # A server that gave the cheap model no logprobs stops the batch, and may have been repaired since.
-        if candidate.completion is None or (
-            b'"logprobs"' in candidate.data if is_cheap else not candidate.completion.score_only
-        ):
+        if _is_usable(candidate, is_cheap=is_cheap):
             by_request[own_digests[candidate.digest], candidate.occurrence].append(candidate)
     return [
         [
@@ -140,6 +152,16 @@ def offers_for(
         ]
         for own in entries
     ]
+
+
+def _is_usable(entry: IndexEntry, *, is_cheap: bool) -> bool:
+    """Return whether an entry has, or may still get, the kind of answer that a cheap or a main model must give."""
+    if entry.completion is None:
+        return True
+    if is_cheap:
+        # A server that gave the cheap model no logprobs stops the batch, and may have been repaired since.
+        return b'"logprobs"' in entry.data
+    return not entry.completion.score_only
 
 
 def _from_sources(reads: Reads, offers: list[list[IndexEntry]], sources: Sources) -> list[list[IndexEntry]]:
@@ -168,9 +190,11 @@ def _take_answers(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]])
         for row, offered in offers:
             entry = offered.pop(0)
             assert entry.completion is not None
-            if answer := (entry.data, entry.completion.thinking) if entry.data else results.get(entry.task):
+            # An entry holds its answer itself, or else the result of its task is the answer.
+            answer = (entry.data, entry.completion.thinking) if entry.data else results.get(entry.task)
+            if answer:
                 row.source = entry
-                (row.result, row.thinking) = answer
+                row.result, row.thinking = answer
 
 
 def _take_cut_marks(reads: Reads, rows: Sequence[FoundRow]) -> None:
@@ -203,15 +227,17 @@ def _take_roles(reads: Reads, rows: Sequence[FoundRow]) -> None:
     if not sources:
         return
     batch_ids = {source.batch for _, source in sources}
-    cascades = {batch.id: cascade_of(batch.meta) for n in batch_ids for batch in reads.asked(BatchById(n)).batches}
+    cascades = {
+        batch.id: cascade_of(batch.meta) for batch_id in batch_ids for batch in reads.asked(BatchById(batch_id)).batches
+    }
     source_rows = reads.asked(ById(tuple(source.task for _, source in sources)))
     earlier = {task.id: task.body.cascade for task in source_rows.tasks}
     earlier |= {outcome.id: outcome.body.cascade for outcome in source_rows.outcomes}
     for row, source in sources:
         cascade = cascades.get(source.batch)
-        before = earlier.get(source.task)
-        if cascade is not None and not cascade.abandoned and before is not None and before.key:
-            row.role = before.training
+        source_row = earlier.get(source.task)
+        if cascade is not None and not cascade.abandoned and source_row is not None and source_row.key:
+            row.role = source_row.training
 
 
 def _with_large_values(reads: Reads, tenant: str, payload: Payload) -> Payload:

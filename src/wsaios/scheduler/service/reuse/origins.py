@@ -27,37 +27,41 @@ class Origins:
         self._scope = scope
         self._jobs = jobs
         endpoints = scope.serving.endpoints
-        self._listed = {endpoint.id for endpoint in endpoints}
-        self._weighted = {endpoint.id for endpoint in endpoints if endpoint.weighted}
-        self._alone = {endpoint.alone: endpoint.id for endpoint in endpoints if endpoint.alone}
-        sets = reads.asked(FactsOf(ENDPOINT_SETS)).facts if self._alone else ()
-        related = {model for model, members in sets if not self._listed.isdisjoint(members)}
-        self._others = (related | self._alone.keys()) - {scope.model}
+        self._all_endpoints = {endpoint.id for endpoint in endpoints}
+        # The endpoints with a weight. The others are only for failover.
+        self._regular_endpoints = {endpoint.id for endpoint in endpoints if endpoint.weighted}
+        # Each endpoint under the fingerprint that the model would have with that endpoint alone.
+        self._endpoint_by_fingerprint = {endpoint.alone: endpoint.id for endpoint in endpoints if endpoint.alone}
+        sets = reads.asked(FactsOf(ENDPOINT_SETS)).facts if self._endpoint_by_fingerprint else ()
+        related = {model for model, members in sets if not self._all_endpoints.isdisjoint(members)}
+        self._other_fingerprints = (related | self._endpoint_by_fingerprint.keys()) - {scope.model}
         if scope.serving.other_reading:
-            self._others.add(scope.serving.other_reading)
+            self._other_fingerprints.add(scope.serving.other_reading)
         self.aliases: dict[str, dict[str, str]] = {}
 
     def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:
         """Return the entry of a row's request, with the occurrence number 0."""
         entry = self._scope.entry(batch, task, handler, request)
-        self.aliases[entry.digest] = {self._scope.digest(request, model): model for model in self._others}
+        self.aliases[entry.digest] = {self._scope.digest(request, model): model for model in self._other_fingerprints}
         return entry
 
     def offer(self, own: IndexEntry, other: IndexEntry) -> IndexEntry | None:
         """Return another entry for the same request, with its origin, if its answer may pass for the model's."""
-        ended = other.completion
-        if ended is None and other.job not in self._jobs:
+        completion = other.completion
+        if completion is None and other.job not in self._jobs:
             return None
-        origin = (self._jobs[other.job] if ended is None else ended.origin) or Origin()
+        origin = (self._jobs[other.job] if completion is None else completion.origin) or Origin()
         if origin.shared and own.occurrence and not self._scope.serving.cache:
             return None  # it may be a copy of the answer to the first of the equal rows
         is_other_reading = self.aliases[own.digest].get(other.digest) == self._scope.serving.other_reading
         if is_other_reading or (not origin.endpoint and other.digest == own.digest):
             return other
         if not origin.endpoint:
-            if (only := self._alone.get(self.aliases[own.digest][other.digest])) is None:
+            if (sole_endpoint := self._endpoint_by_fingerprint.get(self.aliases[own.digest][other.digest])) is None:
                 return None  # an earlier release did not record which of several endpoints answered
-            origin = replace(origin, endpoint=only)
-        if self._listed and origin.endpoint not in (self._listed if origin.failover else self._weighted):
+            origin = replace(origin, endpoint=sole_endpoint)
+        if self._all_endpoints and origin.endpoint not in (
+            self._all_endpoints if origin.failover else self._regular_endpoints
+        ):
             return None
-        return other if ended is None else replace(other, completion=replace(ended, origin=origin))
+        return other if completion is None else replace(other, completion=replace(completion, origin=origin))

@@ -52,7 +52,7 @@ class ReuseService:
             task.add_done_callback(self._running.discard)
 
     def stop(self) -> None:
-        """Abandon all look-ups. The next owner of the ledger starts them again."""
+        """Abandon all look-ups. The next leader starts them again."""
         for task in self._running:
             task.cancel()
         self._indexing.clear()
@@ -93,7 +93,7 @@ class ReuseService:
             except Exception as cause:  # noqa: BLE001  # whatever it is, the batch must not wait forever
                 error = f"{type(cause).__name__}: {cause}"
                 break
-        # If this is lost, so is the core that asked, and the next one asks again.
+        # This event is lost only together with the core that asked, and the next core asks again.
         with suppress(WsaiosError):
             await post(self._loop, lambda token: LookedUp(token, look_up, rows, error))
 
@@ -114,6 +114,7 @@ class ReuseService:
         return rows
 
     async def _is_valid(self, result: bytes, schema: Schema) -> bool:
+        """Return whether a stored answer fits a schema. Of a message only the content must, and a tool call passes."""
         value = msgspec.json.decode(result)
         if isinstance(value, dict) and value.get("role") == "assistant" and value.keys() & {"tool_calls", "logprobs"}:
             return bool(value.get("tool_calls")) or await self.fits(value.get("content"), schema)

@@ -11,7 +11,7 @@ from wsaios.scheduler.runtime.loop import Loop
 
 T = TypeVar("T")
 _RETRY_S: Final = 0.5
-_LONGEST_S: Final = 10.0
+_GIVE_UP_AFTER_S: Final = 10.0
 
 
 async def read_with_retry(
@@ -23,13 +23,13 @@ async def read_with_retry(
         LedgerUnavailable: the query still fails after that, the loop has stopped, or the monotonic clock has passed
         `until_s`.
     """
-    since_s = None
+    failing_since_s = None
     while True:
         try:
             return await read(*arguments)
         except LedgerUnavailable:
             now_s = time.monotonic()
-            since_s = now_s if since_s is None or loop.rebuilding() else since_s
-            if not loop.running() or now_s > min(until_s, since_s + _LONGEST_S):
+            failing_since_s = now_s if failing_since_s is None or loop.rebuilding() else failing_since_s
+            if not loop.running() or now_s > min(until_s, failing_since_s + _GIVE_UP_AFTER_S):
                 raise
         await asyncio.sleep(_RETRY_S)

@@ -17,7 +17,7 @@ class OwnOrderKeys:
         self._core = core
 
     async def refuse(self, tenant: str, key: str, submitters: Iterable[int]) -> None:
-        """Raise `InvalidInput` if one of the submitting tasks has this key, or a function that has called one."""
+        """Raise `InvalidInput` if a submitting task has this order key, or a durable function above it has."""
         for submitter in submitters:
             task_id = submitter
             while task_id and (task := await self._task(task_id)) is not None:

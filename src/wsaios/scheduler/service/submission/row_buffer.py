@@ -27,9 +27,9 @@ class RowBuffer:
     each row in the form in which it will be stored.
     """
 
-    def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None, check: RowCheck | None = None) -> None:
+    def __init__(self, builder: TaskBuilder, spec: HandlerSpec | None, check: RowCheck | None = None) -> None:
         self._check = check
-        self._encode: Callable[[Mapping[str, object], HandlerSpec | None], bytes] = calls.encode
+        self._encode: Callable[[Mapping[str, object], HandlerSpec | None], bytes] = builder.encode
         self._spec = spec
         self.count = 0
         self._size_bytes = 0
@@ -91,9 +91,9 @@ class KeyedRowBuffer(RowBuffer):
     The order of the keys within a row does not affect the digest.
     """
 
-    def __init__(self, calls: TaskBuilder, spec: HandlerSpec | None, check: RowCheck | None, prefix: str) -> None:
-        super().__init__(calls, spec, check)
-        self._encode = partial(calls.encode, keyed=True)
+    def __init__(self, builder: TaskBuilder, spec: HandlerSpec | None, check: RowCheck | None, prefix: str) -> None:
+        super().__init__(builder, spec, check)
+        self._encode = partial(builder.encode, keyed=True)
         self._hash = blake2b(prefix.encode(), digest_size=16)
 
     @property

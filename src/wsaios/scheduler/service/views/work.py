@@ -112,5 +112,5 @@ class WorkView:
         Call it after the loop's start and before the core's first step, which queues those tasks again.
         """
         core = self._loop.core
-        assert core is not None  # noqa: S101  # the loop has just built it
+        assert core is not None  # the loop has just built it
         return sum(not (at_provider(task) or core.handover.runs_on(task)) for task in recovered.running)

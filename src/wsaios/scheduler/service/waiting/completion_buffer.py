@@ -8,7 +8,7 @@ from typing import Final
 from wsaios.kernel.ports.events import Closed
 from wsaios.scheduler.service.waiting.id_set import IdSet
 
-_BACKLOG: Final = 100_000
+_MAX_BUFFERED: Final = 100_000
 
 
 class CompletionBuffer:
@@ -21,8 +21,8 @@ class CompletionBuffer:
 
     def add(self, closed: list[Closed], ids: IdSet) -> None:
         """Buffer the finished tasks that are in `ids`, and mark them there. An empty list means some were missed."""
-        self._missed = self._missed or not closed or len(self._ended) >= _BACKLOG
-        if len(self._ended) < _BACKLOG:
+        self._missed = self._missed or not closed or len(self._ended) >= _MAX_BUFFERED
+        if len(self._ended) < _MAX_BUFFERED:
             for completion in closed:
                 if ids.mark(completion.outcome.id):
                     self._ended.append((completion.outcome.id, completion.outcome.state))

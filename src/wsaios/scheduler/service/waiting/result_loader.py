@@ -18,7 +18,6 @@ class ResultLoader:
     """Combines many requests for outcomes into one call of `Reads.ends`."""
 
     def __init__(self, reads: AsyncReads) -> None:
-        """Use `read` to run the methods of `reads` off the event loop."""
         self._reads = reads
         self._blobs = BlobReader(reads)
         self._wanted: defaultdict[int, list[asyncio.Future[Closed | None]]] = defaultdict(list)
@@ -44,7 +43,7 @@ class ResultLoader:
                 task_ids = list(self._wanted)[:_MAX_IDS_PER_QUERY]
                 waiting = {task_id: self._wanted.pop(task_id) for task_id in task_ids}
                 try:
-                    ends = await self._found(task_ids)
+                    ends = await self._read_outcomes(task_ids)
                 except BaseException as error:
                     self._resolve(waiting, dict.fromkeys(task_ids, error))
                     if not isinstance(error, Exception):
@@ -71,7 +70,7 @@ class ResultLoader:
                 else:
                     future.set_result(end)
 
-    async def _found(self, task_ids: list[int]) -> "dict[int, Closed | BaseException]":
+    async def _read_outcomes(self, task_ids: list[int]) -> "dict[int, Closed | BaseException]":
         rows, unknown = await self._reads.ends(task_ids)
         ends: dict[int, Closed | BaseException] = {task_id: UnknownTask(encode(task_id)) for task_id in unknown}
         for outcome, result, handler in rows:

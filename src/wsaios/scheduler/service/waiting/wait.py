@@ -15,7 +15,8 @@ from wsaios.kernel.task import Batch, Outcome
 from wsaios.kernel.views import BatchView
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.waiters import BatchOrRun
-from wsaios.scheduler.service.inspection.inspect import Inspector, batch_view
+from wsaios.scheduler.service.inspection.batch_views import batch_view
+from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.scheduler.service.storage.blobs import BlobReader
 from wsaios.scheduler.service.storage.read_retry import read_with_retry
@@ -197,9 +198,9 @@ class WaitService:
             core = self._loop.core
             tasks = {} if core is None else core.table.tasks
             not_in_memory = [task_id for task_id in asked[start : start + _IDS_PER_PAGE] if task_id not in tasks]
-            _, missing = (
-                await read_with_retry(self._loop, self._reads.ends, not_in_memory) if not_in_memory else ((), ())
-            )
+            if not not_in_memory:
+                continue
+            _, missing = await read_with_retry(self._loop, self._reads.ends, not_in_memory)
             if missing:
                 raise UnknownTask(encode(missing[0]))
 
@@ -218,14 +219,15 @@ class WaitService:
                         yield outcome, result
                 if len(page) < _OUTCOMES_PER_PAGE:
                     break
-                first = page[-1][0].id + 1
+                last_outcome, _ = page[-1]
+                first = last_outcome.id + 1
 
     async def _read_finished(self, parts: Sequence[IdRange]) -> AsyncIterator[tuple[int, int]]:
-        for span in _spans(parts):
-            first = span[0]
+        for span_first, last in _spans(parts):
+            first = span_first
             while True:
                 try:
-                    page = await read_with_retry(self._loop, self._reads.ended_ids, first, span[1], _IDS_PER_PAGE)
+                    page = await read_with_retry(self._loop, self._reads.ended_ids, first, last, _IDS_PER_PAGE)
                 except LedgerUnavailable as error:
                     if self._loop.running():
                         raise
@@ -234,7 +236,8 @@ class WaitService:
                     yield item
                 if len(page) < _IDS_PER_PAGE:
                     break
-                first = page[-1][0] + 1
+                last_id, _ = page[-1]
+                first = last_id + 1
 
     async def _wait_for_signal(self, signal: asyncio.Event) -> None:
         if self._loop.ended is not None or not self._loop.running():
@@ -247,7 +250,8 @@ def _spans(parts: Sequence[IdRange]) -> Iterator[tuple[int, int]]:
     spans: list[tuple[int, int]] = []
     for part in sorted(part for part in parts if part.length):
         if spans and part.first - spans[-1][1] <= _MAX_MERGED_GAP:
-            spans[-1] = (spans[-1][0], max(spans[-1][1], part.last))
+            first, last = spans.pop()
+            spans.append((first, max(last, part.last)))
         else:
             spans.append((part.first, part.last))
     yield from spans

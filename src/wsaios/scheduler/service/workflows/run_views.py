@@ -1,4 +1,7 @@
-"""Views of workflow runs and their steps, built from ledger rows."""
+"""Views of workflow runs and their steps, built from ledger rows.
+
+A step that has begun has a *head* row, whose item is `WHOLE`. A `foreach` step also has one row for each item.
+"""
 
 import heapq
 from collections import Counter
@@ -18,7 +21,7 @@ from wsaios.kernel.usage import Cap
 from wsaios.kernel.views import RunView, StepItem, StepView, moment
 from wsaios.scheduler.core.workflows.recovery import state_of
 
-_ENDED: Final = int(StepState.SUCCEEDED)
+_FIRST_END_STATE: Final = int(StepState.SUCCEEDED)
 SAMPLED_TASKS: Final = 32
 
 
@@ -53,8 +56,8 @@ def run_view(run: Run, account: Statement) -> RunView:
     )
 
 
-def telling_tasks(rows: list[StepRow]) -> list[int]:
-    """Return the tasks that tell when a running `foreach` step began, and why its first item failed."""
+def sample_tasks(rows: list[StepRow]) -> list[int]:
+    """Return the few tasks that show when a running `foreach` step began, and why its first item failed."""
     earliest = heapq.nsmallest(SAMPLED_TASKS, (row.task for row in rows if row.task))
     return [*earliest, *islice(_failed_tasks(rows), 1)]
 
@@ -75,7 +78,7 @@ def step_view(step: Step, rows: list[StepRow], tasks: Mapping[int, Task | Outcom
     head = next((row for row in rows if row.item == WHOLE), None)
     if head is None:
         return pending
-    spans = [_span(tasks[row.task]) for row in rows if row.task in tasks]
+    spans = [_start_and_end(tasks[row.task]) for row in rows if row.task in tasks]
     began_us = min((start_us for start_us, _ in spans if start_us), default=None)
     ends_us = [end_us for _, end_us in spans]
     begun = msgspec.structs.replace(pending, began_at=_moment(began_us))
@@ -96,7 +99,7 @@ def _state_word(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> str:
     state = state_of(row)
     if state == StepState.EVENT_RECEIVED:
         return "pending"
-    if row.task in tasks and state < _ENDED:
+    if row.task in tasks and state < _FIRST_END_STATE:
         return State(tasks[row.task].state).word
     return state.word
 
@@ -120,14 +123,14 @@ def _with_items(
 ) -> StepView:
     """Complete the view of a step that runs once for each item of a list."""
     count = len(msgspec.json.decode(head.data or "{}")["items"])
-    end_states = [state for state in map(state_of, items) if state >= _ENDED]
+    end_states = [state for state in map(state_of, items) if state >= _FIRST_END_STATE]
     failed = end_states.count(StepState.FAILED)
     cancelled = end_states.count(StepState.CANCELLED)
     state = state_of(head)
     if len(end_states) == count:
         state = StepState.FAILED if failed or cancelled else StepState.SUCCEEDED
     ended_us = None
-    if state >= _ENDED:
+    if state >= _FIRST_END_STATE:
         word = state.word
         ended_us = max(filter(None, ends_us), default=None)
     elif over:
@@ -158,7 +161,7 @@ def _with_task(
     ended_us = None
     if ends_us:
         ended_us = ends_us[0]
-    elif state >= _ENDED:
+    elif state >= _FIRST_END_STATE:
         ended_us = head.at_us
     return msgspec.structs.replace(
         view,
@@ -197,7 +200,7 @@ def _failure(row: StepRow, tasks: Mapping[int, Task | Outcome]) -> Failure | Non
     return task.failure if isinstance(task, Outcome) else row.failure
 
 
-def _span(task: Task | Outcome) -> tuple[int | None, int | None]:
+def _start_and_end(task: Task | Outcome) -> tuple[int | None, int | None]:
     """Return a task's start time and end time."""
     began = next((at_us for state, at_us, _, _ in task.body.history if state == State.RUNNING), None)
     return began, task.ended_us if isinstance(task, Outcome) else None

@@ -98,12 +98,12 @@ class WorkflowService:
         self._post = partial(post, loop)
         self.versions = VersionService(reads, self._post, clock, self.plan, prepare)
         self._language = expressions or NoLanguage()
-        self._signs = signs_callbacks
+        self._signs_callbacks = signs_callbacks
         self._prepare = prepare
         self._accounts = accounts
         self._specs = specs
         self.find_edited: Callable[[Sequence[str]], list[str]] = lambda _: []
-        self._step_reader = StepReader(self._tasks)
+        self._step_reader = StepReader(self._load_tasks)
 
     async def start(
         self,
@@ -137,12 +137,12 @@ class WorkflowService:
         self._check_steps(plan, capped=new.max_cost is not None)
         if earlier:
             new.rows = await self._rows_kept(earlier, new)
-        refuse_unsigned(new.callback, signs=self._signs)
+        refuse_unsigned(new.callback, signs=self._signs_callbacks)
         if new.idempotency_key:
-            asked = plan.version.encode() + b"\0" + _SORTED.encode(values)
+            identity = plan.version.encode() + b"\0" + _SORTED.encode(values)
             if new.callback:
-                asked += b"\0" + new.callback.encode()
-            new.digest = blake2b(asked, digest_size=16).hexdigest()
+                identity += b"\0" + new.callback.encode()
+            new.digest = blake2b(identity, digest_size=16).hexdigest()
         size = len(new.input) + len(plan.content)
         return int(await self._post(lambda token: StartRun(token, new, sent.token, again=sent.again), 1, size))
 
@@ -157,12 +157,13 @@ class WorkflowService:
                 await self._accounts.order_keys.refuse(options.get("tenant") or DEFAULT_TENANT, key, call.tasks)
 
     async def _rows_kept(self, earlier: Sequence[int], new: NewRun) -> list[StepRow]:
+        """Return the step rows that a new run keeps from the first of the `earlier` runs that still exists."""
         for run_id in earlier:
             with suppress(UnknownRun):
                 # If its parent was cancelled a moment ago, it is still being cancelled.
                 await self.ended(run_id)
-                run = await self._run(run_id)
-                rows = [row async for row in self._rows(run_id)]
+                run = await self._load_run(run_id)
+                rows = [row async for row in self._step_rows(run_id)]
                 before = NewRun(await self.plan(run.version), run.input)
                 if run.name != new.plan.name:
                     return []
@@ -221,7 +222,7 @@ class WorkflowService:
             UnknownRun, UnknownHandler: the run cannot be replayed.
             UnknownWorkflow, InvalidInput: its workflow is not published, or that version does not take the input.
         """
-        run = await self._run(run_id)
+        run = await self._load_run(run_id)
         if not latest:
             self._prepare(await self.plan(run.version))
             return None
@@ -289,7 +290,7 @@ class WorkflowService:
         """
 
         async def wait() -> RunView:
-            while (end := await self._end_of(run_id)) is None:
+            while (end := await self._wait_once(run_id)) is None:
                 pass
             return end
 
@@ -314,14 +315,14 @@ class WorkflowService:
         return await read_with_retry(self._loop, self._output, run_id, until_s=until_s)
 
     async def _output(self, run_id: int) -> JsonValue:
-        run = await self._run(run_id)
+        run = await self._load_run(run_id)
         if run.output is not None:
             output: JsonValue = msgspec.json.decode(run.output)
             return output
         plan = await self.plan(run.version)
         wanted = set(plan.ends)
-        rows = [row async for row in self._rows(run_id) if row.number in wanted]
-        return {plan.steps[end].id: value for end, value in (await self._values(plan, rows)).items()}
+        rows = [row async for row in self._step_rows(run_id) if row.number in wanted]
+        return {plan.steps[end].id: value for end, value in (await self._final_results(plan, rows)).items()}
 
     async def view(self, run_id: int) -> RunView:
         """Return the current view of a run.
@@ -329,7 +330,7 @@ class WorkflowService:
         Raises:
             UnknownRun: no run has this id.
         """
-        return await self._view(await self._run(run_id))
+        return await self._view(await self._load_run(run_id))
 
     async def change_cap(self, run_id: int, max_cost: float) -> None:
         """Change a run's `max_cost`. If it has paused at that cap and now has room, it continues.
@@ -339,7 +340,7 @@ class WorkflowService:
             InvalidInput: the amount is invalid, or the run was started without a cap, and not by a command.
         """
         checked_cost = check_max_cost(max_cost)
-        run = await self._run(run_id)
+        run = await self._load_run(run_id)
         terms = (await self._accounts.statement(encode(run_id, "run"))).terms
         if terms is not None and terms.takes_cap and terms.max_cost is None:
             self._check_prices(await self.plan(run.version))
@@ -386,20 +387,20 @@ class WorkflowService:
         Raises:
             UnknownRun: no run has this id.
         """
-        run = await self._run(run_id)
+        run = await self._load_run(run_id)
         plan = await self.plan(run.version)
         rows: dict[int, list[StepRow]] = {}
-        async for row in self._rows(run_id):
+        async for row in self._step_rows(run_id):
             rows.setdefault(row.number, []).append(row)
         by_number = await self._step_reader.views(run, plan, rows)
         early = [msgspec.json.decode(row.data or "", type=BufferedEvent) for row in rows.get(EARLY, ())]
         kept = Counter((buffered.step, "" if buffered.step else buffered.event) for buffered in early)
         views: dict[str, StepView] = {}
-        for at in plan.order:
-            step = plan.steps[at]
-            view = with_wait_start(step, by_number[at], views, run)
+        for number in plan.order:
+            step = plan.steps[number]
+            view = with_wait_start(step, by_number[number], views, run)
             if step.workflow:
-                view = msgspec.structs.replace(view, children=await self._children(rows.get(at, [])))
+                view = msgspec.structs.replace(view, children=await self._child_runs(rows.get(number, [])))
             views[step.id] = with_event(step, view, kept)
         return list(views.values())
 
@@ -410,20 +411,20 @@ class WorkflowService:
             UnknownRun: no run has this id.
             InvalidInput: the run has no such step.
         """
-        plan = await self.plan((await self._run(run_id)).version)
-        position = next((at for at, step in enumerate(plan.steps) if step.id == step_id and step.foreach), None)
+        plan = await self.plan((await self._load_run(run_id)).version)
+        position = next((number for number, step in enumerate(plan.steps) if step.id == step_id and step.foreach), None)
         if position is None:
             raise InvalidInput("step", f"the run has no foreach step {step_id!r:.200}")
         after = min(first, MAX_ITEMS) - 1  # PostgreSQL stores an index in 32 bits
         page = await self._reads.asked(StepsOf(run_id, position, after, min(limit, _PAGE)))
         rows = [row for row in page.steps if row.number == position]
-        tasks = await self._tasks([row.task for row in rows if row.task])
+        tasks = await self._load_tasks([row.task for row in rows if row.task])
         return [item_view(row, tasks) for row in rows]
 
     async def run_of_task(self, task_id: int) -> Run | None:
         """Return the run of which a task is a step, or None. For the id of a child run, that is its parent."""
-        task = (await self._tasks([task_id])).get(task_id)
-        return None if task is None or task.body.step is None else await self._run(task.body.step[0])
+        task = (await self._load_tasks([task_id])).get(task_id)
+        return None if task is None or task.body.step is None else await self._load_run(task.body.step[0])
 
     async def runs_above(self, run_id: int) -> list[int]:
         """Return the runs that have started a run, directly or through other work, the nearest first."""
@@ -431,7 +432,8 @@ class WorkflowService:
         above = () if terms is None else terms.lineage.above
         return [decode(name, "run") for name in reversed(above) if kind_of(name) == "run"]
 
-    async def _children(self, rows: list[StepRow]) -> tuple[str, ...]:
+    async def _child_runs(self, rows: list[StepRow]) -> tuple[str, ...]:
+        """Return the ids of the child runs that these rows have started. A child run has the number of its task."""
         ids = [row.task for row in rows if row.task]
         started: set[int] = set()
         for cursor in range(0, len(ids), _PAGE):
@@ -454,14 +456,15 @@ class WorkflowService:
             reason = f"the definition of version {version} cannot be read: {type(error).__name__}: {error}"
             raise InvalidInput("version", reason) from error
 
-    async def _run(self, run_id: int) -> Run:
+    async def _load_run(self, run_id: int) -> Run:
         runs = (await self._reads.asked(RunsById((run_id,)))).runs
         if not runs:
             raise UnknownRun(encode(run_id, "run"))
         run: Run = runs[0]
         return run
 
-    async def _end_of(self, run_id: int) -> RunView | None:
+    async def _wait_once(self, run_id: int) -> RunView | None:
+        """Wait for a run to finish. Return None if its end may have been missed, and the caller must try again."""
         waiters = self._loop.waiters
         future = waiters.batch(run_id)
         try:
@@ -485,7 +488,7 @@ class WorkflowService:
         finally:
             waiters.drop_batch(run_id, future)
 
-    async def _rows(self, run_id: int) -> AsyncIterator[StepRow]:
+    async def _step_rows(self, run_id: int) -> AsyncIterator[StepRow]:
         cursor = (-1, WHOLE)
         while True:
             page = (await self._reads.asked(StepsOf(run_id, *cursor, _PAGE))).steps
@@ -495,7 +498,7 @@ class WorkflowService:
                 return
             cursor = (page[-1].number, page[-1].item)
 
-    async def _tasks(self, ids: list[int]) -> dict[int, Task | Outcome]:
+    async def _load_tasks(self, ids: list[int]) -> dict[int, Task | Outcome]:
         tasks: dict[int, Task | Outcome] = {}
         for cursor in range(0, len(ids), _PAGE):
             answer = await self._reads.asked(ById(tuple(ids[cursor : cursor + _PAGE])))
@@ -503,7 +506,7 @@ class WorkflowService:
             tasks.update((outcome.id, outcome) for outcome in answer.outcomes)
         return tasks
 
-    async def _values(self, plan: WorkflowPlan, rows: list[StepRow]) -> dict[int, JsonValue]:
+    async def _final_results(self, plan: WorkflowPlan, rows: list[StepRow]) -> dict[int, JsonValue]:
         """Return the results of the plan's final steps, by step number."""
         ids = [row.task for row in rows if row.task]
         results: dict[int, bytes] = {}

@@ -10,7 +10,7 @@ from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.run import Run, RunState, StepRow
 from wsaios.kernel.task import Outcome, Task
 from wsaios.kernel.views import StepView
-from wsaios.scheduler.service.workflows.run_views import SAMPLED_TASKS, count_truncated, step_view, telling_tasks
+from wsaios.scheduler.service.workflows.run_views import SAMPLED_TASKS, count_truncated, sample_tasks, step_view
 
 _REMEMBERED_STEPS: Final = 1000
 Tasks = Mapping[int, Task | Outcome]
@@ -24,13 +24,16 @@ class StepReader:
 
     def __init__(self, load_tasks: Callable[[list[int]], Awaitable[Tasks]]) -> None:
         self._load_tasks = load_tasks
+        # By (run id, number of tries, step number).
         self._finished: dict[tuple[int, int, int], StepView] = {}
 
     async def views(self, run: Run, plan: WorkflowPlan, rows: Mapping[int, list[StepRow]]) -> list[StepView]:
         """Return the view of each step, by its number. `rows` has the rows of those that have begun."""
         over = RunState(run.state).ended
-        large = {number for number, own in rows.items() if len(own) > SAMPLED_TASKS and not over}
-        tasks = await self._load_tasks([task for number in sorted(rows.keys() - large) for task in _ids(rows[number])])
+        large = {number for number, step_rows in rows.items() if len(step_rows) > SAMPLED_TASKS and not over}
+        tasks = await self._load_tasks(
+            [task for number in sorted(rows.keys() - large) for task in _task_ids(rows[number])]
+        )
         views = []
         for number, step in enumerate(plan.steps):
             if number in large:
@@ -42,17 +45,17 @@ class StepReader:
     async def _large_view(self, key: tuple[int, int, int], step: Step, rows: list[StepRow]) -> StepView:
         if key in self._finished:
             return self._finished[key]
-        view = step_view(step, rows, await self._load_tasks(telling_tasks(rows)), over=False)
+        view = step_view(step, rows, await self._load_tasks(sample_tasks(rows)), over=False)
         if view.state == "running":
             return view
-        view = _full_view(step, rows, await self._load_tasks(_ids(rows)), over=False)
+        view = _full_view(step, rows, await self._load_tasks(_task_ids(rows)), over=False)
         if len(self._finished) >= _REMEMBERED_STEPS:
             self._finished.clear()
         self._finished[key] = view
         return view
 
 
-def _ids(rows: list[StepRow]) -> list[int]:
+def _task_ids(rows: list[StepRow]) -> list[int]:
     return [row.task for row in rows if row.task]
 
 

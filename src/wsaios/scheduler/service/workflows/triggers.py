@@ -131,4 +131,6 @@ class TriggerService:
         size = len(msgspec.json.encode(payload))
         if size > self._max_data_bytes:
             raise InvalidInput("data", f"{size} bytes as JSON; this scheduler accepts at most {self._max_data_bytes}")
-        return int(await self._post(lambda asked: Emit(asked, name, payload, token, again, tenant, audit_records)))
+        return int(
+            await self._post(lambda reply_token: Emit(reply_token, name, payload, token, again, tenant, audit_records))
+        )

@@ -38,10 +38,10 @@ class VersionService:
         post: Post,
         clock: Clock,
         plan: Callable[[str], Awaitable[WorkflowPlan]],
-        ready: Callable[[WorkflowPlan], None],
+        check_runnable: Callable[[WorkflowPlan], None],
     ) -> None:
-        """Use `plan` to load a version's plan, and `ready` to reject a plan that cannot run in this process."""
-        self._ready = ready
+        """`plan` loads a version's plan, and `check_runnable` rejects a plan that cannot run in this process."""
+        self._check_runnable = check_runnable
         self._reads = reads
         self._post = post
         self._clock = clock
@@ -51,7 +51,7 @@ class VersionService:
         self, plan: WorkflowPlan, note: str, who: str, *, routed: bool = True, by_tenant: bool = False
     ) -> int:
         """Publish a plan, if `routed` as the version for all new runs of its name, and return its version number."""
-        self._ready(plan)
+        self._check_runnable(plan)
         stored = StoredDefinition(plan.version, plan.name, 0, plan.content)
         posted = self._post(lambda token: Publish(token, stored, note, who, routed, by_tenant), 1, len(plan.content))
         return int(await posted)
@@ -118,7 +118,10 @@ class VersionService:
         """
         new = with_run_options(NewRun(None, ""), options)
         key = (RUN + new.tenant, new.idempotency_key)
-        pairs = [*([key] if new.idempotency_key else []), *([(CLIENT, sent)] if sent else [])]
+        # A repeated request is found by its idempotency key, or by its client's token.
+        pairs = [key] if new.idempotency_key else []
+        if sent:
+            pairs.append((CLIENT, sent))
         if pairs:
             rows = (await self._reads.asked(IdempotencyOf(tuple(pairs), self._clock.now_us()))).keys
             for run in (await self._reads.asked(RunsById(tuple(row.task for row in rows)))).runs:

@@ -14,7 +14,7 @@ from wsaios.definitions.json_schema import schema_fields
 from wsaios.kernel.errors import InvalidInput, WrongVersion
 from wsaios.kernel.views import BatchView, RowResult, Why
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.service.inspection.inspect import ID_COLUMN
+from wsaios.scheduler.service.inspection.batch_views import ID_COLUMN
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
 from wsaios.server.rest.models import NULL, Body, Error, error_of, with_batch_options

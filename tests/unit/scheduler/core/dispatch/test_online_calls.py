@@ -13,7 +13,7 @@ from wsaios.kernel.ports.events import OpenBatch, Reported, SealBatch, StageRows
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
 from wsaios.kernel.usage import Spend
-from wsaios.scheduler.service.inspection.inspect import batch_view
+from wsaios.scheduler.service.inspection.batch_views import batch_view
 
 MODEL = "model/chat"
 CHAT = NewTask(MODEL, b"{}", priority=100, transient=True)

@@ -10,7 +10,8 @@ from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.ports.ledger import LAST, TaskView
 from wsaios.kernel.stage import Stage
 from wsaios.kernel.task import PRIORITY_CLASSES, HandlerSpec, LaneSpec, NewTask, Options
-from wsaios.scheduler.service.inspection.explain import meets_deadline, parked, starts_in_s
+from wsaios.scheduler.service.inspection.explain import parked
+from wsaios.scheduler.service.inspection.explain_start import meets_deadline, starts_in_s
 
 BULK, DEFAULT, INTERACTIVE = range(len(PRIORITY_CLASSES))
 SECOND_US = 1_000_000

@@ -1,0 +1,227 @@
+"""Answer `why`: what a task is waiting for, how many tasks are ahead of it, and when it is likely to start."""
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.cascade import WAITS, is_held
+from wsaios.kernel.clock import Clock
+from wsaios.kernel.ids import encode
+from wsaios.kernel.intake import NOT_ADMITTED
+from wsaios.kernel.ports.ledger import Rows, TaskView
+from wsaios.kernel.reuse import AWAITS_PROVIDER
+from wsaios.kernel.states import State
+from wsaios.kernel.task import BatchState, Flag, Outcome, Task
+from wsaios.kernel.views import Why, amount, moment
+from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.service.inspection import explain, explain_start, explain_steps
+from wsaios.scheduler.service.inspection.explain import Blocker
+from wsaios.scheduler.service.inspection.explain_order import why_in_queue
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
+
+AHEAD_COUNTED: Final = 10_000
+"""The most tasks that are counted ahead of one."""
+_NO_LEADER: Final = "no scheduler owns this ledger now"
+
+
+class WhyExplainer:
+    """Combines the ledger's record of a task with the state of the core, if this process has one.
+
+    `ledger_problem` returns why the scheduler of this process cannot write to the ledger, or "".
+    """
+
+    def __init__(
+        self, reads: AsyncReads, core: Callable[[], Core | None], clock: Clock, ledger_problem: Callable[[], str]
+    ) -> None:
+        self._reads = reads
+        self._core = core
+        self._clock = clock
+        self._ledger_problem = ledger_problem
+
+    async def why(self, view: TaskView) -> Why:
+        """Explain what a task is waiting for, or how it finished."""
+        if view.outcome is not None:
+            return _why_ended(view.outcome)
+        task = view.live
+        assert task is not None
+        core = self._core()
+        suspension = explain.suspension(core, task) if core is not None and task.state == State.RUNNING else None
+        if core is None or suspension is None:
+            why = await self._why_waiting(view, task)
+        else:
+            why = await self._why_suspended(core, view, task, suspension)
+        deadline_us = task.body.deadline_us
+        if deadline_us is not None:
+            in_time = None
+            if core is not None:
+                in_time = explain_start.meets_deadline(core, view, task, why.starts_in_s, self._clock.now_us())
+            why = msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
+        if core is not None and (stop := explain_steps.stop_near(core, task)):
+            why = msgspec.structs.replace(why, detail=f"{why.detail}; {stop}", cause="cap")
+        if core is not None and core.reordering.busy:
+            late = "; the order is being changed, and some waiting tasks have not been re-sorted yet"
+            why = msgspec.structs.replace(why, detail=why.detail + late)
+        return why
+
+    async def _why_suspended(
+        self, core: Core, view: TaskView, task: Task, suspension: tuple[explain.SortKey, int]
+    ) -> Why:
+        """Explain a suspended call. There is no start estimate: it is unknown when other calls will free a slot."""
+        sort_key, since_us = suspension
+        where = explain.describe_lane(core, lane_of_task(self._core(), view), view.shard.priority_class)
+        detail = f"attempt {task.body.attempts} is suspended at a checkpoint, waiting to resume in {where}"
+        ahead, _ = await self._count_ahead(
+            view, sort_key, *explain_start.competitors(core, lane_of_task(self._core(), view))
+        )
+        kind = "order" if ahead else "slot"
+        return Why(encode(task.id), State.RUNNING.word, kind, detail, moment(since_us), ahead)
+
+    async def _why_waiting(self, view: TaskView, task: Task) -> Why:
+        if (turn := task.body.turn) is not None and turn.waits and task.state == State.PENDING:
+            return await why_in_queue(self._reads, view, turn, AHEAD_COUNTED)
+        kind, detail, cause, limit = (
+            self._in_intake(task) or explain_steps.waits_of(self._core(), task) or await self._blocker_of(view, task)
+        )
+        core = self._core()
+        lane = lane_of_task(self._core(), view)
+        ahead = None
+        wait_s = None
+        if kind in {"slot", "order", "limit"} and cause != "no_worker":
+            if core is None or lane not in core.executor.lanes:
+                ahead, _ = await self._count_ahead(view, (task.key, task.id))
+            else:
+                ahead, wait_s = await self._estimate_start(core, view, task, limited=kind == "limit")
+                if kind == "slot" and ahead:
+                    kind = "order"
+                    detail = f"waits for its turn in {explain.describe_lane(core, lane, view.shard.priority_class)}"
+                if ahead and explain_start.is_behind_delayed_tasks(core, view, task, lane):
+                    detail += f"; {explain_start.AGED_IN_DELAY}"
+        word = State.PENDING.word if kind == "seal" else State(task.state).word
+        since = moment(task.body.changed_us)
+        return Why(encode(task.id), word, kind, detail, since, ahead, wait_s, cause=cause, limit=limit)
+
+    def _in_intake(self, task: Task) -> Blocker | None:
+        if task.body.reason != NOT_ADMITTED:
+            return None
+        if self._core() is None:
+            return Blocker("intake", f"{NOT_ADMITTED}; {_NO_LEADER}", "no_scheduler")
+        return Blocker("intake", NOT_ADMITTED)
+
+    async def _blocker_of(self, view: TaskView, task: Task) -> Blocker:
+        state = State(task.state)
+        body = task.body
+        if state == State.RUNNING:
+            return self._while_running(body.attempts)
+        if state == State.PAUSED:
+            return Blocker("pause", explain.pause_reason(self._core(), view, task, lane_of_task(self._core(), view)))
+        if body.dependencies_left:
+            return Blocker("dependency", f"waits for {amount(body.dependencies_left, 'task')} that it depends on")
+        if task.due_us is not None:
+            what = "will be retried" if state == State.RETRYING else "due"
+            after = f" after {body.reason}" if state == State.RETRYING else ""
+            return Blocker("time", f"{what} at {moment(task.due_us):%Y-%m-%d %H:%M:%S} UTC{after}")
+        if await is_being_uploaded(self._reads, self._core(), view):
+            return Blocker("seal", "its batch is still being uploaded")
+        awaits_job = state == State.PENDING and body.flags & Flag.AWAITS_JOB
+        held = AWAITS_PROVIDER if awaits_job else ""
+        if is_held(body.cascade):
+            held = WAITS
+        return Blocker("order", held) if held else self._why_queued(view, task)
+
+    def _while_running(self, attempt: int) -> Blocker:
+        if self._core() is None:
+            return Blocker("slot", f"attempt {attempt} was running; {_NO_LEADER}", "no_scheduler")
+        return Blocker("nothing", f"attempt {attempt} is in progress")
+
+    def _why_queued(self, view: TaskView, task: Task) -> Blocker:
+        core = self._core()
+        if problem := self._ledger_problem():
+            return Blocker("pause", f"the scheduler cannot write to the ledger: {problem}")
+        if core is None:
+            return Blocker("slot", _NO_LEADER, "no_scheduler")
+        lane = lane_of_task(self._core(), view)
+        held = explain.paused_or_missing(core, view, lane) or explain.parked(core, view, task, self._clock.now_us())
+        return held or Blocker("slot", explain.describe_slots(core, lane, view.shard.priority_class))
+
+    async def _estimate_start(
+        self, core: Core, view: TaskView, task: Task, *, limited: bool
+    ) -> tuple[int, float | None]:
+        """Return the number of tasks ahead and the estimated wait in seconds: the maximum over lane, limits and key."""
+        lane = lane_of_task(self._core(), view)
+        sort_key = (task.key, task.id)
+        now_us = self._clock.now_us()
+        ahead, calls = await self._count_ahead(view, sort_key, *explain_start.competitors(core, lane))
+        waits_s: list[float | None] = [explain_start.fills_for_s(core, view, now_us)]
+        if not limited or core.executor.slots.room(lane, view.shard.priority_class) <= 0:
+            waits_s.append(explain_start.starts_in_s(core, lane, view.shard.priority_class, calls, sort_key, now_us))
+        for bottleneck in explain_start.bottlenecks(core, view, task):
+            tasks_there, calls_there = await self._count_ahead(view, sort_key, bottleneck.windows)
+            ahead = max(ahead, tasks_there)
+            # The core kept running during the query, and a rate limiter's time must not go backwards.
+            wait_us = bottleneck.wait_us((tasks_there, calls_there), max(now_us, core.table.now_us))
+            waits_s.append(None if wait_us is None else wait_us / 1e6)
+        known = [wait_s for wait_s in waits_s if wait_s is not None]
+        # A task that waits although there is capacity is yielding to a more urgent one, for an unknown time.
+        return ahead, max(known) if len(known) == len(waits_s) and any(known) else None
+
+    async def _count_ahead(
+        self,
+        view: TaskView,
+        sort_key: explain.SortKey,
+        windows: Sequence[ShardWindow] = (),
+        suspended: Sequence[tuple[explain.SortKey, str]] = (),
+    ) -> tuple[int, int]:
+        """Count the tasks ahead of a sort key in its own shard, `windows` and `suspended`; return (tasks, calls)."""
+        core = self._core()
+        lane = lane_of_task(self._core(), view)
+        own = view.shard
+        fair = core is not None and core.executor.ordering.fair is not None
+        # With fair sharing, the sort key orders only one tenant's tasks. Those of other tenants are estimated below.
+        shards_ahead = [window.shard for window in windows if not fair or window.shard.tenant == own.tenant]
+        count = sum(key < sort_key for key, tenant in suspended if not fair or tenant == own.tenant)
+        # The rows that add no call, because they are in a micro-batch with another.
+        sharing_calls = 0
+        for size, shards in explain_start.by_batch_size(core, own, *shards_ahead).items():
+            rows_ahead = await self._count_in_ledger(Rows(shards, sort_key, max(0, AHEAD_COUNTED - count)))
+            count += rows_ahead
+            sharing_calls += rows_ahead - rows_ahead // size
+        if core is not None and fair:
+            others = Counter(tenant for _, tenant in suspended if tenant != own.tenant)
+            in_memory, to_count = core.executor.forecast.others_before(lane, own, sort_key, count, windows, others)
+            count += in_memory
+            for rows in to_count:
+                count += await self._count_in_ledger(rows._replace(most=min(rows.most, max(0, AHEAD_COUNTED - count))))
+        count = min(count, AHEAD_COUNTED)
+        return count, max(0, count - sharing_calls)
+
+    async def _count_in_ledger(self, rows: Rows) -> int:
+        return int(await self._reads.ahead(rows.shards, *rows.place, rows.most)) if rows.most else 0
+
+
+async def is_being_uploaded(reads: AsyncReads, core: Core | None, view: TaskView) -> bool:
+    """Return whether a task is a row that cannot start because its batch has not been sealed yet."""
+    if view.live is None or view.live.state != State.READY or not view.shard.batch:
+        return False
+    in_memory = core.table.batches.get(view.shard.batch) if core is not None else None
+    batch = in_memory or await reads.batch(view.shard.batch)
+    return batch is not None and batch.state == BatchState.STAGING
+
+
+def lane_of_task(core: Core | None, view: TaskView) -> str:
+    """Return the lane that a task was submitted to, or else that of its handler, or "" if neither is known."""
+    spec = core.executor.handlers.get(view.shard.handler) if core is not None else None
+    return view.shard.lane or (spec.lane if spec is not None else "")
+
+
+def _why_ended(outcome: Outcome) -> Why:
+    word = State(outcome.state).word
+    detail = outcome.body.reason or f"ended after {amount(outcome.body.attempts, 'attempt')}"
+    why = Why(encode(outcome.id), word, "nothing", detail, moment(outcome.ended_us))
+    deadline_us = outcome.body.deadline_us
+    if deadline_us is None:
+        return why
+    in_time = outcome.state == State.SUCCEEDED and outcome.ended_us <= deadline_us
+    return msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
