@@ -27,6 +27,7 @@ _MODULES: Final = {
     "kafka": ("aiokafka",),
     "metrics": ("prometheus_client",),
     "mqtt": ("paho",),
+    "ocr": ("rapidocr", "onnxruntime"),
     "parquet": ("pyarrow",),
     "plugins": ("yaml", "packaging"),
     "postgres": ("asyncpg",),

@@ -57,6 +57,9 @@ SkipOption = Annotated[
 SheetOption = Annotated[
     str | None, typer.Option("--sheet", metavar="NAME", help="Sheet of an .xlsx file.", rich_help_panel=_PANEL)
 ]
+OcrOption = Annotated[
+    bool, typer.Option("--ocr", help="Recognise the text of images and scanned PDF pages, without a key.")
+]
 RereadOption = Annotated[
     bool,
     typer.Option("--reread", help="Ask again about the files that keep an earlier text. Functions run for all rows."),

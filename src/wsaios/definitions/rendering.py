@@ -18,7 +18,7 @@ from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition, ap
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.model_kinds import EMBEDDING_MODEL, LANGUAGE_MODEL, ModelKind
 from wsaios.kernel.task import MODEL, HandlerSpec, kind_of
-from wsaios.kernel.views import PARTIAL_TEXT
+from wsaios.kernel.views import PARTIAL_TEXT, with_ocr_warning
 
 RESULT: Final = "result"
 """The name under which the template of a later stage finds the previous answer."""
@@ -26,6 +26,8 @@ ARGUMENTS: Final = "$arguments"
 """The reserved column that `row_with_arguments` and `unreadable_row` add."""
 PARTIAL: Final = "$partial"
 """The reserved column that marks a row whose text lacks a part of its document."""
+RECOGNISED: Final = "$ocr"
+"""The reserved column that marks a row with text from OCR."""
 UNREADABLE: Final = "unreadable_row"
 """The code of the error with which an `unreadable_row` fails."""
 _MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "url", "body"})
@@ -85,10 +87,15 @@ def render_row(
     return row_arguments(definition, _own_arguments(definition, kind, row, handler, spec))
 
 
-def template_warning(definition: BatchDefinition, stored: bytes) -> str:
-    """Return a stored row's `prompt_warning`: that its text is partial, or else its `Template.warning`."""
+def template_warning(definition: BatchDefinition, stored: bytes, reported: str = "") -> str:
+    """Return a stored row's `prompt_warning`: that its text is partial, or else its `Template.warning`.
+
+    `reported` is the warning from its model, which the mark for OCR must not hide.
+    """
     with suppress(InvalidInput):
         row = decode_row(split_stored(stored)[0])
+        if row.get(RECOGNISED) is True:
+            return with_ocr_warning(PARTIAL_TEXT if row.get(PARTIAL) is True else reported)
         if row.get(PARTIAL) is True:
             return PARTIAL_TEXT
         if why_unreadable(row) is None and definition.prompt is not None:
@@ -186,7 +193,7 @@ def why_unreadable(row: Mapping[str, Any]) -> str | None:
 
 def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the input's columns in a stored row."""
-    return {name: value for name, value in row.items() if name not in {ARGUMENTS, PARTIAL}}
+    return {name: value for name, value in row.items() if name not in {ARGUMENTS, PARTIAL, RECOGNISED}}
 
 
 def _check_whole_request(definition: BatchDefinition) -> None:

@@ -189,7 +189,7 @@ class RowResult(msgspec.Struct, frozen=True):
         prompt_warning: ``"cut"`` if the model read only a part of the prompt, ``"unreadable"`` if a built-in model does
             not know its characters, ``"blank"`` if the row had no text for it, ``"incomplete"`` if a placeholder was
             null, ``"partial"`` if its text lacks a part of its document, and otherwise empty. Only `BatchRowsOf` gives
-            the last three.
+            the last three. It also gives ``"ocr"`` for recognised text, after a comma if there is another warning.
         margin: As in `ModelOutput`.
         handler: In a batch with several stages, the one at which the row ended without a result; otherwise empty.
         omitted_fields: Whether the model left out one of the batch's `fields`, which became null.
@@ -216,6 +216,13 @@ NULL_IN_PROMPT: Final = "incomplete"
 CUT_PROMPT: Final = "cut"
 UNREADABLE_PROMPT: Final = "unreadable"
 PARTIAL_TEXT: Final = "partial"
+RECOGNISED_TEXT: Final = "ocr"
+WARNING_SEPARATOR: Final = ", "
+
+
+def with_ocr_warning(other: str) -> str:
+    """Return the `prompt_warning` of a row with text from OCR. It is the only one that can stand beside another."""
+    return other + WARNING_SEPARATOR + RECOGNISED_TEXT if other else RECOGNISED_TEXT
 
 
 class RunView(msgspec.Struct, frozen=True):

@@ -15,6 +15,7 @@ from wsaios.engines.invoke.code_digest import code_digest
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.models import built_in_handler
+from wsaios.inference.ocr_model import OCR_MODEL, ocr_settings
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision, serving_revisions
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import UnknownHandler, WsaiosError
@@ -89,7 +90,7 @@ def restore_built_in(registry: Registry, log: Log, batch: Batch, name: str) -> N
     revisions = batch.meta.get("revisions")
     # A built-in model's revision is its name.
     was_built_in = isinstance(revisions, dict) and revisions.get(name) == DESCRIBED + name.removeprefix(MODEL)
-    if was_built_in and registry.runs_locally(name):
+    if (was_built_in or name == MODEL + OCR_MODEL) and registry.runs_locally(name):
         try:
             _add_if_built_in(registry, name)
         except WsaiosError as error:
@@ -97,7 +98,9 @@ def restore_built_in(registry: Registry, log: Log, batch: Batch, name: str) -> N
 
 
 def _add_if_built_in(registry: Registry, name: str) -> None:
-    if is_built_in(name) and name not in registry.specs:
+    if name == MODEL + OCR_MODEL and name not in registry.specs:
+        registry.add_model(OCR_MODEL, ocr_settings(registry.models.config), implicit=True)
+    elif is_built_in(name) and name not in registry.specs:
         # Loading takes seconds, which must not block the scheduler.
         registry.add_built_in(built_in_handler(name.removeprefix(MODEL), lazy=True))
 

@@ -27,6 +27,7 @@ from wsaios.definitions.provider_batch_options import ANSWER_LIMITS
 from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.inference.models import BuiltInHandler, ModelHandler, resolve
+from wsaios.inference.ocr_model import OCR_MODEL, ocr_settings
 from wsaios.inference.serving.fingerprints import fingerprints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.rate_limits import announced_in
@@ -326,6 +327,8 @@ class Registry:
         model = name.removeprefix(MODEL)
         if not name.startswith(MODEL):
             self.add_handler(name, import_function(name, Path.cwd(), "handler"), implicit=True)
+        elif model == OCR_MODEL:
+            self.add_model(model, ocr_settings(self.models.config), implicit=True)
         elif is_served(model, [known.removeprefix(MODEL) for known in self.specs if known.startswith(MODEL)]):
             self.add_model(model, *declaration(model, "openai", {}), implicit=True)
         else:

@@ -1,10 +1,7 @@
 """`wsaios.map`, which runs a scheduler of its own in a background thread."""
 
 import asyncio
-import contextvars
 import os
-import threading
-from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Literal, Unpack, overload
@@ -24,11 +21,12 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option
 from wsaios.ledger.location import STARTS_OVER, is_in_memory, is_service
 from wsaios.ledger.ownership import Holder
-from wsaios.registry.event_loop import loop_factory
 from wsaios.registry.working_dir import ledger_from
+from wsaios.sdk.background import in_background
 from wsaios.sdk.hosts.command_client import CommandClientHost
 from wsaios.sdk.open_host import open_host
 from wsaios.sdk.plugin_handlers import plugin_handlers
+from wsaios.sdk.recognition import blocking, pages_on_ledger
 from wsaios.sdk.remote.call_client import call_client
 from wsaios.sdk.remote.client import Client
 from wsaios.sdk.remote.owner_lookup import owned
@@ -61,6 +59,7 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
             dicts, and `price` is a pair of the input price and the output price. `retry_failed` runs the failed rows of
             an earlier call again. `attach` names one or more columns that hold images or PDFs, as paths, URLs or bytes.
             In a folder of documents, `attach_scans` sends photos, and PDFs with unreadable pages, as files.
+            `ocr` recognises their text instead, on this machine.
             `reread` asks again about the files that keep an earlier text because it has an answer.
             `hold`, `on_stop`, `reuse` and `store_columns` work as in `submit_many`. `into` names the column for the
             results, and is the prefix of the other new columns. They replace columns with the same names.
@@ -119,7 +118,10 @@ def _as_subtask(data: Any, options: dict[str, Any]) -> Any:
 
 def _in_this_process(job: MapJob, host: CommandHost, *, can_resume: bool) -> Any:
     with job.reporting():
-        plan = job.prepare(Supplied(plugins=plugin_handlers, find_texts=TextFinder.in_ledger(host.url)))
+        pages = pages_on_ledger(host.url, job.call.request.config, job.listener, job.warn, job.call.run.grace_s)
+        recognise = None if job.call.run.dry_run else blocking(pages, job.note)
+        finder = TextFinder.in_ledger(host.url)
+        plan = job.prepare(Supplied(plugins=plugin_handlers, find_texts=finder, recognise=recognise))
         if plan.remote and plan.request.callee in job.call.functions:
             raise InvalidInput(option("handler"), "workers must import it, so give it as 'MODULE:FUNCTION'")
         if job.call.run.dry_run:
@@ -159,38 +161,3 @@ async def _run(job: MapJob, host: CommandHost) -> None:
 def _stopping(job: MapJob, *, can_resume: bool) -> str:
     afterwards = "the same call resumes" if can_resume else STARTS_OVER
     return f"stopping; running rows have {job.call.run.grace_s:g} s to finish, and {afterwards}"
-
-
-def in_background(work: Coroutine[Any, Any, None], on_interrupt: Callable[[], None]) -> None:
-    """Run `work` on an event loop in another thread, since this one may have a running loop, and wait for it.
-
-    An interrupt cancels the work, and is raised once that has ended. A second one is raised at once.
-    """
-    loop = (loop_factory() or asyncio.new_event_loop)()
-    task = loop.create_task(work)
-    ended = threading.Event()
-
-    def run() -> None:
-        with asyncio.Runner(loop_factory=lambda: loop):
-            try:
-                loop.run_until_complete(asyncio.wait([task]))
-            finally:
-                ended.set()
-
-    # A notebook finds the cell for a thread's output through the context.
-    threading.Thread(target=contextvars.copy_context().run, args=(run,), name="wsaios-map", daemon=True).start()
-    try:
-        _wait(ended)
-    except BaseException:
-        on_interrupt()
-        with suppress(RuntimeError):  # the loop has closed already
-            loop.call_soon_threadsafe(task.cancel)
-        _wait(ended)
-        raise
-    task.result()
-
-
-def _wait(ended: threading.Event) -> None:
-    # A wait without a timeout misses a signal that arrives just before it, or that another thread receives.
-    while not ended.wait(0.1):
-        pass

@@ -40,6 +40,7 @@ _LABELS: Final = {
     "then_prompts": option("then_prompt"),
     "attach": option("attach"),
     "attach_scans": option("attach_scans"),
+    "ocr": option("ocr"),
     "attachments": "the attached files",
     "system": option("system"),
     "params": option("params"),

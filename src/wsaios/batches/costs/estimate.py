@@ -32,6 +32,7 @@ from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.prices import PriceList, format_price
 from wsaios.kernel.task import MODEL, ModelSpec
 from wsaios.scheduler.api.requests import HandlerOf
+from wsaios.tables.files.documents import DocumentTable
 from wsaios.tables.progress import UNREPORTED, ReadingProgress
 
 _SHOWN_ROWS: Final = 3
@@ -157,7 +158,10 @@ def _estimate_plans(
     ]
     together = estimate(chain(_calls(plan, progress), fold_calls), model, reused[0], cheap)
     rows = together.rows - len(fold_calls)
-    return replace(together, rows=rows, first=together.first[:rows], fold_rows=len(fold_calls))
+    pages = plan.table.unrecognised_pages(plan.numbers) if isinstance(plan.table, DocumentTable) else 0
+    return replace(
+        together, rows=rows, first=together.first[:rows], fold_rows=len(fold_calls), unrecognised_pages=pages
+    )
 
 
 def _calls(plan: BatchPlan, progress: ReadingProgress) -> Iterable[Mapping[str, object]]:

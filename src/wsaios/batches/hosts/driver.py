@@ -119,6 +119,13 @@ class Host(ABC):
         """Return the progress of a batch that has finished."""
         return await self.ask(BatchProgressOf(batch.id))
 
+    async def pause(self, batch: int, note: Callable[[str], None]) -> None:  # noqa: B027  # most hosts need none
+        """Keep the rows of a stopped run from starting, if they would after `stop`."""
+
+    async def interrupt(self, batch: int, note: Callable[[str], None]) -> None:
+        """Pause the batch after Ctrl-C, so that no scheduler continues it unless the run is repeated."""
+        await self.pause(batch, note)
+
 
 class CommandHost(Host):
     """The host that `open_host` yields for the ledger at `url`: call `planning`, `start` and at last `stop`."""
@@ -138,13 +145,6 @@ class CommandHost(Host):
 
     async def finish(self) -> None:
         """Complete what this process has begun for other runs. Call it before `stop`, unless the run is interrupted."""
-
-    async def pause(self, batch: int, note: Callable[[str], None]) -> None:
-        """Keep the rows of a stopped run from starting, if they would after `stop`."""
-
-    async def interrupt(self, batch: int, note: Callable[[str], None]) -> None:
-        """Pause the batch after Ctrl-C, so that no scheduler continues it unless the run is repeated."""
-        await self.pause(batch, note)
 
     @abstractmethod
     async def stop(self) -> None:

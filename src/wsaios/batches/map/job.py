@@ -94,7 +94,7 @@ class MapJob:
         """Show a message to the user."""
         self.listener.note(text)
 
-    def _warn(self, text: str) -> None:
+    def warn(self, text: str) -> None:
         """Show a message about the input or the results, also in a quiet run."""
         if not self.call.run.quiet:
             self.listener.note(text)
@@ -118,7 +118,7 @@ class MapJob:
             call.request,
             self._folder,
             *reading_progress(listener),
-            self._warn,
+            self.warn,
             supplied,
         )
         if self._is_path:
@@ -128,7 +128,7 @@ class MapJob:
         self._check_result_column()
         self._folds = FoldRun(plan.request, plan_folds(plan), listener, handler_wait_s=HANDLER_WAIT_S)
         for warning in call.warnings():
-            self._warn(warning)
+            self.warn(warning)
         return plan
 
     def _check_result_column(self) -> None:
@@ -207,7 +207,7 @@ class MapJob:
         frame = self._frame
         driver = self._driver
         columns, types = self._results.columns(frame.names, self.plan.layout, self.call.run.into)
-        rows = frame.with_columns(columns, self.plan.checked.rows, types, self._warn)
+        rows = frame.with_columns(columns, self.plan.checked.rows, types, self.warn)
         if driver is None or driver.batch is None:
             return rows
         name = encode(driver.batch.id, "batch")
@@ -224,11 +224,11 @@ class MapJob:
             self.listener.note(line)
         warnings = warning_lines(self._results.tally.warnings, self.plan.request.model)
         for line in (*warnings, *rare_label_warnings(driver.cascade.view)):
-            self._warn(line)
+            self.warn(line)
         for line in omitted_field_lines(self._results.tally.omitted_fields):
-            self._warn(line)
+            self.warn(line)
         if mixed := mixed_models(driver.batch.meta):
-            self._warn(mixed_models_warning(name, mixed))
+            self.warn(mixed_models_warning(name, mixed))
         return rows
 
     def _show_grades(self) -> None:
@@ -239,7 +239,7 @@ class MapJob:
             for line in (*grades, *example_lines(trial.example_rows)):
                 self.listener.note(line)
         for line in estimate_lines(cross_validation_of(self._folds), quiet=self.call.run.quiet, whole=in_notebook):
-            self._warn(line)
+            self.warn(line)
         for line in ungraded_lines(self.plan.request, None if trial is None else trial.accuracy):
             self.listener.note(line)
 

@@ -44,6 +44,7 @@ class MapOptions(TypedDict, total=False):
     params: Mapping[str, Any] | Sequence[str] | None
     attach: Sequence[str] | None
     attach_scans: bool | None
+    ocr: bool | None
     reread: bool | None
     mapping: Mapping[str, str | int] | Sequence[str] | None
     id_column: str | int | None

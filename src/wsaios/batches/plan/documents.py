@@ -26,6 +26,7 @@ def document_use(request: BatchRequest, prompts: Prompts | None, request_bytes: 
         can_attach=prompts is not None and "attach" not in prompts.kind.refused_options and not prompts.max_labels,
         attaches=attaches,
         request_bytes=request_bytes,
+        ocr=request.ocr,
     )
 
 

@@ -37,6 +37,7 @@ from wsaios.batches.plan.openai_file import refuse_options, refuse_other_output,
 from wsaios.batches.plan.prompts import prompts_of
 from wsaios.batches.plan.request import BatchRequest, check_combination
 from wsaios.batches.plan.results import note_fields, plan_layout
+from wsaios.batches.plan.scans import check_ocr, recognise_scans
 from wsaios.batches.plan.supplied import InputRows, Supplied
 from wsaios.batches.plan.trial import plan_trial
 from wsaios.batches.plan.verbatim import plan_verbatim, source_texts
@@ -264,7 +265,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             **({} if self.shared_key is None else {SHARED_KEY: self.shared_key}),
             **({} if files is None else {"input": str(self.file.path), "out": str(files.results)}),
             "digest": self.checked.digest,
-            **({} if self.texts_digest is None else {TEXTS: self.texts_digest, READERS: readers_version()}),
+            **self._texts_meta(),
             **({EARLIER_TEXTS: self.table.earlier_count} if self.may_have_earlier_texts else {}),
             "reading": self.table.reading(),
             "wanted": list(self.table.wanted),
@@ -290,6 +291,12 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "sent_columns": self.sent_columns,
             **model_fingerprints(self.intake, self.models),
         }
+
+    def _texts_meta(self) -> dict[str, Any]:
+        if not isinstance(self.table, DocumentTable) or self.texts_digest is None:
+            return {}
+        meta = {TEXTS: self.texts_digest, READERS: readers_version() + self.table.texts.ocr_version}
+        return {**meta, "ocr": True} if self.request.ocr else meta
 
     def _method(self) -> dict[str, Any]:
         """Return what the rows ask that `definition` does not say. A running scheduler's settings are left out."""
@@ -402,6 +409,7 @@ def prepare(
     only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
     only_wanted = only_wanted and not request.store_columns
     table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
+    check_ocr(request, table)
     prompt_columns = wanted_columns(columns, None, required, accepted, prompts)
     table.set_used_columns((*prompt_columns, *request.attach))
     attachments = given.attachments or _attachments(request, file, table, folder, models, prompt_columns)
@@ -432,6 +440,7 @@ def prepare(
             if file.size_bytes
             else None
         )
+        recognise_scans(table, intake, given)
         rows = check(lambda: table.reported_rows(progress), intake, table.findings) if file.size_bytes else 0
         checked = CheckedInput(rows, table.digest)
     finally:

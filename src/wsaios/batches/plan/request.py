@@ -80,6 +80,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     model: Annotated[str | None, Rule(_model, identity=True, own_key=True)] = None
     attach: Annotated[tuple[str, ...], Rule(_names, identity=True, own_key=True)] = ()
     attach_scans: Annotated[bool, Rule(identity=True)] = False
+    ocr: Annotated[bool, Rule(identity=True)] = False
     mapping: Annotated[dict[str, str], Rule(identity=True, own_key=True)] = msgspec.field(default_factory=dict)
     limit: Annotated[int | None, Rule(integer(1, MAX_ROWS), identity=True, own_key=True)] = None
     lane: Annotated[str | None, Rule(check_name, identity=True)] = None
@@ -235,8 +236,13 @@ def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
         request = _with_examples(request, options["examples"])
     elif unused := request.given(("examples_column", "folds")):
         raise no_effect(min(unused), "applies only with " + option("examples"))
-    if not request.attach_scans:
-        return request
+    return _with_attached_scans(request) if request.attach_scans else request
+
+
+def _with_attached_scans(request: BatchRequest) -> BatchRequest:
+    if request.ocr:
+        reason = "it reads the scans as text, and " + option("attach_scans") + " sends them as files; give only one"
+        raise InvalidInput(option("ocr"), reason, code="conflict")
     if request.attach:
         reason = "it sends only the scans as files, and " + option("attach") + " all; give only one of them"
         raise InvalidInput(option("attach_scans"), reason, code="conflict")

@@ -6,7 +6,7 @@ parsing the file again. The one with the id of its batch or run tells later read
 
 import asyncio
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import chain
 from typing import Final
@@ -141,6 +141,14 @@ async def store_run_texts(
     """
     texts = _in_input(table, encode(run, "run"), input_name)
     await _send(texts, lambda page: ask(StoreRunTexts(run, input_name, page)))
+
+
+async def store_page_texts(
+    pages: Iterable[tuple[str, Document]], batch: int, ask: Callable[[StoreTexts], Awaitable[None]]
+) -> None:
+    """Store the texts of scanned pages, by their keys, with the batch that has recognised them."""
+    texts = (_stored(key, document, 0, "") for key, document in pages)
+    await _send(texts, lambda page: ask(StoreTexts(batch, page)))
 
 
 async def _send(texts: Iterator[StoredText], send_page: Callable[[list[StoredText]], Awaitable[None]]) -> None:

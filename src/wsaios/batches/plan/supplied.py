@@ -14,6 +14,7 @@ from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InputError
 from wsaios.registry.registry import Registrations, Registry
 from wsaios.tables.content import Content
+from wsaios.tables.files.scanned_pages import Recognise
 from wsaios.tables.files.texts import FindTexts
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.rows import Row
@@ -137,6 +138,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
         attachments: The images and PDFs, in place of files on this machine.
         sample: The ascending numbers of the rows that the request's `sample` takes, in place of random ones.
         find_texts: Gives the texts of documents that the ledger has.
+        recognise: Reads the scanned pages that it lacks. Without it, as in a dry run, they get placeholders.
         quiet: Whether to leave out the notes that only repeat the options.
     """
 
@@ -150,6 +152,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
     attachments: RowAttachments | None = None
     sample: list[int] | None = None
     find_texts: FindTexts | None = None
+    recognise: Recognise | None = None
     quiet: bool = False
 
 

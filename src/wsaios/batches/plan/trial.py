@@ -23,6 +23,7 @@ from wsaios.definitions.schema_types import type_of
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
+from wsaios.tables.files.documents import DocumentTable
 from wsaios.tables.output.nested import WHOLE_ANSWER, parts_of
 from wsaios.tables.progress import UNREPORTED, ReadingProgress
 from wsaios.tables.source import InputTable, Source
@@ -52,10 +53,11 @@ def plan_trial(
     if request.grades and request.model is not None and not request.then and (prompts is None or prompts.gives_vectors):
         reason = "an embedding model gives no answers to compare without " + option("labels")
         raise no_effect("expect" if request.expect else "expect_file", reason)
-    # The length of an attachment is not known without opening it.
+    # The length of an attachment is not known without opening it, nor that of a scan without recognising it.
+    has_scans = isinstance(table, DocumentTable) and bool(table.texts.pending)
     lengths = (
         ()
-        if request.sample is None or request.attach
+        if request.sample is None or request.attach or has_scans
         else array("L", _prompt_lengths(request, table, intake, progress))
     )
     if request.expect_file is not None:

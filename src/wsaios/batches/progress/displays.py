@@ -19,6 +19,7 @@ _MIB: Final = 1 << 20
 _PHASE_LABELS: Final = {
     "read_files": "reading",
     "read_rows": "reading",
+    "recognise": "OCR",
     "copy": "copying",
     "accept": "accepting",
     "run": "running",
@@ -283,6 +284,8 @@ def progress_counts(phase: str, done: int, total: int, failed: int, estimator: R
         return f"{done:,} rows"
     if phase == "read_files":
         return f"{done:,}/{total:,} files{left}"
+    if phase == "recognise":
+        return f"{done:,}/{total:,} pages{left}"
     if phase == "copy":
         return f"{done / _MIB:,.0f}/{total / _MIB:,.0f} MiB, {estimator.rate / _MIB:,.0f} MiB/s{left}"
     failures = f"{failed:,} failed, " if phase == "run" else ""

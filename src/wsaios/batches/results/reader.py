@@ -21,7 +21,7 @@ from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import Forbidden, WrongVersion
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.states import State
-from wsaios.kernel.views import BatchView, RowResult
+from wsaios.kernel.views import RECOGNISED_TEXT, WARNING_SEPARATOR, BatchView, RowResult, with_ocr_warning
 from wsaios.scheduler.api.requests import BatchDefinitionOf, BatchResults, BatchRowsOf, Request
 from wsaios.tables.output.layout import error_text
 
@@ -171,8 +171,11 @@ class ResultReader:
             result, failure = self._answer_class.apply(_decode(outcome.result))
             outcome = replace(outcome, result=msgspec.json.encode(result), failure=failure)
         number = outcome.row if self._numbers is None else self._numbers[outcome.row - 1]
-        if warning := (self._warnings and self._warnings.get(number)) or outcome.prompt_warning:
-            tally.warnings[warning] += 1
+        warning = (self._warnings and self._warnings.get(number)) or outcome.prompt_warning
+        if warning == RECOGNISED_TEXT != outcome.prompt_warning:  # it must not hide that the model cut the prompt
+            warning = with_ocr_warning(outcome.prompt_warning)
+        if warning:
+            tally.warnings.update(warning.split(WARNING_SEPARATOR))
         tally.truncated += outcome.truncated
         if outcome.omitted_fields:
             tally.omitted_fields.add(number)

@@ -7,7 +7,15 @@ from typing import Final
 from wsaios.batches.results.omitted_fields import OmittedFields
 from wsaios.inference.weights import BUILT_IN, MINILM, MULTILINGUAL, other_model_hint
 from wsaios.kernel.message import option
-from wsaios.kernel.views import BLANK_PROMPT, CUT_PROMPT, NULL_IN_PROMPT, PARTIAL_TEXT, UNREADABLE_PROMPT, amount
+from wsaios.kernel.views import (
+    BLANK_PROMPT,
+    CUT_PROMPT,
+    NULL_IN_PROMPT,
+    PARTIAL_TEXT,
+    RECOGNISED_TEXT,
+    UNREADABLE_PROMPT,
+    amount,
+)
 from wsaios.tables.output.table import is_message
 
 _SHOWN_LABELS: Final = 20
@@ -54,6 +62,8 @@ def warning_lines(counts: Mapping[str, int], model: str | None = None) -> Iterat
         yield f"incomplete prompts: {amount(null, 'row')} had null for a placeholder; see the column prompt_warning"
     if partial := counts.get(PARTIAL_TEXT):
         yield f"partly read: the text of {amount(partial, 'document')} is incomplete; see the column prompt_warning"
+    if recognised := counts.get(RECOGNISED_TEXT):
+        yield f"ocr: {amount(recognised, 'document')} may have misread characters; see the column prompt_warning"
     if unreadable := counts.get(UNREADABLE_PROMPT):
         problem = (
             f"the model cannot read the characters of {amount(unreadable, 'row')}, so the labels there are guesses"

@@ -9,7 +9,7 @@ import msgspec
 from wsaios.batches.rows.prompts import Prompts, template_error
 from wsaios.batches.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.batches.rows.typed_cells import TypedCells
-from wsaios.definitions.rendering import RESULT, row_arguments, stage_columns
+from wsaios.definitions.rendering import PARTIAL, RECOGNISED, RESULT, row_arguments, stage_columns
 from wsaios.definitions.template import is_blank, path_from, template_of, value_of
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.blobs import Blob, resolved_size, too_large
@@ -17,7 +17,7 @@ from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES
-from wsaios.kernel.views import BLANK_PROMPT, PARTIAL_TEXT
+from wsaios.kernel.views import BLANK_PROMPT, PARTIAL_TEXT, with_ocr_warning
 from wsaios.tables.formats.mapping import ColumnMapping, missing_column, row_id
 from wsaios.tables.formats.rows import Findings, Kind, Row
 
@@ -81,8 +81,8 @@ class RowSelection(msgspec.Struct, frozen=True):
 class InputEntry(msgspec.Struct, frozen=True, gc=False):
     """A row ready to become a task: its number, its line, its id in the results, its arguments and its columns.
 
-    A row with a `failure` has no arguments, and fails for that reason without a call. `is_partial` is as in `Row`.
-    `own` has the arguments before the batch's options apply, which is how the row is stored.
+    A row with a `failure` has no arguments, and fails for that reason without a call. `own` has the arguments before
+    the batch's options apply, which is how the row is stored. `marks` are the reserved columns for its warnings.
     """
 
     number: int
@@ -91,7 +91,7 @@ class InputEntry(msgspec.Struct, frozen=True, gc=False):
     arguments: dict[str, Any]
     columns: dict[str, Any] = {}
     failure: str = ""
-    is_partial: bool = False
+    marks: dict[str, bool] = {}
     own: dict[str, Any] = {}
 
 
@@ -172,7 +172,7 @@ def entries(
             else:
                 if findings is not None:
                     _note_warning(row, arguments, selection, findings)
-                yield InputEntry(row.number, row.line, identity, arguments, columns, is_partial=row.is_partial, own=own)
+                yield InputEntry(row.number, row.line, identity, arguments, columns, marks=_marks(row), own=own)
                 continue
         if findings is not None:
             findings.failed_rows.add(row.number)
@@ -228,9 +228,16 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
     return count
 
 
+def _marks(row: Row) -> dict[str, bool]:
+    marks = {PARTIAL: True} if row.is_partial else {}
+    return marks | {RECOGNISED: True} if row.is_recognised else marks
+
+
 def _note_warning(row: Row, arguments: dict[str, Any], selection: RowSelection, findings: Findings) -> None:
     """Note a row's `prompt_warning`. With attachments, a document is sent even if the prompt has no placeholder."""
-    if row.is_partial:
+    if row.is_recognised:
+        findings.prompt_warnings[row.number] = with_ocr_warning(PARTIAL_TEXT if row.is_partial else "")
+    elif row.is_partial:
         findings.prompt_warnings[row.number] = PARTIAL_TEXT
     elif selection.attachments is None or selection.kind != "documents":
         _note_blank(row, arguments, selection.prompts, findings)

@@ -10,7 +10,7 @@ from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import RowSelection, entries
 from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.labels import is_multi_label
-from wsaios.definitions.rendering import ARGUMENTS, PARTIAL, row_with_arguments, unreadable_row
+from wsaios.definitions.rendering import ARGUMENTS, row_with_arguments, unreadable_row
 from wsaios.definitions.template import Template, template_of
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
@@ -83,10 +83,10 @@ def _from_entries(rows: Iterable[Row], selection: RowSelection) -> Iterator[Mapp
         # A spreadsheet's numbers enter a prompt as Python writes them, which can differ from JSON.
         renders = template is not None and (selection.kind != "xlsx" or template.render(columns) in own.values())
         row = columns if renders and ARGUMENTS not in columns else row_with_arguments(columns, own)
-        stored = _storable({**row, PARTIAL: True} if entry.is_partial else row)
+        stored = _storable({**row, **entry.marks} if entry.marks else row)
         if stored is None:
             least = {name: value for name, value in columns.items() if name in needed}
-            stored = row_with_arguments(least | ({PARTIAL: True} if entry.is_partial else {}), own)
+            stored = row_with_arguments(least | entry.marks, own)
         yield stored
 
 

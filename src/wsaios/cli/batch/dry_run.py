@@ -102,6 +102,9 @@ def _lines(estimate: Preview, model: str, *, price_hint: str | None) -> Iterator
     if estimate.attachments:
         attachments = amount(estimate.attachments, "attachment")
         yield f"the estimates leave out {attachments}; to measure them, run with --limit 3"
+    if estimate.unrecognised_pages:
+        pages = amount(estimate.unrecognised_pages, "page")
+        yield f"the estimates leave out {pages} that --ocr has yet to recognise; to measure some, run with --sample 3"
     if estimate.max_output_tokens is not None:
         yield f"output: at most {amount(estimate.max_output_tokens, 'token')}"
     if estimate.estimated_input_cost is not None:

@@ -13,6 +13,7 @@ from wsaios.cli.table_options import (
     EncodingOption,
     FormatOption,
     HeaderLineOption,
+    OcrOption,
     QuotingOption,
     RereadOption,
     SheetOption,
@@ -102,6 +103,7 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
             "--attach-scans", help="In a folder of documents, send photos and PDFs with unreadable pages as files."
         ),
     ] = False
+    ocr: OcrOption = False
     system: Annotated[str | None, typer.Option("--system", metavar="TEXT", help="System message for every row.")] = None
     params: Annotated[
         list[str] | None,
@@ -447,6 +449,7 @@ class RunCommand(ShortHelp):
         ),
         "Reading the input": (
             *("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet", "--quoting", "--skip"),
+            "--ocr",
         ),
         "Results": (
             *("--id", "--keep-columns", "--keep-failed", "--explode", "--fields-only"),

@@ -136,7 +136,7 @@ def run_batch(flags: RunFlags) -> None:
 def _needs_of(flags: RunFlags) -> Needs:
     return Needs(
         ledger=flags.ledger,
-        flags={"schema": flags.schema or flags.fields},
+        flags={"schema": flags.schema or flags.fields, "ocr": flags.ocr},
         inputs=[*flags.source, flags.expect_file, flags.examples],
         has_examples=flags.examples is not None,
         out=flags.out,
@@ -204,6 +204,11 @@ def _run(
         host = stack.enter_context(open_host(url, grace_s, calls_model=request.calls_model))
         stack.callback(lambda: runner.run(host.stop()))
         request, supplied = runner.run(host.planning(request))
+        if request.ocr:
+            from wsaios.sdk.recognition import blocking, pages_on_ledger
+
+            pages = pages_on_ledger(url, request.config, progress, note, grace_s)
+            supplied = replace(supplied, recognise=blocking(pages, progress.note))
         plan = prepare(request, folder, *reading_progress(progress), note, replace(supplied, quiet=quiet))
         run = BatchRun(plan, progress, ledger=ledger, grace_s=grace_s, host=host)
         interrupts = Interrupts(run, runner.get_loop(), grace_s, quiet=quiet, can_resume=not is_in_memory(url))

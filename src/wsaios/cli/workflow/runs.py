@@ -86,7 +86,7 @@ def _run(request: RunOptions) -> None:
         ledger=request.ledger,
         config=request.config,
         max_cost=request.max_cost,
-        flags={"workflows": True},
+        flags={"workflows": True, "ocr": request.ocr},
         inputs=[named.partition("=")[2] for named in request.input_files or ()],
         out=request.out,
         definition=request.file,
@@ -97,7 +97,7 @@ def _run(request: RunOptions) -> None:
         only_json() if request.as_json else nullcontext(),
     ):
         begin: Begin
-        files = RunFiles(request, request.ledger, detach=request.detach, tenant=request.tenant)
+        files = RunFiles(request, request.ledger, detach=request.detach, tenant=request.tenant, config=request.config)
         if RUN_ID.fullmatch(request.file):
             files.for_earlier_run()
             plans = partial(plans_of_run, run_id=request.file)

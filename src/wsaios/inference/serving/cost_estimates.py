@@ -44,6 +44,7 @@ class Preview(msgspec.Struct, frozen=True):
         attachments: The number of images and documents, whose tokens and cost the estimates leave out.
         ways: The cost of running the batch online, as a provider's batch, and with its cheap model.
         fold_rows: The examples about which the option `folds` would ask the model. The tokens and costs include them.
+        unrecognised_pages: The pages that the option ``ocr`` has yet to recognise, and that the estimates leave out.
     """
 
     rows: int
@@ -57,6 +58,7 @@ class Preview(msgspec.Struct, frozen=True):
     attachments: int = 0
     ways: list[WayEstimate] = []
     fold_rows: int = 0
+    unrecognised_pages: int = 0
 
 
 class Candidate(NamedTuple):

@@ -39,6 +39,7 @@ from wsaios.inference.endpoints.providers import PROVIDERS
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.inference.minilm_model import BuiltInBackend, MiniLmModel
+from wsaios.inference.ocr_model import OCR_BACKEND, OCR_MODEL, OcrBackend, ocr_settings
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.pool import Pool
 from wsaios.inference.serving.cache import AnswerCache
@@ -277,7 +278,7 @@ class Models:
         Raises:
             UnknownModel: no model has this name.
         """
-        config = self.config.models.get(name)
+        config = ocr_settings(self.config) if name == OCR_MODEL else self.config.models.get(name)
         if config is None and name.startswith(LOCAL_FORM) and name != LOCAL_FORM:
             config = ModelConfig(backend=TRANSFORMERS, model=_local_name(name))
         elif config is None:
@@ -333,6 +334,8 @@ class Models:
             return backend
         if config.backend == TRANSFORMERS:
             return TransformersBackend(name, config, self.config.folder)
+        if config.backend == OCR_BACKEND:
+            return OcrBackend(name, config, self.config.folder)
         if source is MiniLmModel:
             return BuiltInBackend(name, config, self.config.folder, source)
         return CustomBackend(name, config, self.config.folder, source)

@@ -2,21 +2,22 @@
 
 import sys
 from collections.abc import Mapping
+from contextlib import closing
 from typing import Any
 
 from wsaios.batches.map.inputs import frame_of
-from wsaios.batches.progress.displays import LineProgress, SilentProgress
+from wsaios.batches.progress.displays import LineProgress, SilentProgress, progress_for
 from wsaios.batches.progress.notebook import notebook_progress
 from wsaios.batches.progress.streams import try_write
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.kernel.message import Spelling, python_spelling, spell
+from wsaios.sdk.background import in_background
 from wsaios.sdk.compare.files import check_files, write_files
 from wsaios.sdk.compare.findings import result_of
 from wsaios.sdk.compare.folds import FoldRounds
 from wsaios.sdk.compare.options import parse_comparison
 from wsaios.sdk.compare.report import Comparison
 from wsaios.sdk.compare.rounds import Rounds
-from wsaios.sdk.map_function import in_background
 from wsaios.tables.files.opening import named_in
 from wsaios.tables.options import TableOptions
 
@@ -63,14 +64,17 @@ def run_comparison(data: Any, options: Mapping[str, Any], spelling: Spelling) ->
     for name in TableOptions.__struct_fields__:
         if source is None and options.get(name) is not None:
             raise no_effect(name, "applies only to a file")
-    kind = Rounds if options.get("folds") is None else FoldRounds
-    rounds = kind(candidates, own, frame_of(data) if source is None else None)
     notes = _Notes(spelling)
+    quiet = bool(options.get("quiet"))
+    display = SilentProgress() if quiet else notebook_progress() or progress_for(quiet=False, spelling=spelling)
+    kind = Rounds if options.get("folds") is None else FoldRounds
+    rounds = kind(candidates, own, frame_of(data) if source is None else None, display, notes.note)
 
     async def work() -> None:
-        await rounds.check(notes.note)
+        with closing(display):
+            await rounds.check(notes.note)
         await check_files(rounds)
-        await rounds.run(SilentProgress() if options.get("quiet") else notes)
+        await rounds.run(SilentProgress() if quiet else notes)
         for warning in await write_files(rounds, result_of(rounds), spelling):
             notes.note(warning)
 

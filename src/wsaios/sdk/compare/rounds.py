@@ -20,7 +20,7 @@ from wsaios.batches.map.job import HANDLER_WAIT_S
 from wsaios.batches.map.results import Results
 from wsaios.batches.plan.planner import BatchPlan, prepare
 from wsaios.batches.plan.supplied import InputRows
-from wsaios.batches.progress.displays import SilentProgress
+from wsaios.batches.progress.displays import Progress, SilentProgress
 from wsaios.batches.trial.method import Method, method_of, with_batch
 from wsaios.batches.trial.order import random_order
 from wsaios.batches.trial.report import example_lines
@@ -39,7 +39,9 @@ from wsaios.sdk.compare.answers import Answers
 from wsaios.sdk.compare.options import Candidate, CompareOptions
 from wsaios.sdk.compare.schedule import Schedule
 from wsaios.sdk.open_host import open_host
+from wsaios.sdk.recognition import pages_on_ledger
 from wsaios.tables.files.opening import open_source
+from wsaios.tables.files.scanned_pages import Recognise
 from wsaios.tables.source import Source
 
 WHO: Final = "wsaios compare"
@@ -47,6 +49,8 @@ WHO: Final = "wsaios compare"
 
 class Rounds:
     """One comparison: call `check`, and then `run`. `frame` is None if the input is a file.
+
+    `display` shows the progress of OCR, and `warn` says why that waits.
 
     Attributes:
         schedule: Chooses the rows and decides, once `check` has returned.
@@ -58,13 +62,21 @@ class Rounds:
 
     schedule: Schedule
 
-    def __init__(self, candidates: list[Candidate], options: CompareOptions, frame: Frame | None) -> None:
+    def __init__(
+        self,
+        candidates: list[Candidate],
+        options: CompareOptions,
+        frame: Frame | None,
+        display: Progress,
+        warn: Callable[[str], None],
+    ) -> None:
         self.candidates = candidates
         self.options = options
         self._frame = frame
         self._folder = Path.cwd()
         self._url = ledger_from(self._folder, candidates[0].call.run.ledger)
         self.request = candidates[0].call.request
+        self._pages = pages_on_ledger(self._url, self.request.config, display, warn, candidates[0].call.run.grace_s)
         self.answers: list[Answers] = []
         self.inputs: dict[int, dict[str, Any]] = {}
         self.expected: dict[int, dict[str, object]] = {}
@@ -247,7 +259,12 @@ class Rounds:
                 supplied = replace(
                     supplied, rows=rows, writes_file=False, sample=numbers, quiet=candidate.call.run.quiet
                 )
-                yield prepare(request, self._folder, lambda _: None, lambda _: None, note, supplied), host
+
+                def plan(recognise: Recognise | None) -> BatchPlan:
+                    given = replace(supplied, recognise=recognise)
+                    return prepare(request, self._folder, lambda _: None, lambda _: None, note, given)
+
+                yield (await self._pages.serving(plan) if request.ocr else plan(None)), host
             finally:
                 await host.stop()
 

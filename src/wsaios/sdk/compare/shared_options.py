@@ -9,7 +9,7 @@ _IN_ORDER: Final = (
     *("system", "labels", "labels_file", "multi_label", "fields", "schema", "validate", "verbatim"),
     *("examples", "examples_column"),
     *asking_except("prompt"),  # each candidate has its own
-    *("attach", "attach_scans", "reread", "id_column", "limit"),
+    *("attach", "attach_scans", "ocr", "reread", "id_column", "limit"),
     *("base_url", "config", *TableOptions.__struct_fields__, "ledger"),
     *("running", "rpm", "tpm", "request_timeout_s"),
 )

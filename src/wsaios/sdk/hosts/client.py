@@ -73,6 +73,9 @@ class ClientHost(SharedHost):
             await asyncio.sleep(TICK_S)
         raise Unacknowledged("the scheduler has not admitted the batch yet")
 
+    def _sibling(self) -> "ClientHost":
+        return ClientHost(self._operations, self._send_batch)
+
     def _adds(self, name: str, call: MapCall) -> bool:
         if name in call.functions:
             field = option("handler" if name == call.request.callee else "then")

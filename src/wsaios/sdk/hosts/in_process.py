@@ -12,6 +12,7 @@ from wsaios.batches.map.job import MapJob
 from wsaios.batches.map.options import MapCall
 from wsaios.batches.plan.planner import BatchPlan, handler_options
 from wsaios.config.file import Config
+from wsaios.inference.ocr_model import OCR_MODEL
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.task import MODEL, Batch
@@ -98,7 +99,12 @@ class InProcessHost(SharedHost):
         counted = self._subtasks.rows(options, rows)
         return await self._submissions.submit_many(handler, counted, options, keep=True, key=key, meta=meta)
 
+    def _sibling(self) -> "InProcessHost":
+        return InProcessHost(self._operations, self._registry, self._submissions, self._subtasks)
+
     def _adds(self, name: str, call: MapCall) -> bool:
+        if name == MODEL + OCR_MODEL:
+            return False  # the scheduler adds it when asked to describe it
         registry = self._registry
         can_be_made = name in call.functions or name.startswith(MODEL) or ":" in name
         is_free = name not in registry.specs and registry.runs_locally(name)

@@ -3,8 +3,8 @@
 import asyncio
 import time
 from abc import abstractmethod
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from wsaios.batches.costs.estimate import estimate_plan
 from wsaios.batches.hosts.driver import TICK_S, BatchListener, Host, Rows
 from wsaios.batches.map.job import HANDLER_WAIT_S, MapJob
-from wsaios.batches.map.options import MapCall
+from wsaios.batches.map.options import MapCall, RunOptions
+from wsaios.batches.page_batches import PAGE_REQUEST, PageBatches, Planner, refusing_other_schedulers
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.stored_texts import TextFinder
@@ -104,6 +105,10 @@ class SharedHost(Host):
     def _adds(self, name: str, call: MapCall) -> bool:
         """Return whether this call adds the handler to the scheduler, rather than using one that it has."""
 
+    @abstractmethod
+    def _sibling(self) -> "SharedHost":
+        """Return a host for another batch on the same scheduler."""
+
     def _served_models(self) -> Mapping[str, ServedModel]:
         """Return the scheduler's models, if it runs in this process."""
         return {}
@@ -116,7 +121,18 @@ class SharedHost(Host):
         request, supplied = await self.stand_ins(job.call)
         job.call = replace(job.call, request=request)
         finder = TextFinder(self.ask, asyncio.get_running_loop())
-        return await asyncio.to_thread(job.prepare, replace(supplied, find_texts=finder))
+        supplied = replace(supplied, find_texts=finder)
+        if job.call.run.dry_run:
+            return await asyncio.to_thread(job.prepare, supplied)
+        pages = PageBatches(self._host_of_pages, job.listener, job.warn)
+        return await pages.serving(lambda recognise: job.prepare(replace(supplied, recognise=recognise)))
+
+    @asynccontextmanager
+    async def _host_of_pages(self, plan_pages: Planner) -> AsyncIterator[tuple[BatchPlan, Host]]:
+        host = self._sibling()
+        with refusing_other_schedulers():
+            request, supplied = await host.stand_ins(MapCall(PAGE_REQUEST, RunOptions(), {}, {}))
+        yield await asyncio.to_thread(plan_pages, request, supplied), host
 
     async def stand_ins(self, call: MapCall) -> tuple[BatchRequest, Supplied]:
         """Return the request to plan, and stand-ins for the handlers of the scheduler that it names.

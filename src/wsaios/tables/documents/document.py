@@ -1,5 +1,7 @@
 """What a reader returns for one document, and the limit on its size."""
 
+from collections.abc import Iterable, Mapping
+from itertools import groupby
 from typing import Final, Literal
 
 import msgspec
@@ -13,10 +15,32 @@ Release = Literal["0.5.0", "0.6.0", "0.7.0"]
 """The releases whose ledgers cannot always show that a file is unchanged. The readers can still give their texts."""
 
 
+class Scan(msgspec.Struct, frozen=True, array_like=True):
+    """A page to recognise. `kind` is its key in `Pages.unread`, and `own_lines` are what it has as real text."""
+
+    number: int
+    kind: str
+    own_lines: list[str] = []
+
+
+class Pages(msgspec.Struct, frozen=True, array_like=True):
+    """The parts of a document, some of whose pages have yet to be recognised.
+
+    Attributes:
+        texts: That of each page without recognition, and then any text that is on no page.
+        unread, other_unread: See `unread_parts`.
+    """
+
+    texts: list[str]
+    scans: list[Scan]
+    unread: dict[str, list[int]]
+    other_unread: list[str] = []
+
+
 class Document(msgspec.Struct, frozen=True, array_like=True):
     """The text of one file.
 
-    The ledger stores the fields by position. Release 0.7.0 stored one more, which is ignored.
+    The ledger stores the fields by position.
 
     Attributes:
         text: What a reader of the document sees; empty if there is a `failure`.
@@ -26,6 +50,9 @@ class Document(msgspec.Struct, frozen=True, array_like=True):
         guessed_encoding: The file's encoding and a sample of its text, if the encoding was guessed.
         note: What the user should know about a text that may be complete, in words that fit several files.
         is_provisional: Whether a library has failed, so that another attempt may give a better text.
+        unused: Keeps the position of a field that release 0.7.0 stored.
+        is_recognised: Whether some of the text comes from OCR.
+        pages: Set until the scanned pages are recognised. The text has a placeholder for each.
     """
 
     text: str = ""
@@ -35,6 +62,9 @@ class Document(msgspec.Struct, frozen=True, array_like=True):
     guessed_encoding: tuple[str, str] | None = None
     note: str = ""
     is_provisional: bool = False
+    unused: str = ""
+    is_recognised: bool = False
+    pages: Pages | None = None
 
 
 class ReadingOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,12 +75,14 @@ class ReadingOptions(msgspec.Struct, frozen=True, kw_only=True):
         parses_mail: Whether an e-mail gives its headers and body. Otherwise it is plain text.
         release: The release whose text to give, or None for today's.
         avoids_pdfium: Whether to do without pdfium, because it has crashed on the file.
+        ocr: Whether a document with scanned pages gets its `pages`.
     """
 
     encoding: str | None = None
     parses_mail: bool = True
     release: Release | None = None
     avoids_pdfium: bool = False
+    ocr: bool = False
 
     @property
     def is_legacy(self) -> bool:
@@ -62,3 +94,18 @@ def check_size(size_bytes: int, name: str) -> None:
     """Raise `InputError` if a document is too large."""
     if size_bytes > MAX_DOCUMENT_BYTES:
         raise InputError(name, "", TOO_LARGE)
+
+
+def unread_parts(pages: Mapping[str, list[int]], others: Iterable[str]) -> str:
+    """Return `Document.unread`, from ascending page numbers by words such as ``scanned``, and from the other parts."""
+    parts = [f"{kind} {_page_ranges(numbers)}" for kind, numbers in pages.items() if numbers]
+    return " and ".join([*parts, *others])
+
+
+def _page_ranges(numbers: list[int]) -> str:
+    """Return ascending page numbers as in ``pages 2-4, 7``."""
+    ranges = []
+    for _, pairs in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
+        first, *rest = (number for _, number in pairs)
+        ranges.append(f"{first}-{rest[-1]}" if rest else str(first))
+    return ("page " if len(numbers) == 1 else "pages ") + ", ".join(ranges)

@@ -6,14 +6,16 @@ from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel.errors import InputError, MissingExtra
 from wsaios.kernel.message import Option, python_spelling
 from wsaios.tables.content import Content
-from wsaios.tables.documents.document import Document, ReadingOptions, check_size
+from wsaios.tables.documents.document import Document, Pages, ReadingOptions, check_size
 from wsaios.tables.documents.html.text import charset_of, read_html
 from wsaios.tables.documents.media import PDF, media_type
+from wsaios.tables.documents.ocr.pages import pages_of_image, pending
 from wsaios.tables.documents.plain_text import declared_encoding, decoded
 from wsaios.tables.formats.rows import Findings
 
@@ -27,7 +29,15 @@ DOCUMENT_SUFFIXES: Final = frozenset(
     {".txt", ".md", ".markdown", ".pdf", ".docx", *HTML_SUFFIXES, *_IMAGES, *_TO_CONVERT}
 )
 """The extensions that cannot stand beside tables. E-mails there are skipped, like files with an unknown extension."""
+_ONLY_WITH_OCR: Final = frozenset({".tif", ".tiff", ".bmp"})
 _PHOTO: Final = Document(failure="an image has no text", is_scan=True)
+
+
+class Picture(msgspec.Struct, frozen=True, array_like=True):
+    """A page as a JPEG, or why it cannot be drawn."""
+
+    data: bytes = b""
+    failure: str = ""
 
 
 def suffix_of(name: str) -> str:
@@ -41,6 +51,27 @@ def read_file(path: Path, options: ReadingOptions) -> Document:
         return read_document(Content(path, path.name), options)
     except InputError as error:
         return Document(failure=error.spelled(both_spellings).removeprefix(f"{path.name}: "))
+
+
+def render_page(path: Path, number: int) -> Picture:
+    """Return the picture of a page of a PDF or an image file."""
+    from wsaios.tables.documents.ocr import pictures  # noqa: PLC0415 - needs an extra
+
+    name = path.name
+    try:
+        data = _bytes_of(Content(path, name))
+        if suffix_of(name) == ".pdf" or data.startswith(b"%PDF-"):
+            with _parsing(name, "PDF"):
+                return Picture(pictures.picture_of_pdf(data, name, number))
+        with _parsing(name, "image"):
+            return Picture(pictures.picture_of_image(data, name, number))
+    except InputError as error:
+        return Picture(failure=error.reason)
+
+
+def is_for_ocr(name: str, document: Document) -> bool:
+    """Return whether the option ``ocr`` would read more of a file than this document has."""
+    return document.is_scan or (bool(document.failure) and suffix_of(name) in _ONLY_WITH_OCR)
 
 
 def both_spellings(named: Option) -> str:
@@ -62,6 +93,8 @@ def read_document(content: Content, options: ReadingOptions) -> Document:
     name = content.name
     suffix = suffix_of(name)
     encoding = options.encoding
+    if options.ocr and suffix in _IMAGES | _ONLY_WITH_OCR:
+        return _image(_bytes_of(content), name)
     if suffix in _IMAGES:
         return _PHOTO
     if suffix in _TO_CONVERT:
@@ -85,7 +118,7 @@ def read_document(content: Content, options: ReadingOptions) -> Document:
         with _parsing(name, "HTML"):
             document = _cleaned(read_html(markup, name, options))
     elif media_type(data) not in {None, PDF} and b"\0" in data:
-        return _PHOTO
+        return _image(data, name) if options.ocr else _PHOTO
     else:
         document = Document(decoded(data, name, encoding, findings))
     if not document.text.strip():
@@ -101,11 +134,18 @@ def _bytes_of(content: Content) -> bytes:
     return bytes(data)
 
 
+def _image(data: bytes, name: str) -> Document:
+    with _parsing(name, "image"):
+        return pending(Document(pages=pages_of_image(data)), name)
+
+
 def _pdf(data: bytes, name: str, options: ReadingOptions) -> Document:
     with _parsing(name, "PDF"):
         from wsaios.tables.documents.pdf.text import read_pdf  # noqa: PLC0415 - needs an extra
 
         document = read_pdf(data, name, options)
+    if document.pages is not None:
+        return pending(replace(document, pages=_storable_pages(document.pages)), name)
     if not (text := _storable(document.text)):
         return Document(failure="the PDF has no text, like a scan", is_scan=True)
     # The first row of a table may start with an empty cell.
@@ -133,6 +173,15 @@ def _cleaned(document: Document) -> Document:
     return replace(document, text=_storable(document.text))
 
 
+def _storable_pages(pages: Pages) -> Pages:
+    scans = [replace(scan, own_lines=list(map(_storable, scan.own_lines))) for scan in pages.scans]
+    return replace(pages, texts=list(map(_encodable, pages.texts)), scans=scans)
+
+
 def _storable(text: str) -> str:
+    return _encodable(text).strip()
+
+
+def _encodable(text: str) -> str:
     """Remove the characters that cannot be stored or sent: NUL and unpaired surrogates."""
-    return text.replace("\0", "").encode(errors="replace").decode().strip()
+    return text.replace("\0", "").encode(errors="replace").decode()

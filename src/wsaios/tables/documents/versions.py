@@ -8,6 +8,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+from wsaios.kernel.errors import MissingExtra
+
 _MODULES: Final = ("pypdf", "pypdfium2", "markdownify", "bs4", "lxml")
 _DISTRIBUTIONS: Final = (
     "pypdf",
@@ -18,6 +20,9 @@ _DISTRIBUTIONS: Final = (
     "lxml",
     "charset-normalizer",
 )
+OCR_MODULES: Final = ("rapidocr", "onnxruntime", "PIL", "pypdfium2")
+_RECOGNITION: Final = 1
+"""Raise this when our own code makes another text of a picture. All pages are then recognised again."""
 
 
 def has_all_libraries() -> bool:
@@ -42,6 +47,18 @@ def readers_version() -> str:
     for path in sorted(Path(__file__).parent.rglob("*.py")):
         digest.update(path.read_bytes())
     return digest.hexdigest()[:16]
+
+
+def require_recogniser() -> None:
+    """Raise `MissingExtra` unless the libraries for OCR are installed. This imports none of them."""
+    if missing := [name for name in OCR_MODULES if find_spec(name) is None]:
+        raise MissingExtra(f"{missing[0]}, which is needed to recognise scans,", "ocr")
+
+
+@cache
+def recogniser_version() -> str:
+    """Return what decides the text of a page's picture. The library's wheel has the models."""
+    return f"{_RECOGNITION}-{_version_of('rapidocr')}"
 
 
 def _version_of(distribution: str) -> str | None:

@@ -13,6 +13,7 @@ from wsaios.tables.documents.reading import MAIL_SUFFIX, suffix_of
 from wsaios.tables.file_notes import MAX_NAMED, encoding_notes, file_list
 
 ATTACH_SCANS: Final = option("attach_scans", value=True)
+OCR: Final = option("ocr", value=True)
 _LARGE_FACTOR: Final = 10
 _MIN_LARGE_CHARS: Final = 20_000
 
@@ -28,12 +29,26 @@ class DocumentNotes:
         self._guesses: dict[str, tuple[str, str]] = {}
         self._names_by_note = defaultdict[str, list[str]](list)
         self._scans = self._attached = 0
+        self._for_ocr = 0
+        self._recognised: list[str] = []
+        self._pending: set[int] = set()
 
-    def add(self, index: int, document: Document, *, is_attached: bool, can_attach: bool) -> None:
-        """Record a document, unless it is known. `can_attach` says that the option ``attach_scans`` would send it."""
-        if self._lengths[index] >= 0:
+    def add(self, index: int, document: Document, *, is_attached: bool, can_attach: bool, can_recognise: bool) -> None:
+        """Record a document, unless it is known. One whose pages have yet to be recognised is only counted.
+
+        `can_attach` says that the option ``attach_scans`` would send it, and `can_recognise` that ``ocr`` would help.
+        """
+        if self._lengths[index] >= 0 and index not in self._pending:
             return
+        if document.pages is not None:
+            self._lengths[index] = 0
+            self._pending.add(index)
+            return
+        self._pending.discard(index)
         self._lengths[index] = len(document.text)
+        self._for_ocr += can_recognise
+        if document.is_recognised:
+            self._recognised.append(repr(self._names[index]))
         self._attached += is_attached
         self._scans += can_attach
         if document.failure:
@@ -61,6 +76,10 @@ class DocumentNotes:
         if failed := sorted(self._failed.union(number - 1 for number in failed_rows)):
             names = file_list([repr(self._names[index]) for index in failed])
             yield f"{amount(len(failed), 'document')} cannot be sent, and will fail at no cost: {names}"
+        if self._recognised:
+            yield f"read by OCR, which can confuse characters such as O and 0: {file_list(self._recognised)}"
+        if self._for_ocr:
+            yield f"to recognise the text of the {amount(self._for_ocr, 'file')} with scans or photos, add " + OCR
         if self._scans:
             scans = amount(self._scans, "file")
             yield f"to let the model see the {scans} with photos or unreadable pages, add " + ATTACH_SCANS

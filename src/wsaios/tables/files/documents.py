@@ -11,8 +11,9 @@ from msgspec.structs import replace
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.message import option, spell
 from wsaios.tables.documents.document import Document
-from wsaios.tables.documents.reading import both_spellings
-from wsaios.tables.files.document_notes import ATTACH_SCANS, DocumentNotes
+from wsaios.tables.documents.reading import both_spellings, is_for_ocr
+from wsaios.tables.files.document_notes import ATTACH_SCANS, OCR, DocumentNotes
+from wsaios.tables.files.scanned_pages import Recognise
 from wsaios.tables.files.spool import SpooledDocument
 from wsaios.tables.files.texts import FindTexts, Texts
 from wsaios.tables.formats.header import with_wanted_keys
@@ -37,6 +38,7 @@ class DocumentUse(msgspec.Struct, frozen=True, kw_only=True):
         can_attach: Whether the first handler is a model that could be sent files.
         attaches: Which images and PDFs are sent as files.
         request_bytes: The limit on a request.
+        ocr: Whether images and scanned pages are recognised.
     """
 
     parses_mail: bool = False
@@ -44,6 +46,7 @@ class DocumentUse(msgspec.Struct, frozen=True, kw_only=True):
     can_attach: bool = False
     attaches: Literal["none", "scans", "all"] = "none"
     request_bytes: int = 0
+    ocr: bool = False
 
 
 class DocumentTable(InputTable):
@@ -96,6 +99,20 @@ class DocumentTable(InputTable):
             self.texts.load(indexes, progress, find)
         elif self._use.attaches == "all":
             self.texts.load(filterfalse(self.texts.is_media, indexes), progress, find)
+
+    def recognise(self, limit: int | None, find: FindTexts | None, recognise: Recognise | None) -> None:
+        """Do what `Texts.recognise` does, for the rows of the sample or up to `limit`."""
+        self.texts.recognise((number - 1 for number in self._numbers()[:limit]), find, recognise)
+
+    def unrecognised_pages(self, numbers: Iterable[int]) -> int:
+        """Return how many pages of these rows have only a placeholder, as in a dry run."""
+        return sum(len(self.texts.pending.get(number - 1, ())) for number in numbers if number not in self._earlier)
+
+    def may_keep(self, number: int, earlier: Document) -> bool:
+        """Return whether a row may have this earlier text. Adding or removing the option ``ocr`` asks again."""
+        if earlier.pages is not None:
+            return False
+        return self.texts.uses_ocr if earlier.is_recognised else number - 1 not in self.texts.recognised
 
     def rows(self) -> Iterator[Row]:
         """Yield a row for each document. Raises `MissingExtra` if the library for one is not installed."""
@@ -164,21 +181,37 @@ class DocumentTable(InputTable):
     def _detect(self) -> Kind:
         return "documents"
 
+    def _numbers(self) -> Sequence[int]:
+        return range(1, len(self.texts.names) + 1) if self.only is None else self.only
+
     def _documents(self) -> Iterator[Row]:
-        texts = self.texts
-        for number in range(1, len(texts.names) + 1) if self.only is None else self.only:
+        for number in self._numbers():
             index = number - 1
             is_attached = self.is_attached(number)
             document = self._document(index, is_attached=is_attached)
-            can_attach = self._use.can_attach and not is_attached and self._is_attachable_scan(index, document)
-            self._notes.add(index, document, is_attached=is_attached, can_attach=can_attach)
+            is_unread = not (is_attached or self._use.ocr)
+            can_attach = self._use.can_attach and is_unread and self._is_attachable_scan(index, document)
+            can_recognise = is_unread and is_for_ocr(self.texts.names[index], document)
+            self._notes.add(
+                index, document, is_attached=is_attached, can_attach=can_attach, can_recognise=can_recognise
+            )
             failure = document.failure
             if failure and can_attach:
                 failure += spell("; to send the file itself, add " + ATTACH_SCANS, both_spellings)
+            if failure and can_recognise:
+                failure += spell("; to recognise its text, add " + OCR, both_spellings)
             values = {PATH_COLUMN: self.path(number)}
             if self.needs_text:
                 values[TEXT_COLUMN] = document.text
-            yield Row(number, 0, values, failure=failure, file=values[PATH_COLUMN], is_partial=bool(document.unread))
+            yield Row(
+                number,
+                0,
+                values,
+                failure=failure,
+                file=values[PATH_COLUMN],
+                is_partial=bool(document.unread),
+                is_recognised=document.is_recognised,
+            )
 
     def _document(self, index: int, *, is_attached: bool) -> Document:
         if self.needs_text:

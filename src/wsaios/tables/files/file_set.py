@@ -96,7 +96,10 @@ class FileSet(Source):
         else:
             encoding = options.checked().encoding
             reading = ReadingOptions(
-                encoding=encoding, parses_mail=self._use.parses_mail, release="0.6.0" if self.is_legacy else None
+                encoding=encoding,
+                parses_mail=self._use.parses_mail,
+                release="0.6.0" if self.is_legacy else None,
+                ocr=self._use.ocr,
             )
             self._texts = self._texts or Texts(self._root, self._names, self._sizes, reading)
             needs_text = not only_wanted or set(wanted) != {PATH_COLUMN}

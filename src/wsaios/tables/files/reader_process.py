@@ -5,22 +5,24 @@ import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final, cast
+from typing import IO, Final, TypeVar, cast
 
 import msgspec
 
 from wsaios.kernel.errors import MissingExtra
 from wsaios.system import processes
 from wsaios.tables.documents.document import Document, ReadingOptions
-from wsaios.tables.documents.reading import read_file
+from wsaios.tables.documents.reading import Picture, read_file, render_page
 from wsaios.tables.documents.versions import module_files
 
+T = TypeVar("T")
 # Unlike `multiprocessing`, this does not import the user's script, which may have no `__main__` guard. The parent's
 # folders go last, so that a user's file cannot replace a standard module.
 _START: Final = f"import sys; sys.path += sys.argv[1:]; from {__name__} import serve; serve()"
 _READY: Final = b"ready\n"
-_decode_request: Final = msgspec.json.Decoder(tuple[bytes, ReadingOptions]).decode
-_decode_reply: Final = msgspec.json.Decoder(Document | None).decode
+_decode_request: Final = msgspec.json.Decoder(tuple[bytes, ReadingOptions | int]).decode
+_DOCUMENT: Final = msgspec.json.Decoder(Document | None)
+_PICTURE: Final = msgspec.json.Decoder(Picture)
 
 
 class ReaderCrashed(Exception):
@@ -51,13 +53,20 @@ class ReaderProcess:
 
     def read(self, path: Path, options: ReadingOptions) -> Document | None:
         """Return a document, or None if the process lacks the library for it. Raises `ReaderCrashed`."""
+        document: Document | None = self._ask(path, options, _DOCUMENT)
+        return document
+
+    def render(self, path: Path, number: int) -> Picture:
+        """Return the picture of a page. Raises `ReaderCrashed`."""
+        return self._ask(path, number, _PICTURE)
+
+    def _ask(self, path: Path, wanted: ReadingOptions | int, decoder: "msgspec.json.Decoder[T]") -> T:
         try:
-            self._requests.write(msgspec.json.encode((os.fsencode(path), options)) + b"\n")
+            self._requests.write(msgspec.json.encode((os.fsencode(path), wanted)) + b"\n")
             self._requests.flush()
-            document: Document | None = _decode_reply(self._replies.readline())
+            return decoder.decode(self._replies.readline())
         except (OSError, msgspec.DecodeError) as error:
             raise ReaderCrashed from error
-        return document
 
     def kill(self) -> None:
         """End the process. Any thread may call this."""
@@ -84,10 +93,15 @@ def serve() -> None:
     replies.write(b"\n" + _READY + _libraries_line())
     replies.flush()
     for line in sys.stdin.buffer:
-        path, options = _decode_request(line)
-        try:
-            document = read_file(Path(os.fsdecode(path)), options)
-        except MissingExtra:
-            document = None
-        replies.write(msgspec.json.encode(document) + b"\n")
+        path, wanted = _decode_request(line)
+        replies.write(msgspec.json.encode(_reply(Path(os.fsdecode(path)), wanted)) + b"\n")
         replies.flush()
+
+
+def _reply(path: Path, wanted: ReadingOptions | int) -> Document | Picture | None:
+    if isinstance(wanted, int):
+        return render_page(path, wanted)
+    try:
+        return read_file(path, wanted)
+    except MissingExtra:
+        return None

@@ -3,7 +3,7 @@
 import hashlib
 import threading
 from array import array
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -14,8 +14,10 @@ from wsaios.kernel.errors import InputError, MissingExtra
 from wsaios.tables.content import Content
 from wsaios.tables.documents.document import MAX_DOCUMENT_BYTES, Document, ReadingOptions, Release
 from wsaios.tables.documents.media import media_type
+from wsaios.tables.documents.ocr.pages import with_recognised
 from wsaios.tables.documents.reading import MAIL_SUFFIX, PARSED_SUFFIXES, read_file, suffix_of
-from wsaios.tables.documents.versions import readers_version
+from wsaios.tables.documents.versions import readers_version, recogniser_version
+from wsaios.tables.files.scanned_pages import Recognise, ScannedPage
 from wsaios.tables.files.spool import Spool
 from wsaios.tables.joined import digest_of
 from wsaios.tables.progress import UNREPORTED, ReadingPhase, ReadingProgress
@@ -34,6 +36,8 @@ class Texts:
         copied: The same for those that the ledger has, but in no row of a batch.
         found: The same for all that were taken from the ledger.
         digests: By index, the digests of the loaded files whose text depends on a parser or on a guessed encoding.
+        pending: By index, the numbers of the pages that have yet to be recognised.
+        recognised: The indexes of the documents that have text from OCR, or that are pending.
         spool: Holds the documents, and their earlier texts.
     """
 
@@ -44,6 +48,8 @@ class Texts:
         self.copied: dict[int, str] = {}
         self.found: dict[int, str] = {}
         self.digests: dict[int, str] = {}
+        self.pending: dict[int, list[int]] = {}
+        self.recognised: set[int] = set()
         self.spool = Spool()
         self._root = root
         self._options = options
@@ -52,6 +58,16 @@ class Texts:
         self._count = 0
         self._lock = threading.RLock()
         self._by_release: dict[Release, Texts] = {}
+
+    @property
+    def uses_ocr(self) -> bool:
+        """Whether scanned pages are recognised."""
+        return self._options.ocr
+
+    @property
+    def ocr_version(self) -> str:
+        """What follows the version of the readers, if scanned pages are recognised."""
+        return f"+{recogniser_version()}" if self.uses_ocr else ""
 
     def load(self, indexes: Iterable[int], progress: ReadingProgress, find: FindTexts | None) -> None:
         """Get the documents with these indexes, apart from those whose library is missing."""
@@ -76,6 +92,33 @@ class Texts:
                 self._after_reading(index, keys.get(index))
             report()
 
+    def recognise(self, indexes: Iterable[int], find: FindTexts | None, recognise: Recognise | None) -> None:
+        """Complete those of these documents that are pending. Without `recognise`, only stored pages are used."""
+        keys = {index: self._page_keys(index) for index in indexes if index in self.pending}
+        pages = {
+            key: ScannedPage(key, self._root / self.names[index], self.digests.get(index), number)
+            for index, by_number in keys.items()
+            for number, key in by_number.items()
+        }
+        texts = {} if find is None else {key: text for key, text, _ in find(list(pages))}
+        if recognise is not None and (missing := [page for key, page in pages.items() if key not in texts]):
+            texts.update(recognise(missing))
+        for index, by_number in keys.items():
+            if all(key in texts for key in by_number.values()):
+                self._complete(index, {number: texts[key] for number, key in by_number.items()})
+
+    def _page_keys(self, index: int) -> dict[int, str]:
+        digest = self.digests.get(index)
+        return {number: f"ocr/{recogniser_version()}/{digest}/{number}" for number in self.pending[index]}
+
+    def _complete(self, index: int, pages: Mapping[int, Document]) -> None:
+        """Replace a pending document. If the ledger has that one, it gets the complete one in its place."""
+        document = with_recognised(self.get(index), pages)
+        self._put(index, document)
+        keys = [held.pop(index) for held in (self.unstored, self.copied, self.found) if index in held]
+        if keys and not (document.failure or document.is_provisional):
+            self.unstored[index] = keys[0]
+
     def get(self, index: int) -> Document:
         """Return a document. Raises `MissingExtra` if the library for it is not installed."""
         with self._lock:
@@ -88,7 +131,7 @@ class Texts:
     def as_read_by(self, release: Release, indexes: Iterable[int]) -> "Texts":
         """Return the texts that an earlier release gives, after loading those with these indexes."""
         if release not in self._by_release:
-            options = msgspec.structs.replace(self._options, release=release)
+            options = msgspec.structs.replace(self._options, release=release, ocr=False)
             self._by_release[release] = Texts(self._root, self.names, self.sizes, options)
         self._by_release[release].load(indexes, UNREPORTED, None)
         return self._by_release[release]
@@ -134,7 +177,7 @@ class Texts:
         by_key: dict[str, list[int]] = {}
         for index in indexes:
             if index in self.digests:
-                by_key.setdefault(self.key(index, readers_version()), []).append(index)
+                by_key.setdefault(self.key(index, readers_version() + self.ocr_version), []).append(index)
         for key, document, is_in_row in find(list(by_key)):
             for index in by_key.pop(key):
                 self._put(index, document)
@@ -148,7 +191,7 @@ class Texts:
         """Record what the ledger may keep of a document. `key` is given if the ledger lacks it."""
         document = self.get(index)
         if key is None:
-            if document.guessed_encoding is not None and index not in self.digests:
+            if (document.guessed_encoding is not None or index in self.pending) and index not in self.digests:
                 self._keep_digest(index)
         elif self.digests[index] != self._digest(index):  # the file was replaced while it was read
             del self.digests[index]
@@ -175,3 +218,9 @@ class Texts:
             self._starts[index] = spooled.start
             self._ends[index] = spooled.end
             self._count += 1
+            self.pending.pop(index, None)
+            self.recognised.discard(index)
+            if document.pages is not None:
+                self.pending[index] = [scan.number for scan in document.pages.scans]
+            if document.is_recognised:
+                self.recognised.add(index)

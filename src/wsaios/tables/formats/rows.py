@@ -22,6 +22,7 @@ class Row(msgspec.Struct, frozen=True, gc=False):
         failure: why a wanted value could not be read, so that the row must not be sent; otherwise "".
         file: the name of its file, if the input has several.
         is_partial: whether its text lacks a part of its document.
+        is_recognised: whether some of its text comes from OCR.
     """
 
     number: int
@@ -31,6 +32,7 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     failure: str = ""
     file: str = ""
     is_partial: bool = False
+    is_recognised: bool = False
 
     @property
     def place(self) -> str:
@@ -47,7 +49,7 @@ class Findings:
         notes: a sentence for the user, by topic.
         adjusted: the topics that make the rows differ from a literal reading. They are part of a batch's key, so that
             results are never matched with other rows than their own. Do not rename them.
-        prompt_warnings: by row number, whether a row's prompt is blank, incomplete or partial.
+        prompt_warnings: by row number, whether a row's prompt is blank, incomplete, partial or from OCR.
         guessed_encoding: the encoding and a sample of the text in it, if the encoding was guessed.
         failed_rows: the numbers of the rows that fail without being sent.
         local_dates: whether a wanted column has dates that release 0.6.0 read as numbers.

@@ -16,7 +16,7 @@ from wsaios.batches.plan.stored_texts import UNKNOWN_TEXT
 from wsaios.batches.results.reader import Ask
 from wsaios.batches.rows.reader import entries
 from wsaios.kernel.ids import decode
-from wsaios.kernel.views import PARTIAL_TEXT, BatchView, RowResult
+from wsaios.kernel.views import PARTIAL_TEXT, RECOGNISED_TEXT, WARNING_SEPARATOR, BatchView, RowResult
 from wsaios.scheduler.api.requests import ArgumentsOf
 from wsaios.tables.documents.document import Document
 from wsaios.tables.files.documents import TEXT_COLUMN, DocumentTable
@@ -143,7 +143,8 @@ class DocumentHistory:
             return
         async for row in rows_of(self._ask, batch):
             number = indexes[row.row - 1] + 1
-            if number in numbers and (document := await self._in_row(batch, row, number)) is not None:
+            document = await self._in_row(batch, row, number) if number in numbers else None
+            if document is not None and self._table.may_keep(number, document):
                 yield number, document
 
     async def _in_row(self, batch: BatchView, row: RowResult, number: int) -> Document | None:
@@ -159,8 +160,9 @@ class DocumentHistory:
         is_attached = attaches_scans and self._table.texts.is_media(number - 1) and await self._has_attachment(row)
         if not text and not is_attached:
             return _UNREADABLE
-        unread = "a part of the document" if row.prompt_warning == PARTIAL_TEXT else ""
-        return Document(text, unread=unread, is_scan=is_attached)
+        warnings = row.prompt_warning.split(WARNING_SEPARATOR)
+        unread = "a part of the document" if PARTIAL_TEXT in warnings else ""
+        return Document(text, unread=unread, is_scan=is_attached, is_recognised=RECOGNISED_TEXT in warnings)
 
     async def _has_attachment(self, row: RowResult) -> bool:
         messages = (await self._arguments_of(row)).get("messages", ())

@@ -64,7 +64,8 @@ class FileTexts:
         texts = await asyncio.to_thread(self._table.texts.as_read_by, reader.release, indexes)
         for index in indexes:
             with suppress(MissingExtra):
-                yield index + 1, texts.get(index)
+                if self._table.may_keep(index + 1, document := texts.get(index)):
+                    yield index + 1, document
 
     async def untried(self, documents: NumberedDocuments) -> NumberedDocuments:
         """Yield each text of a row only once, because looking up its answer takes a pass through all rows."""
@@ -84,7 +85,8 @@ class FileTexts:
     async def _stored(self, numbers: Iterable[int], key_of: Callable[[int], str]) -> NumberedDocuments:
         tracked = self._tracked(numbers)
         async for position, document in stored_documents(self._ask, list(map(key_of, tracked))):
-            yield tracked[position], document
+            if self._table.may_keep(tracked[position], document):
+                yield tracked[position], document
 
     def _tracked(self, numbers: Iterable[int]) -> list[int]:
         return sorted(number for number in numbers if number - 1 in self._table.texts.digests)

@@ -24,6 +24,7 @@ from wsaios.kernel.message import option, spell
 from wsaios.kernel.views import amount
 from wsaios.scheduler.expressions.cel import Cel
 from wsaios.sdk.workflow_command.input_documents import DateInput, DocumentInput, FileInput
+from wsaios.tables.documents.versions import require_recogniser
 from wsaios.tables.files.documents import TEXT_COLUMN, DocumentTable, DocumentUse
 from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.opening import open_source
@@ -54,6 +55,7 @@ class InputFiles:
         self._texts = texts
         self._size_bytes = 0
         self._reread = options.reread
+        self._use = msgspec.structs.replace(_AS_FOR_A_MODEL, ocr=options.ocr)
         self._kinds: set[str] = set()
         reading = {
             name: value
@@ -64,6 +66,10 @@ class InputFiles:
             raise InvalidInput(option(next(iter(reading))), "applies only to " + option("input_file"))
         if options.reread and not self.names:
             raise InvalidInput(option("reread"), "applies only to " + option("input_file"))
+        if options.ocr and not self.names:
+            raise InvalidInput(option("ocr"), "applies only to " + option("input_file"))
+        if options.ocr:
+            require_recogniser()
         self._reading = TableOptions(**reading).checked()
         for path in (path for paths in self.names.values() for path in paths):
             if Path(os.path.realpath(path)) in outputs:
@@ -95,6 +101,8 @@ class InputFiles:
         values = {**given, **{name: self._rows(name, columns, is_sent=is_sent) for name, columns in expected.items()}}
         if self._reread and self._kinds.isdisjoint({"documents", "xlsx"}):
             raise InvalidInput(option("reread"), "applies only to documents and workbooks")
+        if self._use.ocr and "documents" not in self._kinds:
+            raise InvalidInput(option("ocr"), "applies only to documents")
         check_uses(definition, bind_input(definition, values), language)
         return values
 
@@ -102,12 +110,12 @@ class InputFiles:
         source = self._open(name)
         table = source.table(self._reading, columns.wanted, columns.wanted[0] if columns.wanted else TEXT_COLUMN)
         table.set_used_columns(columns.used)
-        display = progress_for(quiet=False)
+        display = progress_for(quiet=False, spelling=flag_spelling)
         progress = reading_progress(display)
         readable: list[Row] = []
         unreadable: list[Row] = []
         try:
-            self._texts.load(name, table, progress)
+            self._texts.load(name, table, display)
             if source.size_bytes:
                 for row in table.reported_rows(progress):
                     (unreadable if row.failure else readable).append(row)
@@ -131,7 +139,7 @@ class InputFiles:
     def _open(self, name: str) -> Source:
         source = open_source(tuple(self.names[name]), self._reading, self._outputs)
         if isinstance(source, FileSet):
-            source.prepare_for(_AS_FOR_A_MODEL)
+            source.prepare_for(self._use)
         self.first_path = self.first_path or source.path
         return source
 

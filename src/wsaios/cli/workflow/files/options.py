@@ -11,6 +11,7 @@ from wsaios.cli.table_options import (
     EncodingOption,
     FormatOption,
     HeaderLineOption,
+    OcrOption,
     QuotingOption,
     RereadOption,
     SheetOption,
@@ -46,6 +47,7 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
     ] = None
     out: OutOption = None
     overwrite: OverwriteOption = False
+    ocr: OcrOption = False
     reread: RereadOption = False
     format: FormatOption = None
     encoding: EncodingOption = None

@@ -22,7 +22,15 @@ from wsaios.sdk.workflow_loader import name_in
 class RunFiles:
     """Call `for_new_run` or `for_earlier_run` before anything starts. `output` is None without ``--out``."""
 
-    def __init__(self, options: FileOptions, ledger: str | None, *, detach: bool, tenant: str | None = None) -> None:
+    def __init__(
+        self,
+        options: FileOptions,
+        ledger: str | None,
+        *,
+        detach: bool,
+        tenant: str | None = None,
+        config: str | None = None,
+    ) -> None:
         """Raise `InvalidInput` if an option is invalid or can have no effect."""
         if options.out is None and options.overwrite:
             raise InvalidInput(option("overwrite"), "applies only to " + option("out"))
@@ -34,7 +42,7 @@ class RunFiles:
         self.output = (
             None if options.out is None else OutputFile(options.out, self._ledger, overwrite=options.overwrite)
         )
-        self.texts = RunTexts(self._ledger, tenant)
+        self.texts = RunTexts(self._ledger, tenant, config)
         self._inputs = InputFiles(options, () if self.output is None else (self.output.path,), self.texts)
 
     @property

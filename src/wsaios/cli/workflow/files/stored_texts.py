@@ -1,30 +1,38 @@
 """Keep the texts of ``--input-file`` with the run, so that no later command parses the documents again."""
 
+from functools import partial
+
 from msgspec.structs import replace
 
 from wsaios.batches.plan.stored_texts import TextFinder, store_run_texts
+from wsaios.batches.progress.displays import Progress, reading_progress
 from wsaios.kernel.ids import decode
 from wsaios.kernel.stored_text import StoredText
 from wsaios.scheduler.api.requests import StoredTextsOf
+from wsaios.sdk.recognition import blocking, pages_on_ledger
 from wsaios.sdk.remote.client import AsyncClient
 from wsaios.sdk.workflow_command.host import WorkflowHost
 from wsaios.tables.files.documents import DocumentTable
-from wsaios.tables.progress import ReadingProgress
 from wsaios.tables.source import InputTable
 
 
 class RunTexts:
     """The texts of one command's documents. Without a `tenant`, they are those of the caller's."""
 
-    def __init__(self, ledger: str, tenant: str | None) -> None:
+    def __init__(self, ledger: str, tenant: str | None, config: str | None) -> None:
+        self._config = config
         self._ledger = ledger
         self._tenant = tenant or ""
         self._tables: dict[str, DocumentTable] = {}
 
-    def load(self, input_name: str, table: InputTable, progress: ReadingProgress) -> None:
-        """Load an input's table, and parse only the documents that the ledger lacks."""
+    def load(self, input_name: str, table: InputTable, display: Progress) -> None:
+        """Load an input's table. Only the documents and pages that the ledger lacks are parsed and recognised."""
+        progress = reading_progress(display)
         if isinstance(table, DocumentTable):
-            table.load(progress, find=TextFinder(self._ask))
+            table.load(progress, find=TextFinder(partial(self._ask, tenant=self._tenant)))
+            pages = pages_on_ledger(self._ledger, self._config, display, display.note)
+            # The batches of pages are the caller's, whichever tenant the run has.
+            table.recognise(None, TextFinder(partial(self._ask, tenant="")), blocking(pages, display.note))
             self._tables[input_name] = table
         else:
             table.load(progress)
@@ -34,6 +42,6 @@ class RunTexts:
         for name, table in self._tables.items():
             await store_run_texts(table, decode(run_id, "run"), name, host.ask)
 
-    async def _ask(self, request: StoredTextsOf) -> list[StoredText | None]:
+    async def _ask(self, request: StoredTextsOf, *, tenant: str) -> list[StoredText | None]:
         async with AsyncClient(self._ledger) as client:
-            return await client.asked(replace(request, tenant=self._tenant))
+            return await client.asked(replace(request, tenant=tenant))

@@ -171,7 +171,7 @@ async def _with_payload(
     """Return a row with its prompt warning, its id and, with `columns`, its input."""
     is_model = batch.handler.startswith(MODEL)
     if payload is not None:
-        if warning := template_warning(definition, payload.data):
+        if warning := template_warning(definition, payload.data, row.prompt_warning):
             row = replace(row, prompt_warning=warning)
         if is_model and MARK in payload.data:
             payload = await _with_content(inspector, batch.tenant, payload, definition.id_column, columns=columns)

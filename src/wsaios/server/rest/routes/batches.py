@@ -69,7 +69,8 @@ class Row(msgspec.Struct):
     which of the two answered. `input` has its columns or else its arguments, if they were asked for.
     `prompt_warning` is ``blank`` if the row had no text for the template, ``incomplete`` if a placeholder was null,
     ``partial`` if its text lacks a part of its document, ``cut`` if the model read only a part, or ``unreadable`` if a
-    built-in model does not know its characters. `margin` says how sure a label is that was learned from examples.
+    built-in model does not know its characters. It is or ends with ``ocr`` if the text was recognised in a scan.
+    `margin` says how sure a label is that was learned from examples.
     """
 
     row: int

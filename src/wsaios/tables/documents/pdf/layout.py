@@ -65,12 +65,12 @@ def corrected(
         is_wrong = is_wrong or is_drawn_out_of_order(blocks)
     if not (is_wrong or needs_columns) and (text := _with_powers(drawn, blocks)) is not None:
         return text
-    lines = [line for block in blocks for line in _block_lines(block)]
+    lines = [line for block in blocks for line in block_lines(block)]
     for turn, group in groupby((cell for cell in cells if cell.angle != angle), lambda cell: cell.angle):
         if turn % 90:
             lines.append(" ".join(with_formatting(cell.text) for cell in group))
         else:
-            lines += (line for block in blocks_of(list(group)) for line in _block_lines(block))
+            lines += (line for block in blocks_of(list(group)) for line in block_lines(block))
     text = with_surrogates_joined("\n".join(lines))
     return None if loses_text(drawn, text) else text
 
@@ -88,7 +88,8 @@ def _with_powers(drawn: str, blocks: list[list[Line]]) -> str | None:
     return drawn
 
 
-def _block_lines(block: list[Line]) -> Iterator[str]:
+def block_lines(block: list[Line]) -> Iterator[str]:
+    """Yield the text of each line, with the cells of a table in their columns."""
     cells = [cell for line in block for cell in line]
     margin = min(cell.left for cell in cells)
     least_width = (max(cell.right for cell in cells) - margin) / _MAX_LINE_CHARS

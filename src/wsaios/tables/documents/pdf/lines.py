@@ -115,6 +115,11 @@ def with_surrogates_joined(text: str) -> str:
 
 def lines_of(cells: Iterable[Span]) -> list[Line]:
     """Return the lines from top to bottom."""
+    return [cells_of(line) for line in on_baselines(cells)]
+
+
+def on_baselines(cells: Iterable[Span]) -> list[Line]:
+    """Return the same without joining any cells."""
     lines: list[Line] = []
     largest = None
     for cell in sorted(cells, key=attrgetter("baseline")):
@@ -124,7 +129,7 @@ def lines_of(cells: Iterable[Span]) -> list[Line]:
         elif cell.size > largest.size:
             largest = cell
         lines[-1].append(cell)
-    return [cells_of(sorted(line, key=attrgetter("left"))) for line in lines]
+    return [sorted(line, key=attrgetter("left")) for line in lines]
 
 
 def sections_of(lines: list[Line]) -> Iterator[list[Line]]:

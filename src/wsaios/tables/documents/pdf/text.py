@@ -5,13 +5,12 @@ import logging
 import re
 from collections import defaultdict
 from collections.abc import Iterator
-from itertools import groupby
 from typing import Any, Final
 
 from pypdf import PdfReader
 
 from wsaios.kernel.errors import InputError
-from wsaios.tables.documents.document import Document, ReadingOptions, check_size
+from wsaios.tables.documents.document import Document, Pages, ReadingOptions, Scan, check_size, unread_parts
 from wsaios.tables.documents.pdf.forms import (
     is_dynamic_form,
     typed_lines,
@@ -40,6 +39,7 @@ def read_pdf(data: bytes, name: str, options: ReadingOptions) -> Document:
     page_texts = with_positions(data, drawn, values, options)
     texts = []
     unread_pages = defaultdict[str, list[int]](list)
+    scans = []
     seen_fields: dict[int, bool] = {}
     for number, page in enumerate(reader.pages, 1):
         page_text = page_texts[number - 1]
@@ -48,12 +48,15 @@ def read_pdf(data: bytes, name: str, options: ReadingOptions) -> Document:
             if kind := _unread_text(page, drawn[number - 1], page_text):
                 unread_pages[kind].append(number)
             lines += typed_lines(page, seen_fields)
+            if kind in {"scanned", "garbled"}:
+                readable = lines[1:] if page_text.is_garbled else lines
+                scans.append(Scan(number, kind, "\n".join(readable).splitlines()))
             for kind in unread_marks(page):
                 unread_pages[kind].append(number)
         except Exception:  # noqa: BLE001 - pypdf passes on whatever its parsers raise, and the text is still of use
             unread_pages["damaged"].append(number)
         texts.append("\n".join(lines))
-    unread = [f"{kind} {_page_ranges(numbers)}" for kind, numbers in unread_pages.items()]
+    unread = []
     try:
         if not seen_fields:
             texts.append("\n".join(unplaced_field_lines(reader)))
@@ -65,10 +68,11 @@ def read_pdf(data: bytes, name: str, options: ReadingOptions) -> Document:
         unread.append("a damaged form")
     return Document(
         "\n\n".join(texts),
-        unread=" and ".join(unread),
+        unread=unread_parts(unread_pages, unread),
         is_scan=not _UNREADABLE.isdisjoint(unread_pages),
         note=next((page_text.note for page_text in page_texts if page_text.note), ""),
         is_provisional=any(page_text.is_provisional for page_text in page_texts),
+        pages=Pages(texts, scans, dict(unread_pages), unread) if options.ocr and scans else None,
     )
 
 
@@ -125,12 +129,3 @@ def _streams(page: Any) -> Iterator[Any]:
                 seen.add(id(form))
                 holders.append(form)
                 yield form
-
-
-def _page_ranges(numbers: list[int]) -> str:
-    """Return ascending page numbers as in ``pages 2-4, 7``."""
-    ranges = []
-    for _, pairs in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
-        first, *rest = (number for _, number in pairs)
-        ranges.append(f"{first}-{rest[-1]}" if rest else str(first))
-    return ("page " if len(numbers) == 1 else "pages ") + ", ".join(ranges)

@@ -14,7 +14,7 @@ from pypdfium2 import raw
 from wsaios.tables.documents.pdf.lines import UNKNOWN, Span
 
 MAX_PAGE_CHARS: Final = 200_000
-_LOCK: Final = threading.Lock()
+PDFIUM_LOCK: Final = threading.Lock()
 """pdfium must not be called from two threads at once, even for different documents."""
 _PAGES_PER_OPENING: Final = 200
 """pdfium keeps the fonts and pictures of each page until the document is closed."""
@@ -44,7 +44,7 @@ class WordReader:
         """
         if index % _PAGES_PER_OPENING == 0:
             self.close()
-        with _LOCK:
+        with PDFIUM_LOCK:
             if self._document is None:
                 self._document = pypdfium2.PdfDocument(self._data)
             with closing(self._document[index]) as page, closing(page.get_textpage()) as text_page:
@@ -52,7 +52,7 @@ class WordReader:
 
     def close(self) -> None:
         """Release pdfium's memory."""
-        with _LOCK:
+        with PDFIUM_LOCK:
             if self._document is not None:
                 self._document.close()
                 self._document = None

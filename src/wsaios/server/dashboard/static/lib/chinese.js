@@ -468,6 +468,7 @@ export const CHINESE = {
   "operator": "操作员",
   "others": "其他",
   "partly read": "仅读取了部分内容",
+  "read by OCR": "由 OCR 识别",
   "plus the answers": "另加回答的费用",
   "prompt cut": "提示词被截断",
   "prompt unreadable": "模型无法识别提示词",

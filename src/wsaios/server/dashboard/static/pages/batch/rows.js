@@ -54,7 +54,7 @@ const isModel = (batch) => batch.handler.startsWith("model/");
 const marks = (row) => [
   badge(row.state),
   row.truncated && h("span", { class: "badge", "data-state": "waiting" }, t("cut off")),
-  row.prompt_warning &&
+  ...(row.prompt_warning ? row.prompt_warning.split(", ") : []).map((warning) =>
     h(
       "span",
       { class: "badge", "data-state": "waiting" },
@@ -62,10 +62,12 @@ const marks = (row) => [
         blank: t("blank prompt"),
         incomplete: t("incomplete prompt"),
         partial: t("partly read"),
+        ocr: t("read by OCR"),
         cut: t("prompt cut"),
         unreadable: t("prompt unreadable"),
-      }[row.prompt_warning],
+      }[warning],
     ),
+  ),
 ];
 
 /** Return the start of a value. A short one, such as an id or a date, stays on one line. */
