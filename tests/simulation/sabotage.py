@@ -203,9 +203,9 @@ def _taken_down_later(self: Any, batch: Commit) -> Callable[[], Committed]:
 
 def _start_suspects(self: Any, *, held: bool) -> int:
     for task in [] if held else list(self._executor.suspects.values()):
-        lane = self._lane(task)
+        lane = self._lane_of(task)
         if lane is not None and self._executor.slots.free(lane):
-            self._try(task, lane)
+            self._start_suspect(task, lane)
     return 0
 
 
@@ -242,7 +242,7 @@ def _told_twice(self: Any) -> None:
 def _told_too_early(self: Any, event: Any) -> bool:
     if self._event is not event:
         self._event, self._recipients = event, None
-        self._waits.find_recipients(event, self._found)
+        self._waits.find_recipients(event, self._recipients_found)
     return self._recipients is not None
 
 
@@ -252,7 +252,7 @@ def _one_of_many(*asked: Any) -> Due:
 
 
 SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
-    "reports are taken under any fence": ({Check.RESULT}, "lossy", _patched(Reports, "_holder", _no_fence)),
+    "reports are taken under any fence": ({Check.RESULT}, "lossy", _patched(Reports, "_current_task", _no_fence)),
     "smaller priorities go first": ({Check.ORDER}, "calm", _patched(Priority, "plain", _smaller_priority_first)),
     "one shard goes on past the head of another": (
         {Check.ORDER},
@@ -299,8 +299,12 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         _patched(Core, "_requeue_or_lose", _once_forgotten),
     ),
     "suspects run beside others": ({Check.ALONE}, "deadly", _patched(Quarantine, "run", _start_suspects)),
-    "rows exist before their seal": ({Check.MEMORY}, "batches", _patched(TaskTable, "_staged", lambda *_: False)),
-    "a batch counts nothing": ({Check.BATCHES}, "batches", _patched(TaskTable, "_count", lambda *_, **__: None)),
+    "rows exist before their seal": ({Check.MEMORY}, "batches", _patched(TaskTable, "_is_staged", lambda *_: False)),
+    "a batch counts nothing": (
+        {Check.BATCHES},
+        "batches",
+        _patched(TaskTable, "_count_outcome", lambda *_, **__: None),
+    ),
     "releases of a dead owner are forgotten": (
         {Check.DEPENDENCIES, Check.DRAIN},
         "families",

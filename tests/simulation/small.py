@@ -74,7 +74,7 @@ def small_pieces(scenario: Scenario) -> Iterator[None]:
         patch.object(dependencies, "_CHUNK", scenario.piece),
         patch.object(control, "_CHUNK", scenario.piece),
         patch.object(reorder, "_CHUNK", scenario.piece),
-        patch.object(batches, "_FIRST_RANGE", scenario.piece),
+        patch.object(batches, "_FIRST_RANGE_IDS", scenario.piece),
         patch.multiple(steps, _MAX_PER_STEP=scenario.piece, _CHUNK=scenario.piece),
         patch.object(runs, "_LOADS_PER_STEP", scenario.piece),
         patch.object(core, "_MAX_DUE_PER_STEP", scenario.piece),

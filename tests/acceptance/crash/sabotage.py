@@ -29,7 +29,7 @@ def without_fence() -> None:
         task: Task | None = self._table.tasks.get(ref[0])
         return task if task is not None and task.state == State.RUNNING else None
 
-    Reports._holder = holder  # type: ignore[method-assign]  # noqa: SLF001
+    Reports._current_task = holder  # type: ignore[method-assign]  # noqa: SLF001
 
 
 def acknowledges_early() -> None:

@@ -1,4 +1,8 @@
-"""Stores the usage of accounts, and holds in memory those whose caps are being checked."""
+"""Stores the usage of accounts, and holds in memory those whose caps are being checked.
+
+An *account* is the usage of a task, batch, run or goal with all the work that it starts, and its cap if it has one. Its
+name is the id of that work.
+"""
 
 from collections.abc import Iterable
 from functools import partial
@@ -17,15 +21,15 @@ from wsaios.kernel.usage import BY_BATCH, NOTHING, Cap, Spend, Subtotal
 from wsaios.scheduler.core.dispatch.cap_account import CapAccount
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-_MAX_OPEN: Final = 10_000
-_ALL: Final = 1_000_000
-_CLOSED: Final = Cap(nanocost=0)
+_MAX_SUBTOTALS_IN_MEMORY: Final = 10_000
+_MAX_RECORDS: Final = 1_000_000
+_USED_UP_CAP: Final = Cap(nanocost=0)
 _decode_subtotal: Final = msgspec.json.Decoder(Subtotal).decode
 
 
 def records_of(collection: str, prefix: str) -> RecordsBetween:
     """Return the query for all records whose keys start with `prefix`."""
-    return RecordsBetween(collection, prefix, end_of(prefix), _ALL, descending=False, now_us=0)
+    return RecordsBetween(collection, prefix, end_of(prefix), _MAX_RECORDS, descending=False, now_us=0)
 
 
 def total_of(subtotals: QueryResult) -> Spend:
@@ -51,14 +55,16 @@ class Book:
 
     Attributes:
         loaded: The accounts in memory. An account's `spent` is None until the ledger has answered.
+        unwritten: The accounts whose subtotals have changed since the last commit.
     """
 
     def __init__(self, table: TaskTable, goals: GoalAccounts | None) -> None:
         """Create the book. `goals` is None in a core that pursues no goals."""
         self._table = table
         self._goals = goals
-        self._open: dict[str, tuple[str, Spend]] = {}
-        self._opened = 0
+        # By account, the record key and the running sum of the subtotal that this core writes.
+        self._subtotals: dict[str, tuple[str, Spend]] = {}
+        self._subtotals_created = 0
         self._caps: dict[str, Cap | None] = {}
         self._needing_prices: set[str] = set()
         self.unwritten: dict[str, None] = {}
@@ -73,8 +79,8 @@ class Book:
                 if self._goals is not None:
                     self._goals.charge(name, spend)
                 continue
-            key, before = self._open.get(name) or (self._new_key(name), NOTHING)
-            self._open[name] = key, before + spend
+            key, before = self._subtotals.get(name) or (self._new_key(name), NOTHING)
+            self._subtotals[name] = key, before + spend
             self.unwritten[name] = None
 
     def charge_own(self, task: Task, spend: Spend) -> None:
@@ -84,18 +90,18 @@ class Book:
         self.add([name], spend)
 
     def add(self, names: Iterable[str], spend: Spend) -> None:
-        """Add usage that is typical of no handler to those of these accounts that are loaded."""
+        """Add usage to those of these accounts that are loaded, without changing any handler's average."""
         for account in filter(None, map(self.loaded.get, names)):
             account.add("", spend, whole=False)
 
     def write(self) -> None:
         """Add the changed subtotals to the commit."""
         for name in self.unwritten:
-            key, spend = self._open[name]
+            key, spend = self._subtotals[name]
             self._table.commit.records.append(RecordChange(ACCOUNTS, key, msgspec.json.encode(spend)))
         self.unwritten = {}
-        if len(self._open) > _MAX_OPEN:
-            self._open = {}
+        if len(self._subtotals) > _MAX_SUBTOTALS_IN_MEMORY:
+            self._subtotals = {}
 
     def look_up(self, name: str) -> tuple[CapAccount, Cap | None]:
         """Return an account and its cap. Query the ledger if it is not in memory."""
@@ -121,30 +127,37 @@ class Book:
         self._needing_prices.discard(name)
 
     def _new_key(self, name: str) -> str:
-        self._opened += 1
-        return f"{prefix_of(name)}{self._table.now_us:x}.{self._table.epoch}.{self._opened}"
+        self._subtotals_created += 1
+        return f"{prefix_of(name)}{self._table.now_us:x}.{self._table.epoch}.{self._subtotals_created}"
 
     def _load(self, name: str, account: CapAccount) -> None:
+        """Query an account's usage and cap. A batch also needs its record and the subtotals of its own rows."""
         table = self._table
         kind = kind_of(name)
-        of_batch: list[QueryResult] = []
+        batch_answers: list[QueryResult] = []
         if kind == "batch":
-            table.ask(BatchById(decode(name, "batch")), of_batch.append)
-            table.ask(records_of(BY_BATCH, Subtotal.prefix(decode(name, "batch"))), of_batch.append)
+            table.ask(BatchById(decode(name, "batch")), batch_answers.append)
+            table.ask(records_of(BY_BATCH, Subtotal.prefix(decode(name, "batch"))), batch_answers.append)
         if kind != "goal":
-            table.ask(records_of(ACCOUNTS, prefix_of(name)), partial(self._loaded, name, account, of_batch))
+            table.ask(
+                records_of(ACCOUNTS, prefix_of(name)), partial(self._account_loaded, name, account, batch_answers)
+            )
 
-    def _loaded(self, name: str, account: CapAccount, of_batch: list[QueryResult], answer: QueryResult) -> None:
+    def _account_loaded(
+        self, name: str, account: CapAccount, batch_answers: list[QueryResult], answer: QueryResult
+    ) -> None:
         if self.loaded.get(name) is not account:
             return
         statement = statement_of(answer.records)
         account.spent = statement.below + statement.own
         if statement.terms is not None and statement.terms.needs_prices:
             self._needing_prices.add(name)
-        if of_batch:
-            copied = None if statement.terms is None else statement.terms.cap
-            self._caps[name] = next((definition_of(batch.meta).cap for batch in of_batch[0].batches), copied)
-            account.spent += total_of(of_batch[1])
+        if batch_answers:
+            batch_record, batch_subtotals = batch_answers
+            copied_cap = None if statement.terms is None else statement.terms.cap
+            self._caps[name] = next((definition_of(batch.meta).cap for batch in batch_record.batches), copied_cap)
+            account.spent += total_of(batch_subtotals)
         else:
-            # The terms are pruned long after their work. What is left of the cap is then unknown, so nothing is.
-            self._caps[name] = _CLOSED if statement.terms is None else statement.terms.cap
+            # The stored cap is pruned long after its work has ended. What remains of it is then unknown, so assume
+            # none.
+            self._caps[name] = _USED_UP_CAP if statement.terms is None else statement.terms.cap

@@ -1,4 +1,7 @@
-"""Checks the accounts above a task when it is about to start, and stops the work that is at one of their caps."""
+"""Checks the accounts above a task when it is about to start, and stops the work that is at one of their caps.
+
+The accounts *above* a task are those of the tasks, batches, runs and goals that started it, directly or not.
+"""
 
 from collections import Counter
 from typing import Final, NamedTuple, Protocol
@@ -20,8 +23,8 @@ from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import over
 
-_KEPT: Final = 64
-"""Unused accounts leave memory when there are more than this many, and twice as many as after the last time."""
+_MIN_LOADED_ACCOUNTS: Final = 64
+"""Unused accounts are evicted when more than this many are loaded, and their number has doubled since the last time."""
 
 
 class PausableRuns(Protocol):
@@ -41,9 +44,11 @@ class PausableRuns(Protocol):
 
 
 class Reached(NamedTuple):
-    """An account whose cap lets no call start. It is `final` unless its work can pause until the cap is raised.
+    """An account whose cap lets no call start.
 
-    If it is `unpriced`, the cap has room, but could not count the calls of this model.
+    Attributes:
+        final: The cap cannot be raised, so the tasks below it fail instead of waiting.
+        unpriced: The cap has room, but cannot count the calls of this model, which has no price.
     """
 
     account: str
@@ -60,6 +65,7 @@ class AccountChain:
 
     Attributes:
         waiting: The ids of the shards whose windows are parked for an account.
+        book: Loads and stores the accounts.
     """
 
     def __init__(
@@ -76,28 +82,30 @@ class AccountChain:
         self._runs = runs
         self._goals = goals
         self.waiting: set[int] = set()
-        self._most_loaded = _KEPT
+        self._eviction_threshold = _MIN_LOADED_ACCOUNTS
         self._warned: set[str] = set()
         self.book = Book(table, goals)
 
     def rows_allowed(self, window: ShardWindow, accounts: tuple[str, ...], most: int) -> int:
         """Return how many of `most` rows of a window may start under these accounts. If none may, `run` wakes it."""
         shard = window.shard
-        capped = self._look_up(accounts)
+        capped = self._capped_accounts(accounts)
         if capped is None:
             most = 0
-        elif (stop := self._reached(shard.handler, capped)) is not None:
-            most = self._rows_at_cap(window, stop)
+        elif (reached_cap := self._reached_cap(shard.handler, capped)) is not None:
+            most = self._rows_at_cap(window, reached_cap)
         elif self._may_spend(shard.handler):
             self._warn_if_uncounted(shard.handler, capped)
-            most = min([most, *(self._rows(name, account, cap, shard.handler) for name, account, cap in capped)])
+            most = min(
+                [most, *(self._rows_under_cap(name, account, cap, shard.handler) for name, account, cap in capped)]
+            )
         if not most:
             self.waiting.add(shard.id)
         return most
 
     def left(self, shard: Shard) -> list[Cap] | None:
         """Return what is left of each cap above a shard, or None while an account is being loaded."""
-        capped = self._look_up(self._table.lineages.accounts_of(shard))
+        capped = self._capped_accounts(self._table.lineages.accounts_of(shard))
         if capped is None:
             return None
         left = []
@@ -115,7 +123,7 @@ class AccountChain:
     def run(self) -> None:
         """Fail the tasks that no cap will let start, and let the others and the paused runs try again.
 
-        `Core` calls this, not the cycle: it must precede the runs and goals advance, so that they see those failures.
+        `Core` calls this before it advances the runs and goals, so that they see those failures in the same step.
         """
         table = self._table
         shard_ids = self.waiting | table.lineages.admitted
@@ -124,26 +132,28 @@ class AccountChain:
         for window in map(table.executor.windows.get, sorted(shard_ids)):
             if window is None:
                 continue
-            capped = self._look_up(table.lineages.accounts_of(window.shard))
+            capped = self._capped_accounts(table.lineages.accounts_of(window.shard))
             if capped is None:
                 self.waiting.add(window.shard.id)
                 continue
-            if (stop := self._reached(window.shard.handler, capped)) is not None and stop.final:
-                self._fail(window, stop)
+            if (reached_cap := self._reached_cap(window.shard.handler, capped)) is not None and reached_cap.final:
+                self._fail(window, reached_cap)
             if window.parked is Parked.CAP:
                 table.executor.unpark(window)
         for run_id, name in self._runs.stopped():
-            capped = self._look_up((name,))
-            if capped is not None and ((stop := self._reached(None, capped)) is None or stop.final):
+            capped = self._capped_accounts((name,))
+            if capped is not None and ((reached_cap := self._reached_cap(None, capped)) is None or reached_cap.final):
                 self._runs.end_stop(run_id)
-        if len(self.book.loaded) > self._most_loaded:
-            self._evict()
+        if len(self.book.loaded) > self._eviction_threshold:
+            self._evict_unused_accounts()
 
     def explain(self, shard: Shard) -> str | None:
         """Return the reason if a shard's tasks wait because a cap above them has been reached."""
         accounts = self._table.lineages.accounts_of(shard)
-        stop = self._reached(shard.handler, self._look_up(tuple(filter(self.book.loaded.get, accounts))) or [])
-        return None if stop is None else stop.reason
+        reached_cap = self._reached_cap(
+            shard.handler, self._capped_accounts(tuple(filter(self.book.loaded.get, accounts))) or []
+        )
+        return None if reached_cap is None else reached_cap.reason
 
     def running(self, name: str) -> Counter[str]:
         """Count the running calls below an account, by handler.
@@ -153,32 +163,32 @@ class AccountChain:
         table = self._table
         counted = Counter[str]()
         slots = table.executor.slots
-        below = dict[int, bool]()
-        for ref in slots:
-            held = slots.reservation(ref)
-            if held is None or held.away or held.blocked:
+        is_below = dict[int, bool]()  # by shard id
+        for task_id, fence in slots:
+            reservation = slots.reservation((task_id, fence))
+            if reservation is None or reservation.away or reservation.blocked:
                 continue
-            shard = held.shard
-            if shard.id not in below:
-                own = bool(shard.batch) and encode(shard.batch, "batch") == name
-                below[shard.id] = own or name in table.lineages.accounts_of(shard)
-            if below[shard.id] and not ((task := table.tasks.get(ref[0])) and task.body.flags & Flag.STARTED_WORK):
+            shard = reservation.shard
+            if shard.id not in is_below:
+                is_own_row = bool(shard.batch) and encode(shard.batch, "batch") == name
+                is_below[shard.id] = is_own_row or name in table.lineages.accounts_of(shard)
+            if is_below[shard.id] and not ((task := table.tasks.get(task_id)) and task.body.flags & Flag.STARTED_WORK):
                 counted[shard.handler] += 1
         return counted
 
-    def _look_up(self, accounts: tuple[str, ...]) -> list[tuple[str, CapAccount, Cap]] | None:
+    def _capped_accounts(self, accounts: tuple[str, ...]) -> list[tuple[str, CapAccount, Cap]] | None:
         """Return those of these accounts that have a cap, innermost first, or None while any is being loaded."""
         loaded = [(name, *self.book.look_up(name)) for name in reversed(accounts)]
         if any(account.spent is None for _, account, _ in loaded):
             return None
         return [(name, account, cap) for name, account, cap in loaded if cap is not None]
 
-    def _reached(self, handler: str | None, capped: list[tuple[str, CapAccount, Cap]]) -> Reached | None:
+    def _reached_cap(self, handler: str | None, capped: list[tuple[str, CapAccount, Cap]]) -> Reached | None:
         """Return an account that stops the calls of this handler, or of any. A final one is preferred.
 
         The cap of a task stops all work below it. The other caps let a handler run that can spend nothing.
         """
-        stops = [
+        reached_caps = [
             Reached(name, reached(name, cap, account.spent or NOTHING), not self._can_pause(name))
             for name, account, cap in capped
             if cap.reached(account.spent or NOTHING)
@@ -186,8 +196,8 @@ class AccountChain:
         ]
         for name in filter(self.book.needs_prices, self._unable_to_count(handler, capped)):
             why = f"{handler} has no price (give it one, or 0 if it is free), so it cannot run under the cap of {name}"
-            stops.append(Reached(name, why, final=True, unpriced=True))
-        return max(stops, key=lambda stop: stop.final, default=None)
+            reached_caps.append(Reached(name, why, final=True, unpriced=True))
+        return max(reached_caps, key=lambda reached_cap: reached_cap.final, default=None)
 
     def _unable_to_count(self, handler: str | None, capped: list[tuple[str, CapAccount, Cap]]) -> list[str]:
         """Return the accounts with a cap on cost, if the handler is a model without a price."""
@@ -217,7 +227,7 @@ class AccountChain:
         spec = self._table.executor.handlers.get(handler)
         return handler not in {COMMAND_HANDLER, WORKFLOW_HANDLER} and (spec is None or spec.reports_usage)
 
-    def _rows(self, name: str, account: CapAccount, cap: Cap, handler: str) -> int:
+    def _rows_under_cap(self, name: str, account: CapAccount, cap: Cap, handler: str) -> int:
         executor = self._table.executor
         cap = cap.minus(self._provider_rows.reserved_below(name) or NOTHING)
         # Counting the running calls takes a pass over all slots, which is needless far from the cap.
@@ -226,46 +236,50 @@ class AccountChain:
             return rows
         return account.rows_allowed(cap, handler, self.running(name))
 
-    def _rows_at_cap(self, window: ShardWindow, stop: Reached) -> int:
+    def _rows_at_cap(self, window: ShardWindow, reached_cap: Reached) -> int:
+        """Act on a cap that has been reached. Return how many of a window's tasks may still start: 0 or 1."""
         table = self._table
         head = window.head()
         table.executor.touch(window)
         if head is None:
             return 0
-        if not stop.final:
-            self._pause(head, stop)
-        elif _continues(head):
+        if not reached_cap.final:
+            self._pause(head, reached_cap)
+        elif _is_begun_function(head):
             return 1
         else:
             # An empty query forces another step, in which `run` fails the task.
             table.ask(ById(()), lambda _: None)
         return 0
 
-    def _pause(self, task: Task, stop: Reached) -> None:
+    def _pause(self, task: Task, reached_cap: Reached) -> None:
         """Pause the work whose cap was reached, and the runs between it and a task that waits."""
         table = self._table
         above = self._table.lineages.of(task).above
-        if kind_of(stop.account) == "batch" and not self.running(stop.account):
-            self._stops.stop(table.batches[decode(stop.account, "batch")], Stop("cap", stop.reason))
-        between = above[above.index(stop.account) :] if stop.account in above else (stop.account,)
+        if kind_of(reached_cap.account) == "batch" and not self.running(reached_cap.account):
+            self._stops.stop(table.batches[decode(reached_cap.account, "batch")], Stop("cap", reached_cap.reason))
+        between = above[above.index(reached_cap.account) :] if reached_cap.account in above else (reached_cap.account,)
         for name in between:
             if kind_of(name) == "run":
-                self._runs.stop_at_cap(decode(name, "run"), stop.account, stop.reason)
+                self._runs.stop_at_cap(decode(name, "run"), reached_cap.account, reached_cap.reason)
 
-    def _fail(self, window: ShardWindow, stop: Reached) -> None:
+    def _fail(self, window: ShardWindow, reached_cap: Reached) -> None:
+        """Fail a window's tasks at a cap that cannot be raised. For the rows of a batch, stop the batch instead."""
         table = self._table
-        while (head := window.head()) is not None and not _continues(head):
-            if kind_of(stop.account) == "goal" and not stop.unpriced and self._goals is not None:
-                self._goals.stop_at_budget(stop.account, stop.reason)
+        while (head := window.head()) is not None and not _is_begun_function(head):
+            if kind_of(reached_cap.account) == "goal" and not reached_cap.unpriced and self._goals is not None:
+                self._goals.stop_at_budget(reached_cap.account, reached_cap.reason)
             if window.shard.batch:
-                self._stops.stop(table.batches[window.shard.batch], Stop(CAP_ABOVE, stop.reason))
+                self._stops.stop(table.batches[window.shard.batch], Stop(CAP_ABOVE, reached_cap.reason))
                 return
             if head.state == State.READY:
                 window.take(1, table.now_us)
-                table.close(head, State.FAILED, stop.reason, failure=Failure(MAX_COST_REACHED, stop.reason))
+                table.close(
+                    head, State.FAILED, reached_cap.reason, failure=Failure(MAX_COST_REACHED, reached_cap.reason)
+                )
             table.executor.touch(window)
 
-    def _evict(self) -> None:
+    def _evict_unused_accounts(self) -> None:
         table = self._table
         slots = self._table.executor.slots
         waiting = [window.shard for window in table.executor.windows.values() if window.head() is not None]
@@ -273,9 +287,9 @@ class AccountChain:
         used.update(name for _, name in self._runs.stopped())
         for name in [name for name, account in self.book.loaded.items() if account.spent and name not in used]:
             self.book.forget(name)
-        self._most_loaded = max(_KEPT, 2 * len(self.book.loaded))
+        self._eviction_threshold = max(_MIN_LOADED_ACCOUNTS, 2 * len(self.book.loaded))
 
 
-def _continues(task: Task) -> bool:
+def _is_begun_function(task: Task) -> bool:
     """Return whether a task is a durable function that has begun. It may go on, to use the answers that it has."""
     return task.body.durable is not None and task.body.durable.recorded

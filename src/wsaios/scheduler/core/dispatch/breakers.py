@@ -1,4 +1,10 @@
-"""Circuit breakers, which make a batch wait while its provider fails every call, as in an outage."""
+"""Circuit breakers, which make a batch wait while its provider fails every call, as in an outage.
+
+Two kinds of calls test a failing provider. While a breaker is open, one waiting row at a time runs as a *probe*. Just
+before the batch would stop, a *check* sends a request that is known to be good; see `Probes`.
+
+A *job* here is a batch that was submitted through ``/v1/batches`` of the gateway, and a *line* is one of its rows.
+"""
 
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -29,14 +35,14 @@ LAST_ROWS: Final = 3
 """The rows are blamed only if at most this many first failed after the last success. More suggest a real outage."""
 _PROBE_DELAYS_US: Final = (1, 250_000, 500_000, 1_000_000, 2_000_000, 4_000_000, 5_000_000)
 """The wait before each probe; the last one repeats."""
-_CHECK_US: Final = 60_000_000
+_CHECK_TIMEOUT_US: Final = 60_000_000
 """How long the check of a provider may put off a stop."""
 _RECENT_US: Final = 65_000_000
 """A batch stops at its outage timeout only if one of its calls has failed within this time.
 
 Other work can delay its probes, and without a recent failure the outage may already be over.
 """
-_NOT_SENT: Final = frozenset({"ConnectionFailed", "ConnectTimeout"})
+_CONNECTION_FAILURES: Final = frozenset({"ConnectionFailed", "ConnectTimeout"})
 _PROXY_ERRORS: Final = frozenset({502, 504})
 
 
@@ -157,6 +163,7 @@ class Breakers:
         self._stops = stops
         self._probes = probes
         self._paused = paused
+        # By batch, and then by shard id and task id: the failures of a blamed row that have yet to use up attempts.
         self._blamed: dict[int, dict[tuple[int, int], int]] = {}
         self.answered_us: dict[str, int] = {}
         self.active: dict[int, _Breaker] = {}
@@ -200,14 +207,24 @@ class Breakers:
         row = breaker.rows.get(task.id)
         if row is None or row.cause != fault.cause:
             row = breaker.rows[task.id] = _FailedRow(fault.cause, now_us)
-        row.failures = row.failures + 1
+        row.failures += 1
         row.alone = alone
         if of_worker:
             return True
-        if breaker.screening is not None and fault.cause == Cause.OUTAGE and fault.failure.kind not in _NOT_SENT:
-            breaker.screening.failed(task, fault.failure, _began_us(task))
+        if (
+            breaker.screening is not None
+            and fault.cause == Cause.OUTAGE
+            and fault.failure.kind not in _CONNECTION_FAILURES
+        ):
+            breaker.screening.failed(task, fault.failure, task.body.changed_us)
             return True
         breaker.screening = None
+        self._count_failure(breaker, task, fault)
+        return True
+
+    def _count_failure(self, breaker: _Breaker, task: Task, fault: ProviderFault) -> None:
+        """Extend a breaker's series of failures. Open the breaker, or delay its next probe if it is open."""
+        now_us = self._table.now_us
         if not breaker.failures:
             breaker.since_us = now_us
         breaker.fault = fault
@@ -220,7 +237,6 @@ class Breakers:
             breaker.opened_us = now_us
             breaker.probe_us = now_us + _PROBE_DELAYS_US[0]
             self._table.effects.recalls = True
-        return True
 
     def _count_earlier_failures(self, task: Task) -> None:
         """Let the failures for which a row was blamed use up its attempts."""
@@ -244,15 +260,16 @@ class Breakers:
             breaker.screening = None
             breaker.was_checked = False
             breaker.success_us = breaker.since_us = self._table.now_us
-            breaker.success_began_us = max(breaker.success_began_us, _began_us(task))
+            breaker.success_began_us = max(breaker.success_began_us, task.body.changed_us)
         # A call that began before the breaker opened says nothing about new calls.
         if not breaker.opened_us or _is_probe(task, breaker):
             breaker.close()
 
     def _overloaded(self, task: Task, fault: ProviderFault) -> None:
+        """Record that a running task's call has met an overload."""
         breaker = self.active.setdefault(task.shard, _Breaker(self._table.shards[task.shard], fault))
         if breaker.screening is not None:
-            breaker.screening.failed(task, fault.failure, _began_us(task))
+            breaker.screening.failed(task, fault.failure, task.body.changed_us)
             return
         breaker.failed_us = self._table.now_us
         if not breaker.overloads:
@@ -267,12 +284,12 @@ class Breakers:
         breaker = self.active.get(shard)
         if breaker is not None and breaker.screening is not None and breaker.check is None:
             job = self._table.batches.get(breaker.shard.batch)
-            return 0 if job is not None and breaker.screening.needs_check(job) else most
+            return 0 if job is not None and breaker.screening.needs_probe(job) else most
         if breaker is None or not breaker.opened_us:
             return most
         if breaker.rejected or self._table.now_us < breaker.probe_us:
             return 0
-        return 0 if any(_is_probe(task, breaker) for task in self._running(shard)) else min(most, 1)
+        return 0 if any(_is_probe(task, breaker) for task in self._running_tasks(shard)) else min(most, 1)
 
     def run(self) -> None:
         """Blame the last rows or stop a batch, if it is time to, and set `again_us`."""
@@ -280,12 +297,12 @@ class Breakers:
         for breaker in list(self.active.values()):
             batch = self._table.batches.get(breaker.shard.batch)
             needed = breaker.failures or breaker.overloads or breaker.rows or breaker.passed_check
-            if batch is None or not needed or not self._check(batch, breaker):
+            if batch is None or not needed or not self._act_on(batch, breaker):
                 self.active.pop(breaker.shard.id, None)
         if not self.active:
             self.again_us = None
 
-    def _check(self, batch: Batch, breaker: _Breaker) -> bool:
+    def _act_on(self, batch: Batch, breaker: _Breaker) -> bool:
         """Act on the state of a breaker, and return whether to keep it."""
         wait = self.wait_of(breaker.shard)
         if over(batch) or self._stops.stopped(batch) or wait.batch_s is None:
@@ -295,7 +312,9 @@ class Breakers:
             # timeout.
             return False
         timeout_us = wait_us(wait.batch_s)
-        must_stop = breaker.failures > 0 and self._decide(batch, breaker, timeout_us, waits_out=wait.until_window_ends)
+        must_stop = breaker.failures > 0 and self._decide_on_failures(
+            batch, breaker, timeout_us, waits_out=wait.until_window_ends
+        )
         if wait.until_window_ends:
             must_stop = must_stop or self._decide_for_job(batch, breaker, timeout_us)
         else:
@@ -306,8 +325,11 @@ class Breakers:
             self.active = {shard: breaker for shard, breaker in self.active.items() if breaker.shard.batch != batch.id}
         return True
 
-    def _decide(self, batch: Batch, breaker: _Breaker, timeout_us: int, *, waits_out: bool) -> bool:
-        """Blame the failed rows if they are the cause, and return whether the batch has to stop."""
+    def _decide_on_failures(self, batch: Batch, breaker: _Breaker, timeout_us: int, *, waits_out: bool) -> bool:
+        """Blame the failed rows if they are the cause, and return whether the batch has to stop.
+
+        With `waits_out`, the batch is a job, which an outage does not stop.
+        """
         only_failed_rows = self._only_failed_rows_remain(batch)
         if breaker.fault.cause == Cause.ACCOUNT:
             all_tried = only_failed_rows and all(row.alone for row in breaker.rows.values())
@@ -316,9 +338,9 @@ class Breakers:
             may_blame = all_tried and not breaker.fault.certain
             if may_blame and _rows_are_at_fault(batch, breaker, breaker.success_began_us, 1):
                 self._blame(breaker)
-            elif (all_tried or breaker.rejected) and not self._running(breaker.shard.id):
+            elif (all_tried or breaker.rejected) and not self._running_tasks(breaker.shard.id):
                 return True
-        elif self._suspects_last_rows(batch, breaker, timeout_us) and not (
+        elif self._last_rows_seem_at_fault(batch, breaker, timeout_us) and not (
             waits_out and _is_unreachable(breaker.fault)
         ):
             self._blame(breaker)
@@ -329,7 +351,8 @@ class Breakers:
             if works:
                 self._blame(breaker)
         if breaker.opened_us:
-            self._reached(breaker.probe_us)
+            # Set the timer for the next probe.
+            self._is_due(breaker.probe_us)
         return False
 
     def _decide_for_job(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
@@ -344,8 +367,8 @@ class Breakers:
         if works and breaker.repeats_line:
             self._blame(breaker)
         elif works:
-            self._screen_lines(breaker)
-        elif self._outage_has_lasted(breaker, timeout_us) and self._answers_others(breaker):
+            self._screen_rows(breaker)
+        elif self._outage_has_lasted(breaker, timeout_us) and self._model_answers_others(breaker):
             return True
         else:
             breaker.check = None
@@ -353,12 +376,12 @@ class Breakers:
             breaker.since_us = breaker.overloaded_us = self._table.now_us
         return False
 
-    def _screen_lines(self, breaker: _Breaker) -> None:
+    def _screen_rows(self, breaker: _Breaker) -> None:
         """Start or continue the screening of a job, whose model has just passed a check."""
         if breaker.screening is None:
             breaker.screening = Screening(self._table, (*breaker.rows, *breaker.overloaded_rows))
         else:
-            breaker.screening.fail_bad_lines()
+            breaker.screening.fail_bad_rows()
         breaker.rows.clear()
         breaker.end_overload()
         breaker.close()
@@ -366,16 +389,17 @@ class Breakers:
     def _is_job_check_due(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
         if breaker.screening is not None:
             # A line that is still running may succeed, and show that the server was only busy.
-            return breaker.screening.needs_check(batch) and not self._running(breaker.shard.id)
+            return breaker.screening.needs_probe(batch) and not self._running_tasks(breaker.shard.id)
         if breaker.fault.cause == Cause.ACCOUNT:
             return False
-        if not breaker.was_checked and breaker.failures and self._suspects_last_rows(batch, breaker, timeout_us):
+        if not breaker.was_checked and breaker.failures and self._last_rows_seem_at_fault(batch, breaker, timeout_us):
             return True
         # The bad lines behind a good one do not wait for another whole timeout.
         duration_us = min(LAST_ROWS_WAIT_US, timeout_us) if breaker.passed_check else timeout_us
         return self._outage_has_lasted(breaker, duration_us) or self._overload_has_lasted(breaker, duration_us)
 
     def _start_job_check(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> None:
+        """Check a job's model, by repeating an answered line or else with a small request."""
         # A proxy may have an answered line in its cache, so that line is no evidence before the timeout.
         may_repeat = batch.ended.get(State.SUCCEEDED) and self._outage_has_lasted(breaker, timeout_us)
         task = self._failed_task(breaker) if may_repeat and self._only_failed_rows_remain(batch) else None
@@ -386,7 +410,7 @@ class Breakers:
             breaker.check = self._probes.check_with_small_request(breaker.shard)
         breaker.probe_us = self._table.now_us
 
-    def _answers_others(self, breaker: _Breaker) -> bool:
+    def _model_answers_others(self, breaker: _Breaker) -> bool:
         """Return whether the model has answered other calls just before its server failed a row again."""
         answered_us = self.answered_us.get(breaker.shard.handler, 0)
         is_recent = max(breaker.opened_us, breaker.failed_us - _RECENT_US) < answered_us < breaker.failed_us
@@ -399,30 +423,34 @@ class Breakers:
             if task is None:
                 return False
             breaker.check = self._probes.check(task)
-            breaker.check_until_us = self._table.now_us + _CHECK_US
+            breaker.check_until_us = self._table.now_us + _CHECK_TIMEOUT_US
             breaker.probe_us = self._table.now_us
-        if breaker.check.works is None and self._reached(breaker.check_until_us):
+        if breaker.check.works is None and self._is_due(breaker.check_until_us):
             return False
         return breaker.check.works
 
     def _failed_task(self, breaker: _Breaker) -> Task | None:
         return next(filter(None, map(self._table.tasks.get, breaker.rows)), None)
 
-    def _suspects_last_rows(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
+    def _last_rows_seem_at_fault(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
+        """Return whether only a few failing rows remain, and they have failed for long enough to be blamed."""
         return (
             self._only_failed_rows_remain(batch)
-            and self._reached(breaker.since_us + min(LAST_ROWS_WAIT_US, timeout_us))
+            and self._is_due(breaker.since_us + min(LAST_ROWS_WAIT_US, timeout_us))
             and _rows_are_at_fault(batch, breaker, breaker.success_us, LAST_ROWS)
         )
 
     def _outage_has_lasted(self, breaker: _Breaker, duration_us: int) -> bool:
-        return breaker.opened_us > 0 and self._timed_out(breaker, breaker.since_us + duration_us)
+        return breaker.opened_us > 0 and self._still_fails_at(breaker, breaker.since_us + duration_us)
 
     def _overload_has_lasted(self, breaker: _Breaker, duration_us: int) -> bool:
-        return breaker.overloads >= OPENING_FAILURES and self._timed_out(breaker, breaker.overloaded_us + duration_us)
+        return breaker.overloads >= OPENING_FAILURES and self._still_fails_at(
+            breaker, breaker.overloaded_us + duration_us
+        )
 
-    def _timed_out(self, breaker: _Breaker, at_us: int) -> bool:
-        return self._reached(at_us) and self._table.now_us <= breaker.failed_us + _RECENT_US
+    def _still_fails_at(self, breaker: _Breaker, at_us: int) -> bool:
+        """Return whether `at_us` has come, and a call has failed recently."""
+        return self._is_due(at_us) and self._table.now_us <= breaker.failed_us + _RECENT_US
 
     def _only_failed_rows_remain(self, batch: Batch) -> bool:
         failed = sum(len(breaker.rows) for breaker in self.active.values() if breaker.shard.batch == batch.id)
@@ -431,19 +459,20 @@ class Breakers:
         return failed >= batch.rows - sum(batch.ended.values()) - held
 
     def _blame(self, breaker: _Breaker) -> None:
+        """Let the next failures of a breaker's rows use up their attempts, and close the breaker."""
         self._blamed = {batch: rows for batch, rows in self._blamed.items() if batch in self._table.batches}
         blamed = self._blamed.setdefault(breaker.shard.batch, {})
         blamed |= {(breaker.shard.id, task_id): row.failures for task_id, row in breaker.rows.items()}
         breaker.rows.clear()
         breaker.close()
 
-    def _reached(self, at_us: int) -> bool:
+    def _is_due(self, at_us: int) -> bool:
         """Return whether it is `at_us` or later, and if not, set a timer for it."""
         if at_us > self._table.now_us:
             self.again_us = min(at_us, self.again_us or at_us)
         return at_us <= self._table.now_us
 
-    def _running(self, shard: int) -> list[Task]:
+    def _running_tasks(self, shard: int) -> list[Task]:
         tasks = (self._table.tasks.get(task_id) for task_id, _ in self._table.executor.slots)
         return [task for task in tasks if task is not None and task.shard == shard and task.state == State.RUNNING]
 
@@ -464,13 +493,9 @@ def _is_unreachable(fault: ProviderFault) -> bool:
     """Return whether a request did not reach the server, or a proxy answered in the server's place."""
     response = stored_response(fault.failure.traceback)
     is_proxy_error = response is not None and response.status in _PROXY_ERRORS
-    return fault.no_route or fault.failure.kind in _NOT_SENT or is_proxy_error
+    return fault.no_route or fault.failure.kind in _CONNECTION_FAILURES or is_proxy_error
 
 
 def _is_probe(task: Task, breaker: _Breaker) -> bool:
-    return 0 < breaker.opened_us < _began_us(task)
-
-
-def _began_us(task: Task) -> int:
-    """Return when a running task was dispatched."""
-    return task.body.history[-1][1]
+    """Return whether a running task was dispatched while the breaker was open."""
+    return 0 < breaker.opened_us < task.body.changed_us

@@ -16,7 +16,8 @@ from wsaios.kernel.views import amount
 FIRST_CALLS: Final = 2
 """How many rows of a handler may run at once while their usage is unknown. Each measured row allows this many more."""
 _RECENT_ROWS: Final = 50
-_KNOWN_ROWS: Final = 1000
+"""The moving average of a handler's usage follows about this many rows."""
+_RAMP_UP_ROWS: Final = 1000
 """After this many rows of a handler, only the cap limits how many run at once."""
 
 
@@ -40,7 +41,7 @@ class CapAccount:
         uncounted: Set once it is known that the cap cannot be enforced. It is the reason for stopping the batch.
         silent_rows: How many rows have succeeded without reporting the unit that is capped, tokens or cost. None once a
             row has reported it.
-        until_us: The end of the period; None if there is none.
+        until_us: The end of the quota's period, such as the day or month; None if it has no period.
     """
 
     def __init__(self, until_us: int | None) -> None:
@@ -79,26 +80,33 @@ class CapAccount:
 
     def reserved_by(self, running: Mapping[str, int]) -> Spend:
         """Return what running rows reserve. `running` counts them by handler."""
-        rows = [(estimate, running.get(name, 0)) for name, estimate in self._estimates.items()]
-        tokens = sum(estimate.tokens * count for estimate, count in rows)
-        return Spend(tokens=round(tokens), nanocost=round(sum(estimate.nanocost * count for estimate, count in rows)))
+        estimates_and_counts = [(estimate, running.get(name, 0)) for name, estimate in self._estimates.items()]
+        tokens = sum(estimate.tokens * count for estimate, count in estimates_and_counts)
+        return Spend(
+            tokens=round(tokens),
+            nanocost=round(sum(estimate.nanocost * count for estimate, count in estimates_and_counts)),
+        )
 
     def rows_allowed(self, cap: Cap, handler: str, running: Mapping[str, int]) -> int:
         """Return how many rows of a handler may start. `running` counts the running rows by handler."""
         if self.spent is None:
             return 0
-        own = self._estimates.get(handler, _Estimate())
-        rows = MANY if own.rows >= _KNOWN_ROWS else FIRST_CALLS * (own.rows + 1) - running.get(handler, 0)
+        own_estimate = self._estimates.get(handler, _Estimate())
+        rows = (
+            MANY
+            if own_estimate.rows >= _RAMP_UP_ROWS
+            else FIRST_CALLS * (own_estimate.rows + 1) - running.get(handler, 0)
+        )
         for unit in ("tokens", "nanocost"):
-            if (most := getattr(cap, unit)) is None:
+            if (limit := getattr(cap, unit)) is None:
                 continue
             reserved = sum(getattr(estimate, unit) * running.get(name, 0) for name, estimate in self._estimates.items())
-            left = most - getattr(self.spent, unit) - reserved
-            size = getattr(own, unit)
-            if left <= 0:
+            remaining = limit - getattr(self.spent, unit) - reserved
+            row_size = getattr(own_estimate, unit)
+            if remaining <= 0:
                 return 0
-            if left < size * rows:
-                rows = ceil(left / size)
+            if remaining < row_size * rows:
+                rows = ceil(remaining / row_size)
         return max(rows, 0)
 
     def rows_surely_allowed(self, cap: Cap, handler: str, attempts: int) -> int:
@@ -112,10 +120,10 @@ class CapAccount:
 
 def reached(work: str, cap: Cap, spent: Spend) -> str:
     """Say that the cap of some work has been reached. `work` is its id, or words for it."""
-    of_goal = kind_of(work) == "goal"
+    is_goal = kind_of(work) == "goal"
     if cap.tokens is not None and spent.tokens >= cap.tokens:
-        option = "budget" if of_goal else "token_budget"
+        option = "budget" if is_goal else "token_budget"
         return f"{work} has used {amount(spent.tokens, 'token')}, which reaches its {option} of {cap.tokens:,}"
-    option = "budget" if of_goal else "max_cost"
-    most = (cap.nanocost or 0) / BILLION
-    return f"{work} has cost {format_cost(spent.view().cost)}, which reaches its {option} of {most:g}"
+    option = "budget" if is_goal else "max_cost"
+    max_cost = (cap.nanocost or 0) / BILLION
+    return f"{work} has cost {format_cost(spent.view().cost)}, which reaches its {option} of {max_cost:g}"

@@ -42,13 +42,14 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 
 SILENT_ROWS: Final = 10
 """A batch with a cap stops if this many rows succeed before any has reported the capped unit, tokens or cost."""
-_ONLINE_SHARE: Final = 0.1
+_GATEWAY_SHARE: Final = 0.1
 """The part of a tenant's unspent quota that providers' batches leave free. They may hold the rest for a day."""
 _MAX_SUBTOTALS: Final = 1_000_000
 _AFTER_DIGITS: Final = ":"
-_decode: Final = msgspec.json.Decoder(Subtotal).decode
+"""Sorts after all digits, so it ends the range of an owner's record keys."""
+_decode_subtotal: Final = msgspec.json.Decoder(Subtotal).decode
 Owner = int | str
-"""The id of a batch, or the name of a tenant."""
+"""What a cap belongs to: a batch, given by its id, or a tenant, given by its name."""
 
 
 class Caps:
@@ -57,7 +58,7 @@ class Caps:
     A batch that reaches its own cap is paused once its running calls have ended, and stays paused until it is resumed.
     The work of a tenant that reaches its quota waits.
 
-    A quota applies to models, and to other handlers once they have reported usage. An online call waits only for
+    A quota applies to models, and to other handlers once they have reported usage. A gateway request waits only for
     running calls. If the quota has no room without them, it fails, because its caller is waiting.
 
     Attributes:
@@ -75,7 +76,7 @@ class Caps:
         self.quotas: Mapping[str, Cap | None] = {}
         self.accounts: dict[Owner, CapAccount] = {}
         self.above = above
-        self._online = OnlineSizes(table)
+        self._gateway_sizes = OnlineSizes(table)
 
     @property
     def active(self) -> bool:
@@ -96,29 +97,25 @@ class Caps:
     def rows_allowed(self, window: ShardWindow, most: int) -> tuple[int, Parked | None]:
         """Return how many of `most` rows of a window may start now and, if none may, what it waits for.
 
-        An online call that cannot wait is failed instead, and no reason is returned.
+        A gateway request that cannot wait is failed instead, and no reason is returned.
         """
         shard = window.shard
         reason = Parked.CAP
-        if (quota := self._cap(shard.tenant)) is not None:
+        if (quota := self._cap_of(shard.tenant)) is not None:
             account = self._account(shard.tenant, quota)
-            if account.spent is not None and account.meters(shard.handler) and _is_online(window):
+            if account.spent is not None and account.meters(shard.handler) and _is_gateway_request(window):
                 left = quota.minus(account.spent + (self._provider_rows.reserved(shard.tenant) or NOTHING))
                 if left.reached(NOTHING):
-                    self._refuse(window)
+                    self._fail_gateway_request(window)
                     return 0, None
-                most = min(most, self._online_calls(window, account, left))
+                most = min(most, self._gateway_requests_allowed(window, account, left))
             elif account.spent is None or account.meters(shard.handler):
-                most = min(most, self._rows(shard.tenant, quota, shard.handler))
-                reason = (
-                    Parked.QUOTA_USED_UP if account.spent is not None and quota.reached(account.spent) else Parked.CAP
-                )
-        if (cap := self._cap(shard.batch)) is not None:
-            most = (
-                0
-                if self._account(shard.batch, cap).uncounted
-                else min(most, self._rows(shard.batch, cap, shard.handler))
-            )
+                most = min(most, self._rows_under_cap(shard.tenant, quota, shard.handler))
+                if account.spent is not None and quota.reached(account.spent):
+                    reason = Parked.QUOTA_USED_UP
+        if (cap := self._cap_of(shard.batch)) is not None:
+            is_uncounted = self._account(shard.batch, cap).uncounted
+            most = 0 if is_uncounted else min(most, self._rows_under_cap(shard.batch, cap, shard.handler))
         if most:
             return most, None
         self._waiting[reason].add(shard.id)
@@ -129,7 +126,7 @@ class Caps:
 
         Return None while the usage so far is being loaded, or if a cap cannot be enforced.
         """
-        caps = [(owner, cap) for owner in (shard.tenant, shard.batch) if (cap := self._cap(owner)) is not None]
+        caps = [(owner, cap) for owner in (shard.tenant, shard.batch) if (cap := self._cap_of(owner)) is not None]
         accounts = [self._account(owner, cap) for owner, cap in caps]
         left = self.above.left(shard)
         if left is None:
@@ -138,9 +135,9 @@ class Caps:
             if account.spent is None or account.uncounted:
                 return None
             unspent = cap.minus(account.spent)
-            kept_free = _online_share(unspent) if isinstance(owner, str) else NOTHING
+            kept_free = _gateway_share(unspent) if isinstance(owner, str) else NOTHING
             at_provider = self._provider_rows.reserved(owner) or NOTHING
-            left.append(unspent.minus(kept_free + at_provider + self._in_flight(owner)))
+            left.append(unspent.minus(kept_free + at_provider + self._reserved_by_running(owner)))
         return left
 
     def record(self, shard: Shard, spend: Spend, *, whole: bool) -> None:
@@ -153,7 +150,7 @@ class Caps:
         for owner in (shard.tenant, shard.batch):
             if (account := self.accounts.get(owner)) is not None:
                 account.add(shard.handler, spend, whole=whole)
-        cap = self._cap(shard.batch) if shard.handler.startswith(MODEL) and shard.batch in self.accounts else None
+        cap = self._cap_of(shard.batch) if shard.handler.startswith(MODEL) and shard.batch in self.accounts else None
         if cap is not None and (not spend.tokens or (cap.nanocost is not None and spend.unpriced)):
             self.accounts[shard.batch].uncounted = UNCOUNTED
 
@@ -207,7 +204,7 @@ class Caps:
             return f"{reason}; it waits until that cap is raised"
         tenant = window.shard.tenant
         account = self.accounts.get(tenant)
-        quota = self._cap(tenant)
+        quota = self._cap_of(tenant)
         if window.parked is not Parked.QUOTA_USED_UP or account is None or account.spent is None or quota is None:
             return "under a cap on tokens or cost, it waits until running calls show what they use"
         unit = "tokens" if quota.tokens is not None and account.spent.tokens >= quota.tokens else "cost"
@@ -217,13 +214,14 @@ class Caps:
     def _count_silent(self, shard: Shard) -> bool:
         """Count a successful row towards `SILENT_ROWS`, if no row of its batch has reported the capped unit yet.
 
-        Return whether the row was counted.
+        Such a row is *silent*. It is counted at the last of its handlers that could report usage. Return whether it
+        was.
         """
         account = self.accounts.get(shard.batch)
         if account is None or account.spent is None or account.silent_rows is None:
             return False
         batch = self._table.batches.get(shard.batch)
-        cap = self._cap(shard.batch)
+        cap = self._cap_of(shard.batch)
         specs = self._table.executor.handlers
         if batch is None or cap is None:
             return False
@@ -238,10 +236,10 @@ class Caps:
             return False
         account.silent_rows += 1
         if account.silent_rows == SILENT_ROWS:
-            account.uncounted = _unreported(shard.handler, missing)
+            account.uncounted = _unreported_stop(shard.handler, missing)
         return True
 
-    def _cap(self, owner: Owner) -> Cap | None:
+    def _cap_of(self, owner: Owner) -> Cap | None:
         if isinstance(owner, str):
             return self.quotas.get(owner, self.quotas.get(EACH))
         batch = self._table.batches.get(owner)
@@ -267,81 +265,85 @@ class Caps:
         high = Subtotal.prefix(owner) + _AFTER_DIGITS
         collection = BY_TENANT if isinstance(owner, str) else BY_BATCH
         query = RecordsBetween(collection, low, high, _MAX_SUBTOTALS, descending=False, now_us=table.now_us)
-        table.ask(query, partial(_loaded, account))
+        table.ask(query, partial(_subtotals_loaded, account))
         if isinstance(owner, int) and STARTED_WORK in table.batches[owner].meta:
-            table.ask(records_of(ACCOUNTS, prefix_of(encode(owner, "batch"))), partial(_add_below, account))
+            table.ask(records_of(ACCOUNTS, prefix_of(encode(owner, "batch"))), partial(_add_usage_below, account))
         return account
 
-    def _rows(self, owner: Owner, cap: Cap, handler: str) -> int:
+    def _rows_under_cap(self, owner: Owner, cap: Cap, handler: str) -> int:
+        """Return how many rows of a handler fit under a cap, after what other calls and provider batches reserve."""
         account = self.accounts[owner]
         executor = self._table.executor
         if (reserved := self._provider_rows.reserved(owner)) is not None:
             cap = cap.minus(reserved)
         if isinstance(owner, str):
-            cap = cap.minus(self._online.reserved(owner, account))
+            cap = cap.minus(self._gateway_sizes.reserved(owner, account))
         # Counting the owner's running rows takes a pass over all slots, which is needless far from the cap.
         rows = account.rows_surely_allowed(cap, handler, executor.slots.attempts())
         if rows >= executor.handlers[handler].batch_size:
             return rows
-        return account.rows_allowed(cap, handler, self._running(owner))
+        return account.rows_allowed(cap, handler, self._running_calls(owner))
 
     def note_online_call(self, new: NewTask) -> None:
-        """Remember the size of a new online call, if its tenant has a quota."""
-        if self.quotas and self._cap(new.tenant) is not None and new.handler.startswith(MODEL):
-            self._online.add(new)
+        """Remember the size of a new gateway request, if its tenant has a quota."""
+        if self.quotas and self._cap_of(new.tenant) is not None and new.handler.startswith(MODEL):
+            self._gateway_sizes.add(new)
 
-    def _online_calls(self, window: ShardWindow, account: CapAccount, left: Cap) -> int:
-        """Return how many of a window's online calls fit into what is `left` of a quota, at most one micro-batch."""
+    def _gateway_requests_allowed(self, window: ShardWindow, account: CapAccount, left: Cap) -> int:
+        """Return how many of a window's gateway requests fit into what is `left` of a quota, up to a micro-batch."""
         shard = window.shard
-        reserved = self._in_flight(shard.tenant)
+        reserved = self._reserved_by_running(shard.tenant)
         most = self._table.executor.handlers[shard.handler].batch_size
         for count, (_, task_id) in enumerate(islice(window, most)):
             if left.reached(reserved):
                 return count
             reserved += account.reserved_by({shard.handler: 1})
-            reserved += self._online.beyond_average(shard.tenant, account, task_id)
+            reserved += self._gateway_sizes.beyond_average(shard.tenant, account, task_id)
         return most
 
-    def _refuse(self, window: ShardWindow) -> None:
+    def _fail_gateway_request(self, window: ShardWindow) -> None:
+        """Fail the first task of a window, because its tenant's quota has no room and its caller is waiting."""
         reason = f"the quota of the tenant {window.shard.tenant!r} is used up, or reserved for a provider's batch"
         (task,) = window.take(1, self._table.now_us)
         self._table.close(task, State.FAILED, reason, failure=Failure(QUOTA_USED_UP, reason))
         self._table.executor.touch(window)
-        self._online.forget(window.shard.tenant, task.id)
+        self._gateway_sizes.forget(window.shard.tenant, task.id)
 
-    def _in_flight(self, owner: Owner) -> Spend:
+    def _reserved_by_running(self, owner: Owner) -> Spend:
         """Return what the running calls of a batch or tenant reserve."""
         account = self.accounts[owner]
-        reserved = account.reserved_by(self._running(owner))
-        return reserved + self._online.reserved(owner, account) if isinstance(owner, str) else reserved
+        reserved = account.reserved_by(self._running_calls(owner))
+        return reserved + self._gateway_sizes.reserved(owner, account) if isinstance(owner, str) else reserved
 
-    def _running(self, owner: Owner) -> Counter[str]:
+    def _running_calls(self, owner: Owner) -> Counter[str]:
+        """Count the running calls of a batch or tenant, by handler."""
         # A call that waits for subtasks must reserve none of its tenant's quota, or they might never start.
         shards = self._table.executor.slots.shards(released=isinstance(owner, int))
         own = Counter(shard.handler for shard in shards if owner in (shard.tenant, shard.batch))
-        return own | self._spending(owner) if isinstance(owner, int) and self._has_children(owner) else own
+        return own | self._spending_calls(owner) if isinstance(owner, int) and self._has_children(owner) else own
 
     def _has_children(self, batch: int) -> bool:
         return batch in self._table.batches and STARTED_WORK in self._table.batches[batch].meta
 
-    def _spending(self, batch: int) -> Counter[str]:
+    def _spending_calls(self, batch: int) -> Counter[str]:
         """Count the running calls of a batch and of the work below it, except those that wait for such work."""
-        return self.above.running(encode(batch, "batch")) if self._has_children(batch) else self._running(batch)
+        return self.above.running(encode(batch, "batch")) if self._has_children(batch) else self._running_calls(batch)
 
     def _check_batch(self, batch_id: int, account: CapAccount) -> None:
         """Stop a batch that has reached its cap. Its running calls finish first, since they are paid for anyway."""
         batch = self._table.batches.get(batch_id)
-        cap = self._cap(batch_id)
+        cap = self._cap_of(batch_id)
         spent = account.spent
         if batch is None or cap is None:
             del self.accounts[batch_id]
         elif self._provider_rows.reserved(batch_id) is not None:
             return
-        elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._spending(batch_id):
+        elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._spending_calls(batch_id):
             self._stops.stop(batch, account.uncounted or Stop("cap", reached("the batch", cap, spent)))
             del self.accounts[batch_id]
 
     def _forget_tenants(self) -> None:
+        """Drop the tenants' accounts, so that their usage is loaded again for a new quota or period."""
         self.accounts = {owner: account for owner, account in self.accounts.items() if isinstance(owner, int)}
         self._period_ends_us = None
         self._wake(Parked.QUOTA_USED_UP)
@@ -368,26 +370,27 @@ def _missing_unit(cap: Cap, spent: Spend) -> str | None:
     return None
 
 
-def _unreported(handler: str, unit: str) -> Stop:
+def _unreported_stop(handler: str, unit: str) -> Stop:
     what = f"{handler} has reported no {unit} for {SILENT_ROWS} rows, so the batch's cap cannot work"
     return Stop("uncounted", f"{what}; call context.used({unit}=…) in it, with 0 for a row that is free")
 
 
-def _loaded(account: CapAccount, answer: QueryResult) -> None:
-    subtotals = [_decode(record.value) for record in answer.records]
+def _subtotals_loaded(account: CapAccount, answer: QueryResult) -> None:
+    subtotals = [_decode_subtotal(record.value) for record in answer.records]
     account.spent = sum((subtotal.spend for subtotal in subtotals), NOTHING)
     account.metered.update(subtotal.handler for subtotal in subtotals)
 
 
-def _add_below(account: CapAccount, answer: QueryResult) -> None:
+def _add_usage_below(account: CapAccount, answer: QueryResult) -> None:
+    """Add the usage of the work that a batch has started to its account."""
     account.spent = (account.spent or NOTHING) + statement_of(answer.records).below
 
 
-def _online_share(unspent: Cap) -> Spend:
-    tokens, nanocost = (int((amount or 0) * _ONLINE_SHARE) for amount in (unspent.tokens, unspent.nanocost))
+def _gateway_share(unspent: Cap) -> Spend:
+    tokens, nanocost = (int((amount or 0) * _GATEWAY_SHARE) for amount in (unspent.tokens, unspent.nanocost))
     return Spend(tokens=tokens, nanocost=nanocost)
 
 
-def _is_online(window: ShardWindow) -> bool:
+def _is_gateway_request(window: ShardWindow) -> bool:
     head = window.head()
     return head is not None and bool(head.body.flags & Flag.TRANSIENT)

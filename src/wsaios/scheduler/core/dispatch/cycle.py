@@ -48,7 +48,7 @@ class DispatchCycle:
         self._executor = table.executor
         self._limiters = table.executor.slots.limiters
         self._arbiter = table.executor.arbiter
-        self._halted = False
+        self._is_halted = False
         self.held = False
         self.first = 0
         self.pauses = Pauses(table)
@@ -82,9 +82,9 @@ class DispatchCycle:
         self._filler.checks_left = MAX_CHECKS
         self._check_batches()
         self.first = self.quarantine.run(held=self.held)
-        self._halted = self.held or self.first > 0
+        self._is_halted = self.held or self.first > 0
         self._update_suspended()
-        if self._halted:
+        if self._is_halted:
             return
         woken_lanes = self._wake_windows()
         if executor.preemption.any:
@@ -153,18 +153,20 @@ class DispatchCycle:
         """
         parking = self.parking
         while True:
-            vacated: list[str] = []
+            vacated_lanes: list[str] = []
+            # `moved` means that other windows may now get a limit's capacity, and `freed` that a key or a stage queue
+            # has room.
             if not (self._arbiter.moved or parking.freed):
                 # Killing a process is the last resort, so it waits until nothing else can start.
-                vacated = self._preemptor.displace() if self._limiters.any else []
-                if not vacated:
+                vacated_lanes = self._preemptor.displace() if self._limiters.any else []
+                if not vacated_lanes:
                     return
             lanes = parking.freed_lanes() if parking.promised or parking.freed else []
             if self._arbiter.moved:
                 lanes += parking.wake_for_limits()
-            if vacated:
+            if vacated_lanes:
                 open_lanes = self.pauses.open_lanes()
-                lanes += [lane for lane in vacated if lane in open_lanes]
+                lanes += [lane for lane in vacated_lanes if lane in open_lanes]
             for lane in dict.fromkeys(lanes):
                 self._fill(lane)
 
@@ -180,7 +182,7 @@ class DispatchCycle:
 
         While dispatch is held or quarantined, only the quarantine timer counts.
         """
-        if self._halted:
+        if self._is_halted:
             return self.quarantine.again_us
         timers_us = (
             self.quarantine.again_us,

@@ -136,12 +136,12 @@ class Filters:
         if not under_accounts:
             return FilterResult(parked=Parked.CAP)
         # Rows that go to a provider's batch API take no slot, so they are handed over here.
-        online = self._provider_rows.online_rows(window, looked_up)
-        if not online:
+        direct_rows = self._provider_rows.online_rows(window, looked_up)
+        if not direct_rows:
             return FilterResult(parked=Parked.PROVIDER_BATCH)
         if not stage_room:
             return FilterResult(parked=Parked.NEXT_STAGE_FULL)
-        return self._check_provider_and_caps(window, min(looked_up, under_accounts, online, stage_room))
+        return self._check_provider_and_caps(window, min(looked_up, under_accounts, direct_rows, stage_room))
 
     def _check_provider_and_caps(self, window: ShardWindow, rows: int) -> FilterResult:
         """Check rows that would call their provider now."""

@@ -19,14 +19,14 @@ _VARYING: Final = re.compile(r"(?<![\w-])[\w-]*\d[\w-]*")
 """Matches words with digits, such as counts and request ids. They are masked before error messages are compared."""
 
 
-class _Series(msgspec.Struct):
+class _FailureCount(msgspec.Struct):
     """A count of the rows that failed with the same error.
 
-    `likeness` is that error's message with its numbers masked. It is empty for unusable answers.
+    `signature` is that error's message with its numbers masked. It is empty for unusable answers.
     """
 
     stop: Stop
-    likeness: str
+    signature: str
     rows: int = 0
 
 
@@ -46,8 +46,8 @@ class FirstRows:
     def __init__(self, table: TaskTable, stops: Stops) -> None:
         self._table = table
         self._stops = stops
-        self._cleared: set[tuple[int, str]] = set()
-        self.series: dict[tuple[int, str], _Series] = {}
+        self._no_longer_judged: set[tuple[int, str]] = set()
+        self.series: dict[tuple[int, str], _FailureCount] = {}
 
     def ended(self, task: Task, report: Ended, failure: Failure) -> None:
         """Record an unsuccessful attempt. Call this after its outcome has been applied to the task.
@@ -65,27 +65,31 @@ class FirstRows:
             return
         is_unknown_status = report.cause == Cause.NONE and stored_response(failure.traceback) is not None
         if report.cause == Cause.REQUEST or is_unknown_status:
-            new = _Series(Stop("refused", str(failure)), masked(failure))
+            new = _FailureCount(Stop("refused", str(failure)), masked(failure))
         elif failure.kind == UnusableAnswer.__name__ or _was_answered(report):
-            new = _Series(Stop("unusable", str(failure)), "")
+            new = _FailureCount(Stop("unusable", str(failure)), "")
         else:
             return
         if not self._stops.stopped(batch):
             series = self.series.setdefault(key, new)
             series.rows += FIRST_ROWS if failure.kind == UNSUPPORTED else 1
-            if series.likeness != new.likeness:
+            if series.signature != new.signature:
                 self.clear(shard)
 
     def is_judging(self, batch: Batch, handler: str) -> bool:
         """Return whether a batch's model would still be stopped if its next rows all failed alike."""
-        is_open = (batch.id, handler) not in self._cleared and not batch.ended.get(State.SUCCEEDED)
-        return is_open and handler.startswith(MODEL) and definition_of(batch.meta).holds(handler)
+        is_undecided = (batch.id, handler) not in self._no_longer_judged and not batch.ended.get(State.SUCCEEDED)
+        return is_undecided and handler.startswith(MODEL) and definition_of(batch.meta).holds(handler)
 
     def clear(self, shard: Shard) -> None:
         """Stop counting for the shard's batch and model, because a row succeeded or failed differently."""
         key = shard.batch, shard.handler
-        if shard.batch and key not in self._cleared and shard.handler.startswith(MODEL):
-            self._cleared = {cleared for cleared in self._cleared if cleared[0] in self._table.batches} | {key}
+        if shard.batch and key not in self._no_longer_judged and shard.handler.startswith(MODEL):
+            # Drop the entries of finished batches, so that the set stays small.
+            self._no_longer_judged = {
+                (batch, handler) for batch, handler in self._no_longer_judged if batch in self._table.batches
+            }
+            self._no_longer_judged.add(key)
 
     def holds(self, shard: Shard) -> bool:
         """Return whether so many rows have failed that no more may start until the running calls have ended."""
@@ -95,10 +99,16 @@ class FirstRows:
     def run(self) -> None:
         """Stop the batches whose first rows have all failed, and drop the counts that are no longer needed."""
         for key, series in list(self.series.items()):
-            batch = self._table.batches.get(key[0])
-            if batch is None or key in self._cleared or batch.ended.get(State.SUCCEEDED) or self._stops.stopped(batch):
+            batch_id, handler = key
+            batch = self._table.batches.get(batch_id)
+            if (
+                batch is None
+                or key in self._no_longer_judged
+                or batch.ended.get(State.SUCCEEDED)
+                or self._stops.stopped(batch)
+            ):
                 del self.series[key]
-            elif series.rows >= FIRST_ROWS and not self.is_running(*key):
+            elif series.rows >= FIRST_ROWS and not self.is_running(batch_id, handler):
                 del self.series[key]
                 self._stops.stop(batch, series.stop)
 

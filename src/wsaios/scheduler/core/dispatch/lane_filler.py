@@ -44,7 +44,7 @@ class LaneFiller:
         executor = self._executor
         while executor.slots.free(lane, executor.prefetch.most(lane)):
             if executor.suspended:
-                # Those that rank before every waiting task get their slots first.
+                # Suspended calls that rank before every waiting task get their slots first.
                 self.resume_suspended(lane)
             window = executor.choose(lane)
             if window is None:
@@ -72,10 +72,16 @@ class LaneFiller:
         if has_default_order_key and apply_default_order_key(self._table, window, spec):
             executor.touch(window)
             return True
+        # `extra_calls` is how many calls may be dispatched beyond the lane's free slots.
         extra_calls = executor.prefetch.rows(lane, shard.handler) // spec.batch_size
         queue_slots = executor.queue_slots.get(lane, 0)
-        overtaken = overtaken_calls(executor, window, head) if executor.online_windows else None
-        prefetch = bool(extra_calls or queue_slots) and not overtaken and self._may_prefetch(head, shard, lane, verdict)
+        # The gateway requests that this task would overtake only because it has waited so long.
+        overtaken_requests = overtaken_calls(executor, window, head) if executor.online_windows else None
+        prefetch = (
+            bool(extra_calls or queue_slots)
+            and not overtaken_requests
+            and self._may_prefetch(head, shard, lane, verdict)
+        )
         if not prefetch:
             # The task must begin at once, so the slots that only queue calls are of no use to it.
             extra_calls = 0 if lane in slots.reserved else -queue_slots
@@ -84,8 +90,8 @@ class LaneFiller:
             # The first task has to wait, and no other may overtake it.
             return False
         executor.touch(window)
-        if overtaken:
-            self._take_turns(window, head, verdict, overtaken)
+        if overtaken_requests:
+            self._start_aged_or_gateway_request(window, head, verdict, overtaken_requests)
             return True
         starts_singly = spec.batch_size == 1 and not (shard.concurrency_key or has_default_order_key)
         if not (starts_singly and self._start_several(window, lane, verdict, room, prefetch=prefetch)):
@@ -100,6 +106,7 @@ class LaneFiller:
         This saves choosing the window and checking it again for each task.
         """
         executor = self._executor
+        # The span says up to which place in the order, and for how many tasks, the window stays first.
         span = executor.span(lane, window.shard.handler)
         until, most = executor.yields.within(lane, span) if executor.suspended else span
         most = min(room, verdict.rows, room if most is None else most)
@@ -138,8 +145,13 @@ class LaneFiller:
         if self._limiters.any:
             self._arbiter.started(window)
 
-    def _take_turns(self, aged: ShardWindow, head: Task, verdict: FilterResult, calls: list[WaitingCall]) -> None:
-        """Fill one slot, so that aged tasks get at most every second one while online calls wait."""
+    def _start_aged_or_gateway_request(
+        self, aged: ShardWindow, head: Task, verdict: FilterResult, calls: list[WaitingCall]
+    ) -> None:
+        """Fill one slot, with either an aged task or one of the gateway requests that it would overtake.
+
+        They take turns, so aged tasks get at most every second slot while such requests wait.
+        """
         turn = next_in_turn(self._executor, calls, self._table.now_us)
         if turn is None:
             self._start_call(aged, head, aged.lane, verdict, prefetch=False)
@@ -149,16 +161,16 @@ class LaneFiller:
         window = turn.window
         self._arbiter.waiting.remove(window.shard.id)
         self._executor.unpark(window)
-        online_verdict = self._parking.admit(window)
-        if online_verdict.rows and window.head() is turn.task:
-            self._start_call(window, turn.task, window.lane, online_verdict, prefetch=False)
+        request_verdict = self._parking.admit(window)
+        if request_verdict.rows and window.head() is turn.task:
+            self._start_call(window, turn.task, window.lane, request_verdict, prefetch=False)
         window.overtaken = False
 
     def _may_prefetch(self, task: Task, shard: Shard, lane: str, verdict: FilterResult) -> bool:
         """Return whether a short call may be prefetched, that is, dispatched before a slot or a worker is free.
 
         A task is not prefetched in these cases:
-        - It may run at most once, or was running during a crash. If the owner dies, a prefetched task counts as
+        - It may run at most once, or was running during a crash. If the leader dies, a prefetched task counts as
           started, so it would be lost, or be blamed for the crash.
         - It has a concurrency key, or its lane reserves slots. It would hold the key or a slot without using it.
         - It has an expiry time, or a rate or adaptive limit applies. These are checked at dispatch, but it would start
@@ -232,6 +244,6 @@ class LaneFiller:
         A call is resumed only if it ranks before all waiting tasks, unless `unconditionally` is set.
         """
         executor = self._executor
-        best = executor.suspended.best if unconditionally else executor.yields.returns
-        while executor.slots.free(lane) and (rest := best(lane)) is not None:
-            self._starter.resume(rest.ref)
+        next_call = executor.suspended.best if unconditionally else executor.yields.returns
+        while executor.slots.free(lane) and (suspended := next_call(lane)) is not None:
+            self._starter.resume(suspended.ref)

@@ -1,4 +1,7 @@
-"""Tell the adaptive limits how calls have ended, and log what that changes."""
+"""Tell the adaptive limits how calls have ended, and log what that changes.
+
+An adaptive limit lowers the number of concurrent calls when a service refuses some, and raises it after successes.
+"""
 
 from collections.abc import Collection, Sequence
 from typing import Final
@@ -27,37 +30,42 @@ def learn_limits(table: TaskTable, events: Sequence[Event], failures: ProviderFa
     if not slots.limiters.learns:
         return
     reports = [report for event in events if type(event) is Reported for report in event.reports]
-    ends = {(end.task, end.fence): end for end in reports if type(end) is Ended}
-    failed = {ref for ref, end in ends.items() if end.verdict != Verdict.SUCCEEDED}
-    for ref, end in ends.items():
+    ended_attempts = {(ended.task, ended.fence): ended for ended in reports if type(ended) is Ended}
+    failed = {ref for ref, ended in ended_attempts.items() if ended.verdict != Verdict.SUCCEEDED}
+    for ref, ended in ended_attempts.items():
         reservation = slots.reservation(ref)
         if reservation is None:
             continue
-        if end.cause == Cause.OVERLOAD and not end.retry_after_s and failures.is_screening(reservation.shard):
-            # The model has just answered a probe, so this says more about the line than about the server's capacity.
+        if ended.cause == Cause.OVERLOAD and not ended.retry_after_s and failures.is_screening(reservation.shard):
+            # The model has just answered a probe, so the cause is more likely this row than the server's capacity.
             continue
         if ref in failed:
-            _learn_from_failure(table, reservation, end, failed)
+            _learn_from_failure(table, reservation, ended, failed)
         elif ref == reservation.refs[0]:
+            # The rows of a micro-batch share one call, which is counted only for the first of them.
             for limiter, adaptive in slots.limiters.learning(reservation):
                 adaptive.succeeded(limiter.running, reservation.since_us, unused=limiter.unused_reserve)
 
 
-def _learn_from_failure(table: TaskTable, reservation: Reservation, end: Ended, failed: Collection[Ref]) -> None:
-    if end.verdict in _ASKED_TO_WAIT:
-        asked_us = wait_us(_shared_wait_s(reservation, end))
-    elif end.failure is not None and end.failure.kind in REFUSALS:
-        asked_us = 0
+def _learn_from_failure(table: TaskTable, reservation: Reservation, ended: Ended, failed: Collection[Ref]) -> None:
+    """Lower the adaptive limits of a call that a service has refused. `failed` has the step's failed attempts."""
+    if ended.verdict in _ASKED_TO_WAIT:
+        requested_wait_us = wait_us(_shared_wait_s(reservation, ended))
+    elif ended.failure is not None and ended.failure.kind in REFUSALS:
+        requested_wait_us = 0
     else:
         return
     now_us = table.now_us
     for limiter, adaptive in table.executor.slots.limiters.learning(reservation):
         before = adaptive.allowed
-        if end.cause == Cause.OVERLOAD:
+        if ended.cause == Cause.OVERLOAD:
+            # Whether every call under this limit has failed.
             alone = limiter.running <= len(failed) and all(call.refs[0] in failed for call in limiter.reservations)
-            adaptive.overloaded(reservation.since_us, now_us, asked_us, unused=limiter.unused_reserve, alone=alone)
+            adaptive.overloaded(
+                reservation.since_us, now_us, requested_wait_us, unused=limiter.unused_reserve, alone=alone
+            )
         else:
-            adaptive.rate_limited(reservation.since_us, now_us, asked_us, unused=limiter.unused_reserve)
+            adaptive.rate_limited(reservation.since_us, now_us, requested_wait_us, unused=limiter.unused_reserve)
         if table.commands.restriction is not None:
             # For a command, finding the provider's limit is ordinary progress, and no operator reads a log.
             continue
@@ -69,12 +77,12 @@ def _learn_from_failure(table: TaskTable, reservation: Reservation, end: Ended, 
             table.warn(message, limit=limiter.name, running=adaptive.allowed)
 
 
-def _shared_wait_s(reservation: Reservation, end: Ended) -> float:
+def _shared_wait_s(reservation: Reservation, ended: Ended) -> float:
     """Return how long all tasks under the same limit should wait, when this one was told to retry later.
 
     A very long wait from a model is not shared. A provider may tell one request that exceeds its token quota to wait
     for a day, while it serves all others. If the wait does apply to the whole account, each row is refused once and
     then waits on its own.
     """
-    of_model = reservation.shard.handler.startswith(MODEL)
-    return 0.0 if of_model and end.retry_after_s > _LONGEST_SHARED_WAIT_S else end.retry_after_s
+    is_model = reservation.shard.handler.startswith(MODEL)
+    return 0.0 if is_model and ended.retry_after_s > _LONGEST_SHARED_WAIT_S else ended.retry_after_s

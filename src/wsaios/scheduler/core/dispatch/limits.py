@@ -1,4 +1,4 @@
-"""Limits set at run time. They are stored as facts, so they also apply to later owners."""
+"""Limits set at run time. They are stored as facts, so they also apply to later leaders."""
 
 from collections.abc import Iterable
 from typing import Any, Final
@@ -14,8 +14,8 @@ LIMITS: Final = "limit"
 
 def unlike(wanted: Iterable[Limit], facts: Iterable[tuple[str, str, Any]]) -> list[Limit]:
     """Return the limits in `wanted` that differ from the stored ones or are not stored."""
-    known = {key: msgspec.convert(value, Limit) for part, key, value in facts if part == LIMITS}
-    return [limit for limit in wanted if limit != known.get(limit.on, Limit(limit.on))]
+    stored = {key: msgspec.convert(value, Limit) for component, key, value in facts if component == LIMITS}
+    return [limit for limit in wanted if limit != stored.get(limit.on, Limit(limit.on))]
 
 
 class LimitSettings:
@@ -43,5 +43,7 @@ class LimitSettings:
 
     def recover(self, facts: list[tuple[str, str, Any]]) -> None:
         """Load the stored limits and the recorded usage of their rates."""
-        self._table.executor.limit([msgspec.convert(value, Limit) for part, _, value in facts if part == LIMITS])
+        self._table.executor.limit(
+            [msgspec.convert(value, Limit) for component, _, value in facts if component == LIMITS]
+        )
         self._table.executor.slots.limiters.usage.load(facts)

@@ -1,6 +1,6 @@
 """Decide when a batch with `finish_within_s` must stop waiting for its provider's batch API.
 
-Its remaining rows are then sent *online*, that is, as ordinary requests at the full price.
+Its remaining rows are then sent as direct calls, at the full price. The stored fields call that *online*.
 """
 
 from math import ceil
@@ -25,6 +25,7 @@ At most a quarter of the batch's time limit is set aside for it.
 """
 _ASSUMED_CALL_US: Final = 30_000_000
 _ROWS_PER_PROBE: Final = 200
+"""One row in this many is sent directly at the start; see `probe_rows`."""
 _MAX_PROBES: Final = 8
 
 
@@ -78,19 +79,21 @@ def switch_us(table: TaskTable, batch: Batch, limit_s: float, rows: int, row_tok
     limit_us = round(limit_s * 1e6)
     known_us = assumed_us = 0.0
     cascade = cascade_of(batch.meta)
+    # Until its cascade has decided, a batch also calls its cheap model.
     cheap = None if cascade is None or cascade.phase == "decided" else definition_of(batch.meta).cheap_handler
     for handler in filter(None, (cheap, *handlers_of(batch))):
-        rounds, paced_us = _measure(table, batch, pace, handler, rows, row_tokens)
+        rounds, rate_limited_us = _measure_handler(table, batch, pace, handler, rows, row_tokens)
         call_us = pace.call_us.get(handler, 0)
-        known_us += max(rounds * call_us, paced_us)
+        known_us += max(rounds * call_us, rate_limited_us)
         assumed_us += 0 if call_us or not handler.startswith(MODEL) else rounds * _ASSUMED_CALL_US
     store_pace(table, batch, pace)
+    # `known_us` is based on measurements, and `assumed_us` on `_ASSUMED_CALL_US`.
     needed_us = MARGIN * known_us + min(CANCELLING_US, limit_us / 4)
     needed_us = max(needed_us, min(needed_us + MARGIN * assumed_us, limit_us / 2))
     return batch.sealed_us + limit_us - round(needed_us)
 
 
-def _measure(
+def _measure_handler(
     table: TaskTable, batch: Batch, pace: Pace, handler: str, rows: int, row_tokens: float
 ) -> tuple[int, float]:
     """Update the handler's measurements in `pace`, and estimate what it takes to send `rows` rows online.
@@ -101,16 +104,16 @@ def _measure(
     spec = executor.handlers.get(handler)
     if spec is None or spec.lane not in executor.lanes:
         return 0, 0.0
-    running = float(executor.slots.slots(spec.lane))
+    concurrent_calls = float(executor.slots.slots(spec.lane))
     row_us = 0.0
     for limiter in executor.slots.limiters.of(Shard(0, "", batch.tenant, handler, batch.id, ""), spec.lane):
-        running = min(running, limiter.limit.running.get(TASKS, running))
+        concurrent_calls = min(concurrent_calls, limiter.limit.running.get(TASKS, concurrent_calls))
         for unit, amount in ((REQUESTS, 1 / spec.batch_size), (TOKENS, row_tokens)):
             if (rate := limiter.limit.rates.get(unit)) is not None and rate.amount > 0:
                 row_us = max(row_us, amount * rate.per_s * 1e6 / rate.amount)
-    for stored, now in ((pace.call_us, executor.run_us(handler)), (pace.row_us, round(row_us))):
-        # Small changes are not worth a write.
-        if now and abs(now - stored.get(handler, 0)) * 10 > now:
-            stored[handler] = now
-    at_once = max(1.0, running * (1 - spec.reserved_share)) * spec.batch_size
-    return ceil(rows / at_once), rows * pace.row_us.get(handler, 0)
+    for stored_times, measured_us in ((pace.call_us, executor.run_us(handler)), (pace.row_us, round(row_us))):
+        # A change of less than 10 % is not worth a write.
+        if measured_us and abs(measured_us - stored_times.get(handler, 0)) * 10 > measured_us:
+            stored_times[handler] = measured_us
+    rows_per_round = max(1.0, concurrent_calls * (1 - spec.reserved_share)) * spec.batch_size
+    return ceil(rows / rows_per_round), rows * pace.row_us.get(handler, 0)

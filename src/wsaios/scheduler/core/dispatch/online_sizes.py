@@ -1,4 +1,4 @@
-"""What online calls reserve of their tenant's quota, judged by their requests."""
+"""Estimate from its body how much of its tenant's quota a gateway request must reserve while it runs."""
 
 import re
 from typing import Final
@@ -21,7 +21,7 @@ _MAX_OUTPUT_TOKENS: Final = 10**9
 _ATTACHMENT: Final = re.compile(rb';base64,[^"]*')
 
 
-class _Limits(msgspec.Struct):
+class _OutputLimits(msgspec.Struct):
     max_tokens: int | None = None
     max_completion_tokens: int | None = None
     max_output_tokens: int | None = None
@@ -29,35 +29,36 @@ class _Limits(msgspec.Struct):
 
 
 class _Request(msgspec.Struct):
-    body: _Limits = msgspec.field(default_factory=_Limits)
+    body: _OutputLimits = msgspec.field(default_factory=_OutputLimits)
 
 
-_decode: Final = msgspec.json.Decoder(_Request).decode
+_decode_request: Final = msgspec.json.Decoder(_Request).decode
 
 
 class OnlineSizes:
-    """Remembers the estimated input and the token limit of unfinished online calls.
+    """Remembers the estimated input and the token limit of unfinished gateway requests.
 
     They are kept only in memory. A call that another core accepted reserves the average, like any task.
     """
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
+        # By tenant and task id.
         self._sizes: dict[str, dict[int, Charge]] = {}
 
     def add(self, new: NewTask) -> None:
         """Note the size of a call that is being accepted. An output of 0 tokens stands for no limit."""
         try:
-            limits = _decode(new.payload).body
+            limits = _decode_request(new.payload).body
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-            limits = _Limits()
+            limits = _OutputLimits()
         limit = limits.max_completion_tokens or limits.max_output_tokens or limits.max_tokens or 0
         text, attachments = _ATTACHMENT.subn(b"", new.payload)
         # A value that is stored apart may be text or an attachment, which has far fewer tokens than its size suggests.
-        stored = min((resolved_size(new.payload) - len(new.payload)) // _BYTES_PER_TOKEN, _MAX_BLOB_TOKENS)
-        read = len(text) // _BYTES_PER_TOKEN + attachments * _ATTACHMENT_TOKENS + max(stored, 0)
-        written = min(max(limit * (limits.n or 1), 0), _MAX_OUTPUT_TOKENS)
-        self._sizes.setdefault(new.tenant, {})[new.id] = Charge(new.handler, read, written)
+        blob_tokens = min((resolved_size(new.payload) - len(new.payload)) // _BYTES_PER_TOKEN, _MAX_BLOB_TOKENS)
+        input_tokens = len(text) // _BYTES_PER_TOKEN + attachments * _ATTACHMENT_TOKENS + max(blob_tokens, 0)
+        output_tokens = min(max(limit * (limits.n or 1), 0), _MAX_OUTPUT_TOKENS)
+        self._sizes.setdefault(new.tenant, {})[new.id] = Charge(new.handler, input_tokens, output_tokens)
 
     def forget(self, tenant: str, task_id: int) -> None:
         """Forget a call that has been refused."""

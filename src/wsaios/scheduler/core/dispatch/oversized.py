@@ -36,7 +36,8 @@ class OversizedTasks:
     def __init__(self, table: TaskTable) -> None:
         self._table = table
         self._executor = table.executor
-        self._first_ids: dict[_Need, int] = {}
+        # For each need, the lowest id among the tasks that were paused for it.
+        self._first_task_ids: dict[_Need, int] = {}
         self._scanning: set[_Need] = set()
         self._added_during_scan: set[_Need] = set()
 
@@ -45,7 +46,7 @@ class OversizedTasks:
         for component, _, value in facts:
             if component == _FACTS:
                 lane, unit, amount, first_id = value
-                self._first_ids[_Need(lane, unit, amount)] = first_id
+                self._first_task_ids[_Need(lane, unit, amount)] = first_id
 
     def pause(self, task: Task, reason: str) -> None:
         """Pause a ready task."""
@@ -55,11 +56,11 @@ class OversizedTasks:
         table.warn("task is paused: it needs more than a limit's total capacity", task=encode(task.id), reason=reason)
         if (need := self._unmet_need(task)) is not None:
             task.body.flags |= Flag.AWAITS_WORKER
-            self._store(need, task)
+            self._remember_need(need, task)
 
     def lanes_changed(self) -> None:
         """Begin to resume the tasks whose lanes have become large enough."""
-        for need, first_id in self._first_ids.items():
+        for need, first_id in self._first_task_ids.items():
             capacity = self._executor.slots.limiters.declared_capacity(f"lane:{need.lane}", need.unit)
             if need not in self._scanning and capacity is not None and capacity >= need.amount:
                 self._scanning.add(need)
@@ -80,16 +81,19 @@ class OversizedTasks:
                 return _Need(lane, unit, amount)
         return None
 
-    def _store(self, need: _Need, task: Task) -> None:
+    def _remember_need(self, need: _Need, task: Task) -> None:
         self._added_during_scan.add(need)
-        if need not in self._first_ids or task.id < self._first_ids[need]:
-            self._first_ids[need] = task.id
+        if need not in self._first_task_ids or task.id < self._first_task_ids[need]:
+            self._first_task_ids[need] = task.id
             self._table.commit.facts.append((_FACTS, need.key, [*need, task.id]))
 
     def _scan(self, need: _Need, after: int) -> None:
         self._table.ask(LiveAfter(after, self._table.id_high, _CHUNK), partial(self._apply_chunk, need))
 
     def _apply_chunk(self, need: _Need, answer: QueryResult) -> None:
+        """Resume the paused tasks in one chunk of a scan. After the last chunk, forget the need unless it has new
+        tasks.
+        """
         for task in self._table.adopt(answer.tasks):
             if task.state == State.PAUSED and task.body.flags & Flag.AWAITS_WORKER:
                 self._resume_if_it_fits(task)
@@ -100,12 +104,12 @@ class OversizedTasks:
         if need in self._added_during_scan:
             self.lanes_changed()
         else:
-            del self._first_ids[need]
+            del self._first_task_ids[need]
             self._table.commit.facts.append((_FACTS, need.key, None))
 
     def _resume_if_it_fits(self, task: Task) -> None:
         if (need := self._unmet_need(task)) is not None:
-            self._store(need, task)
+            self._remember_need(need, task)
             return
         table = self._table
         task.body.resume_to = 0

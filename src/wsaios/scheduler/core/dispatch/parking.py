@@ -50,15 +50,16 @@ class Parking:
         stage_room = self.room_in_next_stage(window.shard) if window.shard.batch else MANY
         verdict = self._filters.check(window, stage_room)
         if not verdict.rows:
-            self._turn_away(window, verdict)
+            self._refuse(window, verdict)
         return verdict
 
-    def _turn_away(self, window: ShardWindow, verdict: FilterResult) -> None:
+    def _refuse(self, window: ShardWindow, verdict: FilterResult) -> None:
+        """Act on a verdict that allows no task: park the window, or remove its head if only that cannot start."""
         reason = verdict.parked
         if verdict.limit_rows == NEVER:
             self._pause_oversized(window)
         elif reason is None:
-            # A quota has failed an online call. The tasks behind it get their own verdict.
+            # A quota has failed a gateway request. The tasks behind it get their own verdict.
             self.has_new_waiter = True
         elif reason is Parked.CONCURRENCY_KEY:
             self._wait_for_key(window)
@@ -94,7 +95,7 @@ class Parking:
                 self._executor.unpark(window)
 
     def wake_for_kept_slots(self) -> None:
-        """Unpark the windows that wait for kept slots, if one of them need not any more."""
+        """Unpark the windows that wait behind calls with `keep_slot`, if one of them now has room."""
         slots = self._executor.slots
         if any(
             lane not in slots.lent or slots.room_beside_lent(lane, priority_class)
@@ -113,9 +114,9 @@ class Parking:
 
     def _prefer_lane(self, window: ShardWindow) -> None:
         """Note the window's sort key, so that freed capacity goes to the first task in order, whatever its lane."""
-        place = window.place()
-        if place is not None:
-            self.freed[window.lane] = min(place, self.freed.get(window.lane, place))
+        position = window.place()
+        if position is not None:
+            self.freed[window.lane] = min(position, self.freed.get(window.lane, position))
 
     def freed_lanes(self) -> list[str]:
         """Return the lanes in which a concurrency key has become free for a waiting task, earliest such task first."""
@@ -128,8 +129,8 @@ class Parking:
                     self._prefer_lane(window)
         freed = self.freed
         self.freed = {}
-        opened = set(self._pauses.open_lanes()) if freed else set()
-        return [lane for lane in sorted(freed, key=freed.__getitem__) if lane in opened]
+        open_lanes = set(self._pauses.open_lanes()) if freed else set()
+        return [lane for lane in sorted(freed, key=freed.__getitem__) if lane in open_lanes]
 
     def wake_for_limits(self) -> list[str]:
         """Unpark the first windows that wait for a limit, and return their open lanes in the order to fill them."""
@@ -139,8 +140,8 @@ class Parking:
         for window in windows:
             executor.unpark(window)
         lanes = dict.fromkeys(window.lane for window in windows)
-        opened = set(self._pauses.open_lanes()) if lanes else set()
-        return [lane for lane in lanes if lane in opened]
+        open_lanes = set(self._pauses.open_lanes()) if lanes else set()
+        return [lane for lane in lanes if lane in open_lanes]
 
     def room_in_next_stage(self, shard: Shard) -> int:
         """Return how many rows fit in the queue of the next handler of a chain. If none do, register for a wake-up.
@@ -183,14 +184,14 @@ class Parking:
         It waits either for a running call, or for a process that was preempted on its behalf. When that ends, the
         windows of both tasks are unparked.
         """
-        _, promised_to = self.promised.get(key, ((), 0))
-        for shard_id in (*self._waiting_by_key.get(key, ()), promised_to):
+        _, promised_shard_id = self.promised.get(key, ((), 0))
+        for shard_id in (*self._waiting_by_key.get(key, ()), promised_shard_id):
             window = self._executor.windows.get(shard_id)
             if window is None:
                 continue
-            waits = window.parked is Parked.CONCURRENCY_KEY or (shard_id == promised_to and not window.parked)
-            place = window.place() if waits else None
-            if place is not None and place < (head.key, head.id) and self._pauses.allows_window(window):
+            waits = window.parked is Parked.CONCURRENCY_KEY or (shard_id == promised_shard_id and not window.parked)
+            position = window.place() if waits else None
+            if position is not None and position < (head.key, head.id) and self._pauses.allows_window(window):
                 return True
         return False
 
@@ -203,19 +204,19 @@ class Parking:
         head = window.head()
         if head is None or head.body.cap:
             return False
-        since = min(window.oldest_us(most), self._table.now_us)
-        until = since + max_wait_us
-        if until <= self._table.now_us:
+        oldest_us = min(window.oldest_us(most), self._table.now_us)
+        until_us = oldest_us + max_wait_us
+        if until_us <= self._table.now_us:
             return False
         window.parked = Parked.FILLING_MICRO_BATCH
-        self.fills[window.shard.id] = until
+        self.fills[window.shard.id] = until_us
         self._arbiter.left(window.shard.id)
         return True
 
     def end_fills(self) -> None:
         """Unpark the windows whose micro-batch has waited long enough."""
-        now = self._table.now_us
-        for shard_id in [shard_id for shard_id, until in self.fills.items() if until <= now]:
+        now_us = self._table.now_us
+        for shard_id in [shard_id for shard_id, until_us in self.fills.items() if until_us <= now_us]:
             del self.fills[shard_id]
             window = self._executor.windows.get(shard_id)
             if window is not None and window.parked is Parked.FILLING_MICRO_BATCH:

@@ -10,6 +10,8 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 class Pauses:
     """Says which lanes and shards may start tasks at all.
 
+    A *scope key* names what is paused: ``all:*``, ``lane:NAME`` or ``batch:ID``. The bulk class is priority class 0.
+
     Attributes:
         bulk_held: Why degraded mode holds tasks of the bulk class; empty if it does not.
         emptied: Scope keys of lanes that still hold tasks which a sweep is about to cancel.
@@ -25,7 +27,7 @@ class Pauses:
 
     def allows(self, shard: Shard, lane: str) -> bool:
         """Return whether no pause, batch restriction or degraded mode blocks the shard's tasks."""
-        paused = self._scopes()
+        paused = self._paused_scopes()
         if self._table.commands.held(shard) is not None or (self.bulk_held and not shard.priority_class):
             return False
         return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
@@ -45,7 +47,7 @@ class Pauses:
 
     def halts(self, lane: str) -> bool:
         """Return whether a lane may start no new task."""
-        scopes = self._scopes() | self.stalled
+        scopes = self._paused_scopes() | self.stalled
         return f"lane:{lane}" in scopes or "all:*" in scopes
 
     def open_lanes(self) -> list[str]:
@@ -53,8 +55,8 @@ class Pauses:
         awake = self._executor.lanes_awake()
         if not (self._table.paused or self.emptied):
             return awake
-        paused = self._scopes()
+        paused = self._paused_scopes()
         return [] if "all:*" in paused else [lane for lane in awake if f"lane:{lane}" not in paused]
 
-    def _scopes(self) -> AbstractSet[str]:
+    def _paused_scopes(self) -> AbstractSet[str]:
         return self._table.paused | self.emptied if self.emptied else self._table.paused

@@ -25,29 +25,29 @@ class Preemptor:
     def preempt(self, lane: str) -> None:
         """Preempt calls of lower priority classes for waiting tasks. Slots are freed when the engine confirms."""
         executor = self._executor
-        asked = Counter[object]()
-        claims = list[ShardWindow]()
-        ahead = 0
-        slots = executor.slots.slots(lane)
+        granted = Counter[object]()
+        claiming_windows = list[ShardWindow]()
+        calls_ahead = 0
+        lane_slots = executor.slots.slots(lane)
         for window in executor.preemption.waiting(lane, self._table.now_us):
             verdict = self._parking.admit(window)
-            calls = self._slots_wanted(window, lane, verdict.rows, asked) if verdict.rows else 0
+            calls = self._slots_wanted(window, lane, verdict.rows, granted) if verdict.rows else 0
             if not calls:
                 continue
-            refs, enough = executor.preemption.victims(lane, window, ahead, calls, self._table.now_us)
-            for ref in refs:
+            victims, enough = executor.preemption.victims(lane, window, calls_ahead, calls, self._table.now_us)
+            for ref in victims:
                 self._interrupt(lane, ref)
-            if refs and executor.kinds[lane] != "async":
-                claims.append(window)
+            if victims and executor.kinds[lane] != "async":
+                claiming_windows.append(window)
                 if window.shard.concurrency_key:
-                    self._parking.promised[window.shard.concurrency_key] = refs, window.shard.id
-            ahead += calls
-            if not enough or ahead >= slots or executor.slots.room(lane, window.shard.priority_class) > 0:
+                    self._parking.promised[window.shard.concurrency_key] = victims, window.shard.id
+            calls_ahead += calls
+            if not enough or calls_ahead >= lane_slots or executor.slots.room(lane, window.shard.priority_class) > 0:
                 # The windows behind this one would not get the next slot.
                 break
         if self._limiters.any:
             # A killed process frees its capacity later. Without a claim, another task could take it first.
-            for window in claims:
+            for window in claiming_windows:
                 self._arbiter.claim(window, self._table.now_us)
 
     def displace(self) -> list[str]:
@@ -65,10 +65,10 @@ class Preemptor:
         self._arbiter.moved = True
         return [lane for lane, _ in victims]
 
-    def _slots_wanted(self, window: ShardWindow, lane: str, rows: int, asked: Counter[object]) -> int:
+    def _slots_wanted(self, window: ShardWindow, lane: str, rows: int, granted: Counter[object]) -> int:
         """Return how many slots a window could use now, if the filters allow it `rows` tasks.
 
-        `asked` accumulates what earlier windows were granted: calls by limiter, and tasks by concurrency key.
+        `granted` accumulates what earlier windows were granted: calls by limiter, and tasks by concurrency key.
         """
         executor = self._executor
         shard = window.shard
@@ -79,19 +79,19 @@ class Preemptor:
         spec = executor.handlers[shard.handler]
         limiters = self._limiters.of(shard, lane)
         options = executor.options(head, shard.handler)
-        size = spec.batch_size
+        batch_size = spec.batch_size
         for limiter in limiters:
-            rows = min(rows, size * (limiter.rows(options, self._table.now_us) - asked[limiter]))
+            rows = min(rows, batch_size * (limiter.rows(options, self._table.now_us) - granted[limiter]))
         if key:
             room = executor.slots.key_room(key, options.concurrency_limit)
-            rows = min(rows, room - asked[key])
+            rows = min(rows, room - granted[key])
             self._parking.has_new_waiter |= room <= 0
-        if min(size, rows) > 1 and self._parking.waits_for_rows(window, min(size, rows), spec.max_wait_us):
+        if min(batch_size, rows) > 1 and self._parking.waits_for_rows(window, min(batch_size, rows), spec.max_wait_us):
             return 0
-        rows = window.ready(max(0, min(rows, size * executor.slots.slots(lane))))
-        calls = -(-rows // size)
-        asked.update(dict.fromkeys(limiters, calls))
-        asked[key] += rows
+        rows = window.ready(max(0, min(rows, batch_size * executor.slots.slots(lane))))
+        calls = -(-rows // batch_size)  # rounded up
+        granted.update(dict.fromkeys(limiters, calls))
+        granted[key] += rows
         return calls
 
     def _interrupt(self, lane: str, ref: tuple[int, int]) -> None:
@@ -99,7 +99,8 @@ class Preemptor:
         table = self._table
         executor = self._executor
         reservation = executor.slots.reservation(ref)
-        task = table.tasks.get(ref[0])
+        task_id, fence = ref
+        task = table.tasks.get(task_id)
         if reservation is None or reservation.turn is None:
             return
         # Mark even a cancelled call that is still running, so that it is not chosen again.
@@ -108,7 +109,7 @@ class Preemptor:
             if table.served(ref):
                 table.effects.preempts.append(AttemptRef(*ref))
             return
-        if task is None or task.fence != ref[1] or task.state != State.RUNNING:
+        if task is None or task.fence != fence or task.state != State.RUNNING:
             return
         # The attempt does not count, and the task keeps its sort key.
         task.body.attempts -= 1

@@ -4,14 +4,21 @@ If a waiting task needs a limit or a concurrency key that a suspended call holds
 the call takes the task's sort key.
 """
 
+from typing import NamedTuple
+
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.task import Shard, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-Rank = tuple[int, int, str]
-"""The sort key, priority class and tenant of a waiting task."""
+
+class Rank(NamedTuple):
+    """The place of a waiting task in the order. A lower `sort_key` runs first."""
+
+    sort_key: int
+    priority_class: int
+    tenant: str
 
 
 class PriorityInheritance:
@@ -27,28 +34,36 @@ class PriorityInheritance:
 
     def run(self) -> None:
         """Raise or restore the priorities of calls, according to the tasks that wait for limits and keys."""
-        executor = self._table.executor
-        wanted = self._wanted()
-        yields = executor.yields
-        for ref in list(yields.lifted):
-            held = self._held_by(executor.slots.reservation(ref))
-            if not any(wanted[resource][0] < yields.lifted[ref] for resource in held if resource in wanted):
-                yields.unlift(ref)
-            elif ref not in executor.suspended:
-                # This call is already running and will release these.
-                for resource in held:
-                    wanted.pop(resource, None)
-        for resource, (_, ref) in self._holders().items() if wanted else ():
-            reservation = executor.slots.reservation(ref)
-            if (
-                resource in wanted
-                and reservation is not None
-                and reservation.turn is not None
-                and wanted[resource][0] < reservation.turn.key
-            ):
-                yields.lift(ref, *wanted[resource])
+        waiters = self._first_waiters()
+        self._restore_priorities(waiters)
+        if waiters:
+            self._raise_priorities(waiters)
 
-    def _wanted(self) -> dict[object, Rank]:
+    def _restore_priorities(self, waiters: dict[object, Rank]) -> None:
+        """Restore each raised call that no earlier task waits for any more.
+
+        What a raised call that is running again holds is removed from `waiters`, because it will be released soon.
+        """
+        executor = self._table.executor
+        for ref, own_sort_key in list(executor.yields.lifted.items()):
+            held = self._held_by(executor.slots.reservation(ref))
+            if not any(waiters[resource].sort_key < own_sort_key for resource in held if resource in waiters):
+                executor.yields.unlift(ref)
+            elif ref not in executor.suspended:
+                for resource in held:
+                    waiters.pop(resource, None)
+
+    def _raise_priorities(self, waiters: dict[object, Rank]) -> None:
+        """Give the first suspended holder of each resource the rank of its first waiter, if that is earlier."""
+        executor = self._table.executor
+        for resource, (_, ref) in self._first_holders().items():
+            reservation = executor.slots.reservation(ref)
+            if resource not in waiters or reservation is None or reservation.turn is None:
+                continue
+            if waiters[resource].sort_key < reservation.turn.key:
+                executor.yields.lift(ref, *waiters[resource])
+
+    def _first_waiters(self) -> dict[object, Rank]:
         """Return the rank of the first waiting task for each limiter and concurrency key."""
         table = self._table
         executor = self._table.executor
@@ -61,29 +76,26 @@ class PriorityInheritance:
                 # A window that has not been offered a slot yet is not parked, but may still need its key.
                 resource = window.shard.concurrency_key or None
             head = window.head() if resource is not None else None
-            if head is None or (resource == window.shard.concurrency_key and self._fits(window.shard, head)):
+            if head is None or (resource == window.shard.concurrency_key and self._key_has_room(window.shard, head)):
                 continue
-            rank = head.key, window.shard.priority_class, window.shard.tenant
+            rank = Rank(head.key, window.shard.priority_class, window.shard.tenant)
             ranks[resource] = min(rank, ranks.get(resource, rank))
         return ranks
 
-    def _fits(self, shard: Shard, head: Task) -> bool:
+    def _key_has_room(self, shard: Shard, head: Task) -> bool:
         """Return whether the task's concurrency key has free capacity."""
         executor = self._table.executor
-        return (
-            executor.slots.key_room(shard.concurrency_key, executor.options(head, shard.handler).concurrency_limit) > 0
-        )
+        limit = executor.options(head, shard.handler).concurrency_limit
+        return executor.slots.key_room(shard.concurrency_key, limit) > 0
 
     def _held_by(self, reservation: Reservation | None) -> tuple[object, ...]:
         """Return the concurrency key and the limiters that a call holds."""
-        return (
-            ()
-            if reservation is None
-            else (reservation.key, *self._table.executor.slots.limiters.of(reservation.shard, reservation.lane))
-        )
+        if reservation is None:
+            return ()
+        return reservation.key, *self._table.executor.slots.limiters.of(reservation.shard, reservation.lane)
 
-    def _holders(self) -> dict[object, tuple[int, Ref]]:
-        """Return, for each limiter and concurrency key, the first suspended call that holds it."""
+    def _first_holders(self) -> dict[object, tuple[int, Ref]]:
+        """Return, for each limiter and concurrency key, the sort key and attempt of its first suspended holder."""
         slots = self._table.executor.slots
         holders = dict[object, tuple[int, Ref]]()
         for ref in self._table.executor.suspended.refs():

@@ -25,12 +25,12 @@ from wsaios.scheduler.core.state.working_set import over
 PROBE_AFTER_ROWS: Final = 50
 FAILING: Final = "failing"
 """The reason of the stop after a probe has failed like the rows."""
-_WITHOUT_CALL: Final = frozenset({"InputError", "InvalidInput"})
+_FAILURES_BEFORE_CALL: Final = frozenset({"InputError", "InvalidInput"})
 _BAD_ANSWERS: Final = frozenset({"UnusableAnswer", "BrokenOffAnswer", "SchemaMismatch"})
 """These failures quote the answer, so they count as alike whatever their messages are."""
-_SAYS_NOTHING: Final = frozenset({Cause.RATE_LIMIT, Cause.OVERLOAD, Cause.OUTAGE, Cause.ACCOUNT})
+_INCONCLUSIVE_CAUSES: Final = frozenset({Cause.RATE_LIMIT, Cause.OVERLOAD, Cause.OUTAGE, Cause.ACCOUNT})
 """A probe that fails for one of these causes has not reached the model. The circuit breakers deal with those."""
-_NO_REQUEST: Final = (
+_NO_REQUEST_WARNING: Final = (
     "many rows fail alike, and no earlier request is stored to check the provider with; going on. "
     "With store_columns, the batch would stop if the provider is at fault"
 )
@@ -40,23 +40,26 @@ _FENCES_PER_EPOCH: Final = 1 << 15
 _PAGE_ROWS: Final = 200
 _Key = tuple[int, str]
 """A batch and one of its handlers."""
-_Span = tuple[int, int]
-"""The ids above the first, up to the second."""
+_IdSpan = tuple[int, int]
+"""A range of task ids. The first is excluded, and the second included."""
 
 
 class _Phase(Enum):
     COUNTING = auto()
+    """Rows start as usual, and their failures are counted."""
     DRAINING = auto()
     """No more rows start. The calls that are still running may yet show that the provider works."""
     READING = auto()
+    """The ledger is being searched for an answered request, or for the failed rows."""
     READY = auto()
+    """The probe starts in place of the next row."""
     SENT = auto()
 
 
 class _FailedRow(NamedTuple):
     task: int
     failed_us: int
-    likeness: int
+    signature: int
 
 
 class _HeldRow(NamedTuple):
@@ -79,7 +82,10 @@ class _Series:
     """The rows of one model of a batch that have failed since the provider last worked.
 
     Attributes:
-        likeness: That of the failure which has become too frequent.
+        rows: Those rows, oldest first.
+        counts: Their number for each signature; see `_signature_of`.
+        held: The rows whose failure is put off until the probe has ended.
+        signature: That of the failure which has become too frequent.
         request: The row whose request the probe repeats, and how many stages it has passed since. None if the probe
             is a `small_request`.
         stages_left: How many stages follow the model.
@@ -91,18 +97,20 @@ class _Series:
         self.counts = Counter[int]()
         self.held: list[_HeldRow] = []
         self.phase = _Phase.COUNTING
-        self.likeness = 0
+        self.signature = 0
         self.request: tuple[int, int] | None = None
         self.stages_left = 0
         self.check: ProviderCheck | None = None
 
 
 class Probes:
-    """Repeats one request that had succeeded, after `PROBE_AFTER_ROWS` rows have failed alike.
+    """Repeats one request that had succeeded, after `PROBE_AFTER_ROWS` rows have failed with the same error.
 
-    If it fails alike, the batch stops, and the failed rows become ready again. Otherwise the rows are at fault, and the
-    next probe needs twice as many. Rows that fail while that is open are held back as ready rows, so that the batch
-    cannot finish meanwhile. Nothing here is stored: a new core counts from zero, and runs the held rows again.
+    If that probe fails in the same way, the provider is at fault: the batch stops, and the failed rows become ready
+    again. Otherwise the rows are at fault, and the next probe needs twice as many failures.
+
+    Rows that fail before the probe has ended are *held*: they stay ready, so that the batch cannot finish meanwhile.
+    Nothing here is stored. A new core counts from zero, and runs the held rows again.
 
     A circuit breaker can ask for the same probe with `check`, and then acts on the outcome itself.
 
@@ -119,24 +127,24 @@ class Probes:
         self._stops = stops
         self._first_rows = first_rows
         self._replay = replay
-        self._needed: dict[_Key, int] = {}
-        self._count = 0
+        self._raised_thresholds: dict[_Key, int] = {}
+        self._probes_started = 0
         self.series: dict[_Key, _Series] = {}
         self.sent: dict[Ref, _Key] = {}
 
     def holds_back(self, task: Task, reason: str, failure: Failure) -> bool:
         """Record that a running task is about to fail for good. Return True if it must be made ready instead."""
         shard = self._table.shards[task.shard]
-        if not self._watches(task, shard) or failure.kind in _WITHOUT_CALL:
+        if not self._may_probe(task, shard) or failure.kind in _FAILURES_BEFORE_CALL:
             return False
         key = (shard.batch, shard.handler)
         series = self.series.setdefault(key, _Series())
-        likeness = _likeness(failure)
-        series.rows.append(_FailedRow(task.id, self._table.now_us, likeness))
-        series.counts[likeness] += 1
-        if series.phase == _Phase.COUNTING and series.counts[likeness] >= self._rows_needed(key):
+        signature = _signature_of(failure)
+        series.rows.append(_FailedRow(task.id, self._table.now_us, signature))
+        series.counts[signature] += 1
+        if series.phase == _Phase.COUNTING and series.counts[signature] >= self._threshold(key):
             series.phase = _Phase.DRAINING
-            series.likeness = likeness
+            series.signature = signature
         if series.phase == _Phase.COUNTING:
             return False
         series.held.append(_HeldRow(task.id, task.fence + 1, reason, failure))
@@ -145,7 +153,7 @@ class Probes:
     def check(self, task: Task) -> ProviderCheck:
         """Probe the model that keeps failing this row. If no probe is allowed or possible, the check fails."""
         shard = self._table.shards[task.shard]
-        if not self._watches(task, shard):
+        if not self._may_probe(task, shard):
             return ProviderCheck(works=False)
         key = (shard.batch, shard.handler)
         series = self.series.setdefault(key, _Series())
@@ -168,9 +176,9 @@ class Probes:
         """Forget the rows that had failed when a running task's successful call began."""
         shard = self._table.shards[task.shard]
         series = self.series.get((shard.batch, shard.handler))
-        began_us = task.body.history[-1][1]
+        _, began_us, _, _ = task.body.history[-1]
         while series is not None and series.rows and series.rows[0].failed_us <= began_us:
-            series.counts[series.rows.popleft().likeness] -= 1
+            series.counts[series.rows.popleft().signature] -= 1
 
     def holds(self, shard: Shard) -> bool:
         """Return whether nothing of a shard may start. While a probe `is_ready`, it starts in place of a row."""
@@ -189,8 +197,8 @@ class Probes:
         series = self.series[key]
         series.phase = _Phase.SENT
         task_id, later_stages = series.request or (head.id, 0)
-        self._count += 1
-        fence = _FIRST_FENCE + (table.epoch * _FENCES_PER_EPOCH + self._count) % _FIRST_FENCE
+        self._probes_started += 1
+        fence = _FIRST_FENCE + (table.epoch * _FENCES_PER_EPOCH + self._probes_started) % _FIRST_FENCE
         self.sent[task_id, fence] = key
         table.lineages.outliving[task_id, fence] = table.lineages.of(head)
         if series.request is None:
@@ -214,14 +222,15 @@ class Probes:
         if series.request is None and report.cause == Cause.REQUEST:
             # A model that reasons may refuse so low a token limit.
             self._search_rows(key, series)
-        elif series.check is not None or report.cause in _SAYS_NOTHING:
-            self._go_on(series, works=report.verdict == Verdict.SUCCEEDED)
-        elif failure is not None and _likeness(failure) == series.likeness:
+        elif series.check is not None or report.cause in _INCONCLUSIVE_CAUSES:
+            self._end_probing(series, works=report.verdict == Verdict.SUCCEEDED)
+        elif failure is not None and _signature_of(failure) == series.signature:
             series.phase = _Phase.READING
             failed = ById(tuple(sorted({row.task for row in series.rows})))
-            self._table.ask(failed, partial(self._stop, key, series))
+            self._table.ask(failed, partial(self._stop_batch, key, series))
         else:
-            batch = encode(key[0], "batch")
+            batch_id, _ = key
+            batch = encode(batch_id, "batch")
             self._table.warn("many rows fail alike, but an earlier request still works; going on", batch=batch)
             self._blame_rows(key, series)
 
@@ -231,18 +240,19 @@ class Probes:
         for ref in [ref for ref in self.sent if slots.reservation(ref) is None]:
             # Its worker died, or gave it back.
             if (series := self.series.get(self.sent.pop(ref))) is not None:
-                self._go_on(series)
+                self._end_probing(series)
         for key, series in list(self.series.items()):
-            batch = self._table.batches.get(key[0])
+            batch = self._batch_of(key)
             if batch is None or over(batch) or self._stops.stopped(batch) or self._is_obsolete(series):
                 del self.series[key]
-            elif series.phase == _Phase.DRAINING and series.counts[series.likeness] < self._rows_needed(key):
-                self._go_on(series)
+            elif series.phase == _Phase.DRAINING and series.counts[series.signature] < self._threshold(key):
+                self._end_probing(series)
             elif series.phase == _Phase.DRAINING and not self._first_rows.is_running(*key):
                 task, _ = self._held_tasks(series)[0]
                 self._look_for_request(key, series, task)
 
-    def _watches(self, task: Task, shard: Shard) -> bool:
+    def _may_probe(self, task: Task, shard: Shard) -> bool:
+        """Return whether the failures of this row count towards a probe."""
         table = self._table
         batch = table.batches.get(shard.batch)
         if batch is None or not shard.handler.startswith(MODEL) or self._first_rows.is_judging(batch, shard.handler):
@@ -254,8 +264,12 @@ class Probes:
             return False
         return not table.executor.options(task, shard.handler).at_most_once
 
-    def _rows_needed(self, key: _Key) -> int:
-        return self._needed.get(key, PROBE_AFTER_ROWS)
+    def _batch_of(self, key: _Key) -> Batch | None:
+        batch_id, _ = key
+        return self._table.batches.get(batch_id)
+
+    def _threshold(self, key: _Key) -> int:
+        return self._raised_thresholds.get(key, PROBE_AFTER_ROWS)
 
     def _is_obsolete(self, series: _Series) -> bool:
         """Return whether no row has failed since the last success, or the held rows were cancelled or paused."""
@@ -264,36 +278,40 @@ class Probes:
         return not (series.rows if series.phase == _Phase.COUNTING else self._held_tasks(series))
 
     def _held_tasks(self, series: _Series) -> list[tuple[Task, _HeldRow]]:
+        """Return the held rows that are still ready under the same fence, each with its task."""
         pairs = ((self._table.tasks.get(row.task), row) for row in series.held)
         return [(task, row) for task, row in pairs if task and (task.state, task.fence) == (State.READY, row.fence)]
 
     def _look_for_request(self, key: _Key, series: _Series, failed: Task) -> None:
         """Begin to look for an answered request to the model that has `failed` a row."""
-        batch = self._table.batches[key[0]]
+        batch_id, _ = key
+        batch = self._table.batches[batch_id]
         series.stages_left = len(failed.body.then)
         # Unless a batch stores its rows' columns, each stage replaces the arguments of the one before.
         if series.stages_left and not definition_of(batch.meta).renders:
             if series.check is None:
-                self._table.warn(_NO_REQUEST, batch=encode(batch.id, "batch"))
-            self._go_on_without_probe(key, series)
+                self._table.warn(_NO_REQUEST_WARNING, batch=encode(batch.id, "batch"))
+            self._end_without_probe(key, series)
             return
         self._search_rows(key, series)
 
     def _search_rows(self, key: _Key, series: _Series) -> None:
         """Look for an answered row among those in memory, and then in the ledger."""
         series.phase = _Phase.READING
-        batch = self._table.batches.get(key[0])
+        batch = self._batch_of(key)
         ranges = [] if batch is None else batch.ranges
         unread = [(first - 1, IdRange(first, length).last) for first, length in ranges]
         self._choose_request(key, series, self._table.tasks.values(), unread)
 
-    def _choose_request(self, key: _Key, series: _Series, rows: Iterable[Task | Outcome], unread: list[_Span]) -> None:
+    def _choose_request(
+        self, key: _Key, series: _Series, rows: Iterable[Task | Outcome], unread: list[_IdSpan]
+    ) -> None:
         """Choose one of `rows` that the model has answered, or else read more rows. Without any, the batch goes on."""
-        batch = self._table.batches.get(key[0])
+        batch = self._batch_of(key)
         if batch is None or self.series.get(key) is not series or self._is_obsolete(series):
             return
         stages_left = series.stages_left
-        answered = next((row for row in rows if self._has_passed(row, batch, stages_left)), None)
+        answered = next((row for row in rows if self._was_answered(row, batch, stages_left)), None)
         if answered is not None:
             series.request = (answered.id, stages_left - len(answered.body.then))
             series.phase = _Phase.READY
@@ -301,20 +319,22 @@ class Probes:
             query = EndedAfter(*unread[0], (int(State.SUCCEEDED),), _PAGE_ROWS)
             self._table.ask(query, partial(self._take_page, key, series, unread))
         else:
-            self._go_on_without_probe(key, series)
+            self._end_without_probe(key, series)
 
-    def _go_on_without_probe(self, key: _Key, series: _Series) -> None:
+    def _end_without_probe(self, key: _Key, series: _Series) -> None:
         if series.check is None:
             self._blame_rows(key, series)
         else:
-            self._go_on(series)
+            self._end_probing(series)
 
-    def _take_page(self, key: _Key, series: _Series, unread: list[_Span], answer: QueryResult) -> None:
+    def _take_page(self, key: _Key, series: _Series, unread: list[_IdSpan], answer: QueryResult) -> None:
+        """Continue the search for an answered row with one page of the ledger's outcomes."""
         page = answer.outcomes
-        rest = [(page[-1].id, unread[0][1])] if len(page) == _PAGE_ROWS else []
-        self._choose_request(key, series, page, [*rest, *unread[1:]])
+        (_, last_id), *later_spans = unread
+        rest_of_span = [(page[-1].id, last_id)] if len(page) == _PAGE_ROWS else []
+        self._choose_request(key, series, page, [*rest_of_span, *later_spans])
 
-    def _has_passed(self, row: Task | Outcome, batch: Batch, stages_left: int) -> bool:
+    def _was_answered(self, row: Task | Outcome, batch: Batch, stages_left: int) -> bool:
         """Return whether the model before the last `stages_left` stages has answered a row."""
         shard = self._table.shards.get(row.shard)
         is_answered = row.state == State.SUCCEEDED or len(row.body.then) < stages_left
@@ -323,8 +343,9 @@ class Probes:
         is_first_stage = stages_left == len(handlers_of(batch)) - 1
         return not (is_first_stage and is_kept(row.body.cascade))
 
-    def _stop(self, key: _Key, series: _Series, answer: QueryResult) -> None:
-        batch = self._table.batches.get(key[0])
+    def _stop_batch(self, key: _Key, series: _Series, answer: QueryResult) -> None:
+        """Stop a batch whose provider is at fault, and replay the rows in `answer` that it has failed."""
+        batch = self._batch_of(key)
         held = self._held_tasks(series)
         if batch is None or self.series.get(key) is not series or not held:
             return
@@ -338,14 +359,18 @@ class Probes:
                     self._replay(outcome)
 
     def _blame_rows(self, key: _Key, series: _Series) -> None:
-        needed = 2 * self._rows_needed(key)
-        self._needed = {known: rows for known, rows in self._needed.items() if known[0] in self._table.batches}
-        self._needed[key] = needed
-        self._go_on(series)
+        """Let the rows fail, and require twice as many failures before the next probe."""
+        needed = 2 * self._threshold(key)
+        # Drop the entries of finished batches.
+        self._raised_thresholds = {
+            other: rows for other, rows in self._raised_thresholds.items() if self._batch_of(other) is not None
+        }
+        self._raised_thresholds[key] = needed
+        self._end_probing(series)
         series.rows.clear()
         series.counts.clear()
 
-    def _go_on(self, series: _Series, *, works: bool = False) -> None:
+    def _end_probing(self, series: _Series, *, works: bool = False) -> None:
         """Fail the held rows without another call, and let the others start. `works` is the outcome of a check."""
         if series.check is not None:
             series.check.works = works
@@ -357,8 +382,8 @@ class Probes:
         series.phase = _Phase.COUNTING
 
 
-def _likeness(failure: Failure) -> int:
-    """Return a number that failures share if they have the same status, or else differ only in numbers and ids.
+def _signature_of(failure: Failure) -> int:
+    """Return a number that is equal for failures with the same status, or whose texts differ only in numbers and ids.
 
     A server's message is not compared, because it may quote the row or contain an id of any form.
     """

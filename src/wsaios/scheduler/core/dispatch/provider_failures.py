@@ -14,7 +14,7 @@ from wsaios.scheduler.core.dispatch.probes import Probes
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-_FOR_ALL_ROWS: Final = frozenset({Cause.OUTAGE, Cause.ACCOUNT})
+_PROVIDER_CAUSES: Final = frozenset({Cause.OUTAGE, Cause.ACCOUNT})
 _LONGEST_STEP_DELAY_S: Final = 10.0
 
 
@@ -43,6 +43,7 @@ class ProviderFailures:
         self.answered_us = self._breakers.answered_us
         self.rate_limits: dict[int, str] = {}
         self.again_us: int | None = None
+        # The rest of the dispatch cycle reaches the three parts only through this class.
         self.holding = self._breakers.holding
         self.is_screening = self._breakers.is_screening
         self.is_judging_first_rows = self._first_rows.is_judging
@@ -81,12 +82,13 @@ class ProviderFailures:
             # A caller who is waiting needs the error at once; an open circuit would hold the next call.
             return False
         self._note_rate_limit(task, report.cause, failure)
-        if report.cause in _FOR_ALL_ROWS:
+        if report.cause in _PROVIDER_CAUSES:
             fault = ProviderFault(report.cause, failure, certain=report.budget_spent, no_route=report.no_route)
             alone = report.verdict != Verdict.FAILED_TOGETHER
             # An at-most-once row gets no retry on another worker, so only the breaker can spare the remaining rows.
-            of_worker = report.worker_avoided and not at_most_once
-            return self._breakers.failed(task, fault, alone=alone, of_worker=of_worker) and not at_most_once
+            only_this_worker = report.worker_avoided and not at_most_once
+            waits = self._breakers.failed(task, fault, alone=alone, of_worker=only_this_worker)
+            return waits and not at_most_once
         if report.verdict not in {Verdict.TIMED_OUT, Verdict.CANCELLED}:
             overload = failure if report.cause == Cause.OVERLOAD else None
             self._breakers.answered(task, succeeded=False, overload=overload)
@@ -97,6 +99,7 @@ class ProviderFailures:
         if cause != Cause.RATE_LIMIT:
             self.rate_limits.pop(batch, None)
         elif batch:
+            # Drop the entries of finished batches.
             self.rate_limits = {known: text for known, text in self.rate_limits.items() if known in self._table.batches}
             self.rate_limits[batch] = failure.message
 
@@ -107,7 +110,10 @@ class ProviderFailures:
         return self._step_delay_s(task, report, rng)
 
     def _call_delay_s(self, task: Task, report: Ended, rng: Rng) -> float | None:
-        """Count the wait of a durable function's call from its submission. It also waits out an overload."""
+        """Return the retry delay of a durable function's child that has met an outage or an overload, or None.
+
+        It is None once the child has waited for the longest time allowed, which is counted from its submission.
+        """
         is_down = report.cause in {Cause.OUTAGE, Cause.OVERLOAD}
         if not is_down or report.verdict not in {Verdict.FAILED, Verdict.REFUSED}:
             return None
@@ -117,7 +123,10 @@ class ProviderFailures:
         return refused_wait_s(report.retry_after_s, task.fence, rng)
 
     def _step_delay_s(self, task: Task, report: Ended, rng: Rng) -> float | None:
-        """Count the wait of a workflow's step from its first failed call."""
+        """Return the retry delay of a workflow step that has met an outage, or None.
+
+        It is None once the step has waited for the longest time allowed, which is counted from its first failed call.
+        """
         table = self._table
         if task.body.step is None or report.cause != Cause.OUTAGE or report.verdict != Verdict.FAILED:
             return None
@@ -135,6 +144,7 @@ class ProviderFailures:
     def refusal_uses_attempt(self, task: Task, report: Ended) -> bool:
         """Return whether a call that has met a rate limit or an overload uses up an attempt."""
         shard = self._table.shards[task.shard]
+        # An overload that names no time to wait may really be an outage.
         may_be_gone = report.cause == Cause.OVERLOAD and not report.retry_after_s
         if may_be_gone and self._breakers.wait_of(shard).batch_s is None:
             return task.fence % OVERLOADS_AN_ATTEMPT == 0

@@ -32,7 +32,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 _FIRST_ROWS: Final = 16
 """How many rows are dispatched at first. After that the provider lane says how many it wants, based on their size."""
 _TRIAL_ROWS: Final = 3
-"""How many rows run online at a time while a batch is on trial."""
+"""How many direct calls run at a time while a batch is on trial."""
 _ROWS_WORTH_A_TRIAL: Final = 100
 _ASSUMED_OUTPUT_TOKENS: Final = 500
 _CHECKED_ROWS: Final = 1000
@@ -45,15 +45,18 @@ def at_provider(task: Task) -> bool:
 
 
 class ProviderRows:
-    """Decides whether rows go to the batch API or are sent as ordinary calls.
+    """Decides whether rows go to the batch API or are sent as direct calls.
 
     Rows for the batch API are dispatched whenever the provider lane asks for more.
+
+    A large batch may first be *on trial*: a few rows are sent directly until one succeeds, so that a wrong request is
+    found before a whole job is sent.
 
     Attributes:
         jobs: The open jobs, by token.
         job_tasks: The tasks of each open job that this core created, by token.
-        on_trial: The batches and handlers whose rows run online for as long as `is_untried` holds. After a restart,
-            the provider lane asks for this again.
+        on_trial: The batches and handlers that are on trial, for as long as `is_untried` holds. After a restart, the
+            provider lane asks for this again.
         inherited_jobs: The tokens of the open jobs that an earlier core created.
         used: Whether `run` has anything to do.
         again_us: When `run` has to be called again, if no event arrives.
@@ -71,10 +74,10 @@ class ProviderRows:
         self._stops = stops
         self._provider_failures = provider_failures
         self._look_up_answers = look_up_answers
-        self._parked: set[int] = set()
-        self._awaits_job: set[int] = set()
-        self._wanted: dict[tuple[int, str], int] = {}
-        self._watched: set[int] = set()
+        self._parked_shards: set[int] = set()
+        self._shards_awaiting_job: set[int] = set()
+        self._rows_wanted: dict[tuple[int, str], int] = {}
+        self._watched_batches: set[int] = set()
         self.jobs: dict[str, Job] = {}
         self.job_tasks: dict[str, set[int]] = {}
         self.on_trial: set[tuple[int, str]] = set()
@@ -85,7 +88,7 @@ class ProviderRows:
     def load(self, facts: Iterable[tuple[str, str, Any]]) -> None:
         """Load the jobs that are open."""
         self.jobs = {key: msgspec.convert(value, Job) for component, key, value in facts if component == JOBS}
-        self._watched = {job.batch for job in self.jobs.values()}
+        self._watched_batches = {job.batch for job in self.jobs.values()}
         self.inherited_jobs = set(self.jobs)
         self.used = bool(self.jobs)
 
@@ -99,8 +102,9 @@ class ProviderRows:
 
     def is_live(self, ref: Ref) -> bool:
         """Return whether this is still the task's current attempt, and is in the provider lane."""
-        task = self._table.tasks.get(ref[0])
-        return task is not None and task.fence == ref[1] and at_provider(task)
+        task_id, fence = ref
+        task = self._table.tasks.get(task_id)
+        return task is not None and task.fence == fence and at_provider(task)
 
     def is_late(self, batch_id: int) -> bool:
         """Return whether a batch's jobs have to be cancelled, so that it finishes in time."""
@@ -128,13 +132,14 @@ class ProviderRows:
         return self._provider_failures.is_judging_first_rows(batch, handler)
 
     def online_rows(self, window: ShardWindow, limit: int) -> int:
-        """Return how many rows of a batch's window may start online. If none may, dispatch them to the provider lane.
+        """Return how many rows of a batch's window may start as direct calls.
 
-        At most `limit` rows are dispatched.
+        If none may, dispatch at most `limit` of them to the provider lane.
         """
         shard = window.shard
         table = self._table
         batch = table.batches.get(shard.batch)
+        # Only a batch that has had jobs (`SHOWN`) can have rows for which one of them has left an answer.
         most = _CHECKED_ROWS if batch is not None and SHOWN in batch.meta else MANY
         if most != MANY and self._may_have_answers(window):
             return self._hold_back(window)
@@ -149,9 +154,9 @@ class ProviderRows:
         elif self.is_late(batch.id):
             return most
         elif (batch.id, shard.handler) in self.on_trial and self.is_untried(batch.id, shard.handler):
-            return self._free_of(_TRIAL_ROWS, shard) or self._hold_back(window)
-        elif probes := self._probes(batch, shard):
-            return probes
+            return self._direct_calls_left(_TRIAL_ROWS, shard) or self._hold_back(window)
+        elif timing_rows := self._timing_rows(batch, shard):
+            return timing_rows
         else:
             self._dispatch(window, min(most, limit))
         return self._hold_back(window)
@@ -159,18 +164,18 @@ class ProviderRows:
     def watch(self, batch: Batch) -> None:
         """Check from now on whether a batch that depends on a provider's batch API is short of time."""
         self.used = True
-        if batch.id not in self._watched:
-            self._watched.add(batch.id)
-            self._check_time(batch)
+        if batch.id not in self._watched_batches:
+            self._watched_batches.add(batch.id)
+            self._switch_if_late(batch)
 
     def want(self, wanted: WantRows) -> bool:
         """Record how many more rows the provider lane wants for a batch's handler, and return whether any are ready."""
-        self._wanted[wanted.batch, wanted.handler] = wanted.rows
+        self._rows_wanted[wanted.batch, wanted.handler] = wanted.rows
         return self.has_ready(wanted.batch, wanted.handler)
 
     def has_ready(self, batch_id: int, handler: str | None = None) -> bool:
         """Return whether rows of a batch wait for the lane to take them."""
-        windows = filter(None, map(self._table.executor.windows.get, self._parked - self._awaits_job))
+        windows = filter(None, map(self._table.executor.windows.get, self._parked_shards - self._shards_awaiting_job))
         own = (
             window for window in windows if window.shard.batch == batch_id and handler in {None, window.shard.handler}
         )
@@ -184,23 +189,23 @@ class ProviderRows:
         """
         table = self._table
         self.again_us = None
-        self._watched &= table.batches.keys()
+        self._watched_batches &= table.batches.keys()
         self.on_trial = {trial for trial in self.on_trial if self.is_untried(*trial)}
-        for batch_id in sorted(self._watched):
+        for batch_id in sorted(self._watched_batches):
             if not is_excluded(batch_id) and not {"all:*", f"batch:{batch_id}"} & table.paused:
-                self._check_time(table.batches[batch_id])
-        for window in map(table.executor.windows.get, sorted(self._parked)):
+                self._switch_if_late(table.batches[batch_id])
+        for window in map(table.executor.windows.get, sorted(self._parked_shards)):
             if window is not None and window.parked is Parked.PROVIDER_BATCH:
                 table.executor.unpark(window)
-        self._parked.clear()
-        self._awaits_job.clear()
-        self.used = bool(self._watched)
+        self._parked_shards.clear()
+        self._shards_awaiting_job.clear()
+        self.used = bool(self._watched_batches)
         if not self.used:
-            self._wanted.clear()
+            self._rows_wanted.clear()
 
     def _hold_back(self, window: ShardWindow) -> int:
-        """Remember a window that the cycle will park, so that `run` wakes it. Return its number of online rows."""
-        self._parked.add(window.shard.id)
+        """Remember a window that the cycle will park, so that `run` wakes it. Return 0, its number of direct calls."""
+        self._parked_shards.add(window.shard.id)
         return 0
 
     def _may_have_answers(self, window: ShardWindow) -> bool:
@@ -210,47 +215,50 @@ class ProviderRows:
         """
         shard = window.shard
         tasks = self._table.tasks
-        first = filter(None, (tasks.get(task_id) for _, task_id in islice(window, _CHECKED_ROWS)))
-        left = [task.id for task in first if task.body.flags & Flag.LEFT_AT_PROVIDER]
-        if not left:
+        first_tasks = filter(None, (tasks.get(task_id) for _, task_id in islice(window, _CHECKED_ROWS)))
+        task_ids = [task.id for task in first_tasks if task.body.flags & Flag.LEFT_AT_PROVIDER]
+        if not task_ids:
             return False
         self.used = True
-        self._watched.add(shard.batch)
+        self._watched_batches.add(shard.batch)
         jobs = [job for job in self.jobs.values() if job.batch == shard.batch and job.settled < job.rows]
         # The core does not know the rows of an inherited job, so it assumes that they include these.
-        if any(job.token not in self.job_tasks or not self.job_tasks[job.token].isdisjoint(left) for job in jobs):
-            self._awaits_job.add(shard.id)
+        if any(job.token not in self.job_tasks or not self.job_tasks[job.token].isdisjoint(task_ids) for job in jobs):
+            self._shards_awaiting_job.add(shard.id)
         else:
-            self._look_up_answers(left)
+            self._look_up_answers(task_ids)
         return True
 
-    def _probes(self, batch: Batch, shard: Shard) -> int:
+    def _timing_rows(self, batch: Batch, shard: Shard) -> int:
+        """Return how many rows may start as direct calls, to measure a call for a batch with `finish_within_s`."""
         executor = self._table.executor
         measured = executor.run_us(shard.handler) or shard.handler in pace_of(batch).call_us
         if measured or definition_of(batch.meta).finish_within_s is None:
             return 0
-        return self._free_of(probe_rows(batch), shard)
+        return self._direct_calls_left(probe_rows(batch), shard)
 
-    def _free_of(self, calls: int, shard: Shard) -> int:
+    def _direct_calls_left(self, calls: int, shard: Shard) -> int:
         """Return how many more direct calls may start, if a shard may have so many at a time."""
         return max(0, calls - sum(running.id == shard.id for running in self._table.executor.slots.shards()))
 
     def _dispatch(self, window: ShardWindow, limit: int) -> None:
+        """Start as many of a window's rows in the provider lane as it wants, and at most `limit`."""
         table = self._table
         shard = window.shard
         key = shard.batch, shard.handler
-        most = self._wanted.get(key, _FIRST_ROWS)
+        most = self._rows_wanted.get(key, _FIRST_ROWS)
         tasks = window.run(min(most, limit), None, table.now_us) if most else []
         table.executor.touch(window)
         if not tasks:
             return
-        self._wanted[key] = most - len(tasks)
+        self._rows_wanted[key] = most - len(tasks)
         attempts = table.start(tasks, shard)
         for task in tasks:
             task.body.reason = AT_PROVIDER
         table.effects.works.append(Work(shard.handler, PROVIDER_LANE, attempts))
 
-    def _check_time(self, batch: Batch) -> None:
+    def _switch_if_late(self, batch: Batch) -> None:
+        """Switch a batch to direct calls if it would otherwise miss `finish_within_s`. If not, set a timer for that."""
         table = self._table
         definition = definition_of(batch.meta)
         if definition.finish_within_s is None or _is_late(batch, definition):
@@ -261,7 +269,8 @@ class ProviderRows:
         done = 0 if THEN in batch.meta else done
         rows = max(0, batch.rows - sum(batch.ended.values()) - done)
         tokens = sum(job.reserved_tokens or job.input_tokens + _ASSUMED_OUTPUT_TOKENS * job.rows for job in jobs)
-        at_us = switch_us(table, batch, definition.finish_within_s, rows, tokens / max(1, sum(j.rows for j in jobs)))
+        row_tokens = tokens / max(1, sum(job.rows for job in jobs))
+        at_us = switch_us(table, batch, definition.finish_within_s, rows, row_tokens)
         if at_us > table.now_us:
             self.again_us = min(at_us, self.again_us or at_us)
             return

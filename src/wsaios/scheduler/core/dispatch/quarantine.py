@@ -1,4 +1,4 @@
-"""Isolation of suspects: tasks that were running during several crashes of their owner and may be the cause."""
+"""Isolation of suspects: tasks that were running during several crashes of their leader and may be the cause."""
 
 from collections.abc import Callable
 from typing import Final
@@ -23,8 +23,12 @@ class Quarantine:
 
     The first suspect runs alone. While the process survives, each group is twice as large as the last. A crash during a
     group counts against none of its members, and the next process starts again with one. This quickly finds the task
-    that causes the crashes, and needs only ten groups for a thousand harmless tasks. A task that has crashed the owner
+    that causes the crashes, and needs only ten groups for a thousand harmless tasks. A task that has crashed the leader
     while running alone always runs alone afterwards.
+
+    Attributes:
+        group: The attempts of the suspects that are on trial.
+        again_us: When `run` has to be called again, if no event arrives.
     """
 
     def __init__(
@@ -46,9 +50,10 @@ class Quarantine:
         self._start = start
         self._resume = resume
         self._allows = allows
-        self._size = 1
+        self._group_size = 1
         self._began_us: int | None = None
-        self._awaiting: dict[Ref, int] = {}
+        # The suspects that have released their slots to wait for other tasks, and when the trial of each ends.
+        self._awaiting_other_work: dict[Ref, int] = {}
         self.group: list[Ref] = []
         self.again_us: int | None = None
 
@@ -57,83 +62,85 @@ class Quarantine:
         self.again_us = None
         if self._began_us is None:
             self._began_us = self._table.now_us
-        if held or not (self._awaiting or self.group or self._executor.suspects):
+        if held or not (self._awaiting_other_work or self.group or self._executor.suspects):
             return 0
-        for ref, until_us in list(self._awaiting.items()):
+        for ref, until_us in list(self._awaiting_other_work.items()):
             if not self._table.served(ref) or not self._wake_at(until_us):
-                self._clear(ref)
-                del self._awaiting[ref]
+                self._clear_suspicion(ref)
+                del self._awaiting_other_work[ref]
         self.group = [ref for ref in self.group if self._on_trial(ref)]
         if self.group:
-            return self.group[0][0]
-        return self._next() if self._executor.suspects else 0
+            first_task_id, _ = self.group[0]
+            return first_task_id
+        return self._start_group() if self._executor.suspects else 0
 
     def _on_trial(self, ref: Ref) -> bool:
+        """Return whether a member of the group still keeps other tasks from starting."""
         reservation = self._executor.slots.reservation(ref)
         if reservation is None:
             return False
         if reservation.away & ~SUSPENDED:
             # It released its slot, so let the work that it awaits start. It gets a full trial period from now.
-            self._awaiting[ref] = self._table.now_us + TRIAL_US
-            self._wake_at(self._awaiting[ref])
+            self._awaiting_other_work[ref] = self._table.now_us + TRIAL_US
+            self._wake_at(self._awaiting_other_work[ref])
             return False
         if reservation.away:
             self._resume(ref)
-        if self._young(reservation):
+        if self._is_recent(reservation):
             return True
-        self._clear(ref)
+        self._clear_suspicion(ref)
         return False
 
-    def _clear(self, ref: Ref) -> None:
+    def _clear_suspicion(self, ref: Ref) -> None:
         """Reset the crash count of a call's tasks, because the process has survived their trial."""
         for task in self._table.served(ref):
             task.body.deaths = 0
             self._table.touch(task)
 
-    def _next(self) -> int:
+    def _start_group(self) -> int:
         """Start the next group, or wait for recently started calls that could themselves cause a crash."""
         slots = self._executor.slots
-        young = [
+        recent_calls = [
             reservation
             for ref in slots
-            if (reservation := slots.reservation(ref)) and not reservation.away and self._young(reservation)
+            if (reservation := slots.reservation(ref)) and not reservation.away and self._is_recent(reservation)
         ]
         for task in list(self._executor.suspects.values()):
-            alone = task.body.deaths > SUSPECT_DEATHS
-            lane = None if alone and (self.group or self._awaiting) else self._lane(task)
+            must_run_alone = task.body.deaths > SUSPECT_DEATHS
+            lane = None if must_run_alone and (self.group or self._awaiting_other_work) else self._lane_of(task)
             if lane is None or self._pause_if_oversized(task, lane):
                 continue
-            if not self._proven(task) or not self._fits(task, lane, young):
+            if not self._has_waited_enough(task) or not self._fits(task, lane, recent_calls):
                 continue
-            if young:
+            if recent_calls:
                 return task.id
-            self._try(task, lane)
-            if alone or len(self.group) >= self._size:
+            self._start_suspect(task, lane)
+            if must_run_alone or len(self.group) >= self._group_size:
                 break
         if not self.group:
             return 0
         self._note_group()
-        first = self.group[0][0]
-        self._size = max(self._size, 2 * len(self.group))
+        first, _ = self.group[0]
+        self._group_size = max(self._group_size, 2 * len(self.group))
         why = "running tasks in quarantine: they were in flight during several crashes of their owner"
         self._table.warn(why, first=encode(first), tasks=len(self.group))
         return first
 
     def _note_group(self) -> None:
-        """Flag the suspects that are not running alone, so that the next owner does not blame them for a crash."""
-        for ref in (*self.group, *self._awaiting):
-            together = len(self.group) > 1 or ref in self._awaiting
+        """Flag the suspects that are not running alone, so that the next leader does not blame them for a crash."""
+        for ref in (*self.group, *self._awaiting_other_work):
+            together = len(self.group) > 1 or ref in self._awaiting_other_work
             for task in self._table.served(ref):
                 task.body.flags = task.body.flags | Flag.GROUPED if together else task.body.flags & ~Flag.GROUPED
                 self._table.touch(task)
 
-    def _young(self, reservation: Reservation) -> bool:
+    def _is_recent(self, reservation: Reservation) -> bool:
         """Return whether a call has run for less than the trial period, and if so, set a timer for its end."""
         now_us = self._table.now_us
         return self._wake_at(now_us + TRIAL_US - reservation.ran(now_us, None))
 
     def alone_us(self, task: Task) -> int | None:
-        """Return the earliest start of a task that has crashed the owner while running alone.
+        """Return the earliest start of a task that has crashed the leader while running alone.
 
         Return None for any other task, or if that time has passed.
 
@@ -142,7 +149,8 @@ class Quarantine:
         until_us = (self._began_us or 0) + TRIAL_US
         return until_us if task.body.deaths > SUSPECT_DEATHS and until_us > self._table.now_us else None
 
-    def _proven(self, task: Task) -> bool:
+    def _has_waited_enough(self, task: Task) -> bool:
+        """Return whether a task's `alone_us` has passed, and if not, set a timer for it."""
         until_us = self.alone_us(task)
         return until_us is None or not self._wake_at(until_us)
 
@@ -153,7 +161,7 @@ class Quarantine:
         self.again_us = min(until_us, self.again_us or until_us)
         return True
 
-    def _lane(self, task: Task) -> str | None:
+    def _lane_of(self, task: Task) -> str | None:
         """Return the task's lane, or None if its handler or lane is unknown, without a worker, paused or restricted."""
         shard = self._table.shards[task.shard]
         lane = lane_of(shard, self._executor.handlers)
@@ -162,38 +170,40 @@ class Quarantine:
 
     def _pause_if_oversized(self, task: Task, lane: str) -> bool:
         """Pause the task if it needs more than a limit's total capacity, and return whether it does."""
-        reason = self._executor.arbiter.never(task, self._shard(task), lane)
+        reason = self._executor.arbiter.never(task, self._shard_of(task), lane)
         if reason:
             del self._executor.suspects[task.id]
             self._oversized.pause(task, reason)
         return bool(reason)
 
-    def _fits(self, task: Task, lane: str, young: list[Reservation]) -> bool:
-        """Return whether slots and limits would let the task start once the `young` calls have ended.
+    def _fits(self, task: Task, lane: str, recent_calls: list[Reservation]) -> bool:
+        """Return whether slots and limits would let the task start once the `recent_calls` calls have ended.
 
         Those are the running calls that started less than a trial period ago.
         """
-        shard = self._shard(task)
+        shard = self._shard_of(task)
         slots = self._executor.slots
         now_us = self._table.now_us
         options = self._executor.options(task, shard.handler)
         key = shard.concurrency_key
-        if not slots.free(lane) + sum(reservation.lane == lane for reservation in young):
+        if not slots.free(lane) + sum(reservation.lane == lane for reservation in recent_calls):
             return False
-        stay = [
-            reservation for ref in slots if key and (reservation := slots.reservation(ref)) and reservation not in young
+        older_calls = [
+            reservation
+            for ref in slots
+            if key and (reservation := slots.reservation(ref)) and reservation not in recent_calls
         ]
-        if sum(reservation.key == key for reservation in stay) >= options.concurrency_limit:
+        if sum(reservation.key == key for reservation in older_calls) >= options.concurrency_limit:
             return False
         arbiter = self._executor.arbiter
-        return not slots.limiters.any or arbiter.fits(shard, lane, options, now_us, after=young)
+        return not slots.limiters.any or arbiter.fits(shard, lane, options, now_us, after=recent_calls)
 
-    def _try(self, task: Task, lane: str) -> None:
+    def _start_suspect(self, task: Task, lane: str) -> None:
         del self._executor.suspects[task.id]
-        self._start(task, lane, self._shard(task))
+        self._start(task, lane, self._shard_of(task))
         self.group.append((task.id, task.fence))
         self._wake_at(self._table.now_us + TRIAL_US)
 
-    def _shard(self, task: Task) -> Shard:
+    def _shard_of(self, task: Task) -> Shard:
         shard = self._table.shards[task.shard]
         return keyed(shard, self._executor.handlers[shard.handler])

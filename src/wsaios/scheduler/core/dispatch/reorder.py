@@ -15,7 +15,8 @@ from wsaios.scheduler.components.executor.values import SUSPENDED
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 ORDER: Final = ("policy", "order")
-_MOVING: Final = ("policy", "moving")
+"""The key of the fact that stores the ordering."""
+_SCAN_IN_PROGRESS: Final = ("policy", "moving")
 _CHUNK: Final = 500
 
 
@@ -27,6 +28,7 @@ class Reordering:
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
+        # The first and last id of each range of tasks that has yet to be scanned.
         self._spans: list[tuple[int, int]] = []
         self._changed_us = -1
 
@@ -47,16 +49,16 @@ class Reordering:
         table = self._table
         before = table.executor.ordering
         table.executor.order(ordering)
-        self._running(timed=ordering.policy != before.policy)
+        self._update_running_calls(new_policy=ordering.policy != before.policy)
         table.commit.facts.append((*ORDER, msgspec.to_builtins(ordering)))
         self._changed_us = table.now_us
-        self._walk([(0, table.id_high)])
+        self._scan([(0, table.id_high)])
 
-    def _running(self, *, timed: bool) -> None:
-        """Give suspended and preemptible calls new sort keys and, if `timed`, the new policy's time slice."""
+    def _update_running_calls(self, *, new_policy: bool) -> None:
+        """Give suspended and preemptible calls new sort keys and, with `new_policy`, that policy's time slice."""
         table = self._table
         executor = self._table.executor
-        timed = timed and executor.yields.quantum_us() is not None
+        has_new_time_slice = new_policy and executor.yields.quantum_us() is not None
         for ref in executor.slots:
             reservation = executor.slots.reservation(ref)
             served = table.served(ref) if reservation is not None and ref == reservation.refs[0] else ()
@@ -64,36 +66,42 @@ class Reordering:
                 continue
             if reservation.turn is not None:
                 executor.yields.renew(ref, executor.place(reservation.shard, served[0].body, table.now_us))
-            if timed and executor.kinds.get(reservation.lane) == "async" and not reservation.away & SUSPENDED:
+            if (
+                has_new_time_slice
+                and executor.kinds.get(reservation.lane) == "async"
+                and not reservation.away & SUSPENDED
+            ):
                 # A call receives its time slice when it is resumed, so suspend it. Suspended calls need nothing.
                 table.effects.preempts.append(AttemptRef(*ref))
 
     def sealed(self, batch: Batch) -> None:
         """Recompute the sort keys of a newly sealed batch if it was opened before the policy changed."""
         if batch.created_us <= self._changed_us:
-            self._walk([(first, IdRange(first, length).last) for first, length in batch.ranges if length])
+            self._scan([(first, IdRange(first, length).last) for first, length in batch.ranges if length])
 
     def recover(self, facts: list[tuple[str, str, Any]]) -> None:
-        """Restart the scan if the previous owner did not complete it."""
-        if any((component, key) == _MOVING and value for component, key, value in facts):
-            self._walk([(0, self._table.id_high)])
+        """Restart the scan if the previous leader did not complete it."""
+        if any((component, key) == _SCAN_IN_PROGRESS and value for component, key, value in facts):
+            self._scan([(0, self._table.id_high)])
 
-    def _walk(self, spans: list[tuple[int, int]]) -> None:
+    def _scan(self, spans: list[tuple[int, int]]) -> None:
+        """Add ranges of ids to the scan, and start it unless it is in progress."""
         if not self._spans:
-            self._table.commit.facts.append((*_MOVING, True))
-        busy = self.busy
+            self._table.commit.facts.append((*_SCAN_IN_PROGRESS, True))
+        was_scanning = self.busy
         self._spans = [*self._spans, *spans]
-        if not busy:
-            self._next()
+        if not was_scanning:
+            self._query_next_chunk()
 
-    def _next(self) -> None:
+    def _query_next_chunk(self) -> None:
         if self._spans:
             first, last = self._spans[0]
             self._table.ask(LiveAfter(first - 1, last, _CHUNK), self._apply_chunk)
         else:
-            self._table.commit.facts.append((*_MOVING, None))
+            self._table.commit.facts.append((*_SCAN_IN_PROGRESS, None))
 
     def _apply_chunk(self, answer: QueryResult) -> None:
+        """Give new sort keys to one chunk of tasks, and query the next."""
         table = self._table
         for task in table.adopt(answer.tasks):
             shard = table.shards[task.shard]
@@ -103,11 +111,11 @@ class Reordering:
             key = table.executor.place(shard, task.body, table.now_us)
             if key != task.key:
                 ref = (task.id, task.fence)
-                was = task.key
+                old_key = task.key
                 table.executor.move(task, shard, key)
                 table.touch(task)
                 reservation = table.executor.slots.reservation(ref)
-                if reservation is not None and reservation.turn is not None and reservation.turn.key == was:
+                if reservation is not None and reservation.turn is not None and reservation.turn.key == old_key:
                     # The call started during the scan, with its old sort key.
                     table.executor.yields.renew(ref, key)
         # A window that was waiting behind an earlier task with the same concurrency key may now rank first.
@@ -118,5 +126,6 @@ class Reordering:
         if len(ids) < _CHUNK:
             self._spans.pop(0)
         else:
-            self._spans[0] = (ids[-1] + 1, self._spans[0][1])
-        self._next()
+            _, last_id = self._spans[0]
+            self._spans[0] = (ids[-1] + 1, last_id)
+        self._query_next_chunk()

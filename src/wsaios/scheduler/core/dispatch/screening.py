@@ -1,4 +1,8 @@
-"""Tell the bad lines of a job of the OpenAI API from an outage, once its model has passed a check."""
+"""Tell bad rows from an outage, in a batch that was submitted through ``/v1/batches`` of the gateway.
+
+Some rows make a server fail as it does in an outage. Screening begins when a batch's rows keep failing, although its
+model has answered a probe.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Final
@@ -8,49 +12,51 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-_LINES_PER_CHECK: Final = 50
-"""This also bounds the calls that are wasted if a real outage begins."""
+_FAILURES_PER_PROBE: Final = 50
+"""The model is probed again after this many rows have failed. This bounds the calls that a real outage wastes."""
 
 
 class Screening:
-    """Collects the failures between two checks of a job's model, while its lines run without the pauses of an outage.
+    """Collects the failures between two probes of a batch's model. Meanwhile its rows run without an outage's delays.
 
-    A line is bad if it has failed before a check that passed, has failed again, and the next check passes too. So an
-    outage that begins just after a check fails no line.
+    A row is bad if it has failed before a successful probe, has failed again, and the next probe succeeds too. So an
+    outage that begins just after a probe fails no row.
 
     Args:
         table: The core's tasks.
-        suspects: The ids of the lines that have failed before the first check.
+        failed_before_probe: The ids of the rows that had failed before the first probe.
     """
 
-    def __init__(self, table: TaskTable, suspects: Iterable[int]) -> None:
+    def __init__(self, table: TaskTable, failed_before_probe: Iterable[int]) -> None:
         self._table = table
-        self._suspects = set(suspects)
+        self._failed_before_probe = set(failed_before_probe)
         self._since_us = table.now_us
         self._failures: dict[int, Failure] = {}
-        self._has_repeated_line = False
+        self._has_failed_twice = False
 
     def failed(self, task: Task, failure: Failure, began_us: int) -> None:
-        """Record that a line's call has met an outage or an overload, unless it began before the first check ended."""
+        """Record that a row's call has met an outage or an overload, unless it began before the first probe ended."""
         if began_us >= self._since_us:
-            self._has_repeated_line |= task.id in self._failures
+            self._has_failed_twice |= task.id in self._failures
             self._failures[task.id] = failure
 
-    def needs_check(self, job: Batch) -> bool:
-        """Return whether the model has to be checked before more lines start."""
-        unfinished = job.rows - sum(job.ended.values())
-        return self._has_repeated_line or len(self._failures) >= min(_LINES_PER_CHECK, unfinished)
+    def needs_probe(self, batch: Batch) -> bool:
+        """Return whether the model has to be probed before more rows start."""
+        unfinished = batch.rows - sum(batch.ended.values())
+        return self._has_failed_twice or len(self._failures) >= min(_FAILURES_PER_PROBE, unfinished)
 
-    def fail_bad_lines(self) -> None:
-        """After a check that passed, end each bad line with its latest failure."""
+    def fail_bad_rows(self) -> None:
+        """After a successful probe, end each bad row with its latest failure."""
         table = self._table
-        bad_lines = {task_id: failure for task_id, failure in self._failures.items() if task_id in self._suspects}
-        self._suspects.update(self._failures)
+        bad_rows = {
+            task_id: failure for task_id, failure in self._failures.items() if task_id in self._failed_before_probe
+        }
+        self._failed_before_probe.update(self._failures)
         self._failures = {}
-        self._has_repeated_line = False
-        if evicted := sorted(bad_lines.keys() - table.tasks.keys()):
-            table.ask(ById(tuple(evicted)), lambda answer: self._fail(table.adopt(answer.tasks), bad_lines))
-        self._fail(filter(None, map(table.tasks.get, bad_lines)), bad_lines)
+        self._has_failed_twice = False
+        if evicted := sorted(bad_rows.keys() - table.tasks.keys()):
+            table.ask(ById(tuple(evicted)), lambda answer: self._fail(table.adopt(answer.tasks), bad_rows))
+        self._fail(filter(None, map(table.tasks.get, bad_rows)), bad_rows)
 
     def _fail(self, tasks: Iterable[Task], failures: Mapping[int, Failure]) -> None:
         for task in tasks:

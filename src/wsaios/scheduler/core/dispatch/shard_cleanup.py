@@ -15,16 +15,16 @@ class ShardCleanup:
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
-        self._windows = _WINDOWS
-        self._shards = _SHARDS
+        self._window_threshold = _WINDOWS
+        self._shard_threshold = _SHARDS
 
     def sweep(self) -> None:
         """Evict unused windows and shards if their number exceeds the threshold."""
         table = self._table
-        shards = len(table.shards) > self._shards
-        if shards or len(table.executor.windows) > self._windows:
+        too_many_shards = len(table.shards) > self._shard_threshold
+        if too_many_shards or len(table.executor.windows) > self._window_threshold:
             self._drop_windows()
-        if shards:
+        if too_many_shards:
             self._drop_shards()
 
     def _drop_windows(self) -> None:
@@ -32,11 +32,11 @@ class ShardCleanup:
         batches = self._table.batches
         executor = self._table.executor
         for window in list(executor.windows.values()):
-            over = window.shard.batch and window.shard.batch not in batches
-            empty = window.complete and window.head() is None and window.parked is not Parked.UPLOADING
-            if not window.asked and (over or empty):
+            batch_is_finished = window.shard.batch and window.shard.batch not in batches
+            is_empty = window.complete and window.head() is None and window.parked is not Parked.UPLOADING
+            if not window.asked and (batch_is_finished or is_empty):
                 executor.drop(window)
-        self._windows = max(_WINDOWS, 2 * len(executor.windows))
+        self._window_threshold = max(_WINDOWS, 2 * len(executor.windows))
 
     def _drop_shards(self) -> None:
         """Evict the shards that no task, window or batch in memory uses. They are loaded again with their tasks."""
@@ -48,4 +48,4 @@ class ShardCleanup:
                 del table.shards[shard.id]
                 if table.shard_ids.get(shard_key(shard)) == shard.id:
                     del table.shard_ids[shard_key(shard)]
-        self._shards = max(_SHARDS, 2 * len(table.shards))
+        self._shard_threshold = max(_SHARDS, 2 * len(table.shards))

@@ -1,4 +1,4 @@
-"""The cheapest request that shows whether the model of a job of the OpenAI API answers."""
+"""The cheapest request that shows whether a model answers, for a batch submitted through ``/v1/batches``."""
 
 from typing import Final
 

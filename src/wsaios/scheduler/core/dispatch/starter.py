@@ -39,7 +39,7 @@ class Starter:
         if options.at_most_once:
             _mark_once(tasks)
         if options.resources or options.costs:
-            self._warn_unlimited(shard, lane, options)
+            self._warn_of_unlimited_units(shard, lane, options)
         refs = [(task.id, task.fence) for task in tasks]
         self._executor.slots.take(lane, shard, refs, options, table.now_us)
         if shard.concurrency_key:
@@ -57,25 +57,25 @@ class Starter:
         executor = self._executor
         works = self._table.effects.works
         handler = shard.handler
-        take = executor.slots.take
+        take_slot = executor.slots.take
         attempts = self._table.start(tasks, shard)
         now_us = self._table.now_us
-        own_options = tasks[0].body.options
+        shared_options = tasks[0].body.options
         options = executor.options(tasks[0], handler)
         if options.resources or options.costs:
-            self._warn_unlimited(shard, lane, options)
+            self._warn_of_unlimited_units(shard, lane, options)
         quantum = executor.yields.quantum_us()
         preemptible = executor.handlers[handler].preemptible
         metered = self._limiters.any and self._has_rate(shard, lane)
         for task, attempt in zip(tasks, attempts, strict=True):
             # Neighbours usually share one options object, so the effective options are computed once for them.
-            if task.body.options is not own_options:
-                own_options = task.body.options
+            if task.body.options is not shared_options:
+                shared_options = task.body.options
                 options = executor.options(task, handler)
-                self._warn_unlimited(shard, lane, options)
+                self._warn_of_unlimited_units(shard, lane, options)
             if options.at_most_once:
                 _mark_once((task,))
-            take(lane, shard, [(task.id, task.fence)], options, now_us)
+            take_slot(lane, shard, [(task.id, task.fence)], options, now_us)
             timeout_s = options.timeout_s
             once = options.at_most_once
             works.append(Work(handler, lane, [attempt], timeout_s, once, None, quantum, metered, options.resources))
@@ -105,30 +105,30 @@ class Starter:
         """
         head = tasks[0]
         if self._executor.kinds[lane] != "async":
-            gave_way = sum(entry[3] == GAVE_WAY for entry in head.body.history)
-            if len(tasks) > 1 or options.at_most_once or gave_way >= MAX_PREEMPTIONS:
+            preemptions = sum(reason == GAVE_WAY for _, _, _, reason in head.body.history)
+            if len(tasks) > 1 or options.at_most_once or preemptions >= MAX_PREEMPTIONS:
                 return
         self._executor.preemption.add(lane, (head.id, head.fence), head.key)
 
     def _has_rate(self, shard: Shard, lane: str) -> bool:
         return any(limiter.limit.rates for limiter in self._limiters.of(shard, lane))
 
-    def _warn_unlimited(self, shard: Shard, lane: str, options: Effective) -> None:
+    def _warn_of_unlimited_units(self, shard: Shard, lane: str, options: Effective) -> None:
         """Warn once about each resource or cost that no limit covers, since its name may be misspelt."""
         for unit, _ in options.resources + options.costs:
             if (shard.handler, unit) in self._checked_units or len(self._checked_units) >= _MAX_CHECKED_UNITS:
                 continue
             self._checked_units.add((shard.handler, unit))
-            known = {
+            limited_units = {
                 name
                 for limiter in self._limiters.of(shard, lane)
                 for name in (*limiter.limit.running, *limiter.limit.rates)
             }
-            if unit not in known:
-                self._table.warn(UNLIMITED, handler=shard.handler, unit=unit, limited=sorted(known))
+            if unit not in limited_units:
+                self._table.warn(UNLIMITED, handler=shard.handler, unit=unit, limited=sorted(limited_units))
 
 
 def _mark_once(tasks: Iterable[Task]) -> None:
-    """Flag tasks as at-most-once, because the next owner may not know the handler that declared it."""
+    """Flag tasks as at-most-once, because the next leader may not know the handler that declared it."""
     for task in tasks:
         task.body.flags |= Flag.ONCE

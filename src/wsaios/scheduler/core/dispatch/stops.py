@@ -30,7 +30,7 @@ class Stops:
         self.followed: frozenset[int] = frozenset()
         for batch in table.batches.values():
             stop = stop_of(batch.meta)
-            if stop is not None and not pauses(definition_of(batch.meta), stop) and not self._paused(batch):
+            if stop is not None and not pauses(definition_of(batch.meta), stop) and not self._is_paused(batch):
                 self.failing[batch.id] = Failure(STOPPED, str(stop))
 
     def stop(self, batch: Batch, stop: Stop) -> None:
@@ -56,7 +56,7 @@ class Stops:
 
     def stopped(self, batch: Batch) -> bool:
         """Return whether a stop is in effect for a batch."""
-        return STOP in batch.meta and (batch.id in self.failing or self._paused(batch))
+        return STOP in batch.meta and (batch.id in self.failing or self._is_paused(batch))
 
     def run(self) -> None:
         """Fail the ready rows of the batches in `failing`.
@@ -66,13 +66,13 @@ class Stops:
         table = self._table
         for window in list(table.executor.windows.values()):
             # A window without its handler or lane has to stay parked until that is registered.
-            if self._fails(window.shard.batch) and window.parked not in {Parked.NO_HANDLER, Parked.NO_LANE}:
+            if self._is_failing(window.shard.batch) and window.parked not in {Parked.NO_HANDLER, Parked.NO_LANE}:
                 self._fail_rows(window, self.failing[window.shard.batch])
-        for batch_id in [batch_id for batch_id in self.failing if not self._fails(batch_id)]:
+        for batch_id in [batch_id for batch_id in self.failing if not self._is_failing(batch_id)]:
             del self.failing[batch_id]
             self._unpark(batch_id)
 
-    def _fails(self, batch_id: int) -> bool:
+    def _is_failing(self, batch_id: int) -> bool:
         batch = self._table.batches.get(batch_id) if batch_id in self.failing else None
         return batch is not None and STOP in batch.meta and not over(batch)
 
@@ -90,5 +90,5 @@ class Stops:
             if window.shard.batch == batch and window.parked is Parked.BATCH_STOPPED:
                 self._table.executor.unpark(window)
 
-    def _paused(self, batch: Batch) -> bool:
+    def _is_paused(self, batch: Batch) -> bool:
         return f"batch:{batch.id}" in self._table.paused

@@ -1,4 +1,7 @@
-"""Record which tasks refer to which blobs, in the commit that accepts or finishes those tasks."""
+"""Record which tasks refer to which blobs, in the commit that accepts or finishes those tasks.
+
+A blob is a large value, such as an attachment, that is stored apart from the tasks that refer to it.
+"""
 
 from collections.abc import Mapping
 
@@ -15,24 +18,25 @@ def record_blob_uses(commit: Commit, shards: Mapping[int, Shard]) -> None:
     Also move each model result that exceeds the payload limit into a blob, and leave a reference in its place.
     """
     mark = blobs.MARK
-    if referring := [payload for payload in commit.payloads if mark in payload.data]:
+    if payloads_with_blobs := [payload for payload in commit.payloads if mark in payload.data]:
         shard_of = {task.id: task.shard for task in commit.accepted}
-        for payload in referring:
+        for payload in payloads_with_blobs:
             tenant = shards[shard_of[payload.id]].tenant
-            _use(commit, str(payload.id), [tenant_key(tenant, name) for name in blobs.names_in(payload.data)])
-    if large := [result for result in commit.results if len(result.data) > MAX_PAYLOAD_BYTES]:
+            _record_use(commit, str(payload.id), [tenant_key(tenant, name) for name in blobs.names_in(payload.data)])
+    if large_results := [result for result in commit.results if len(result.data) > MAX_PAYLOAD_BYTES]:
         outcomes = {outcome.id: outcome for outcome in commit.ended}
-        for result in large:
+        for result in large_results:
             outcome = outcomes[result.id]
             # The core itself reads the results of workflow steps from the ledger, so those stay where they are.
             if outcome.body.step is None and shards[outcome.shard].handler.startswith(MODEL):
                 key = tenant_key(shards[outcome.shard].tenant, blobs.Blob.of(result.data).name)
-                _use(commit, f"{result.id}/result", [key])
+                _record_use(commit, f"{result.id}/result", [key])
                 commit.records += blobs.writing(key, 0, result.data)
                 result.data = blobs.STORED_RESULT + key.encode()
 
 
-def _use(commit: Commit, holder: str, keys: list[str]) -> None:
+def _record_use(commit: Commit, holder: str, keys: list[str]) -> None:
+    """Record that a task or a result refers to the blobs with these keys, so that pruning keeps them."""
     if keys:
         commit.records.append(RecordChange(blobs.USES, holder, "\n".join(keys).encode()))
         commit.records += [blobs.touching(key, commit.now_us) for key in keys]

@@ -1,7 +1,8 @@
-"""Which scheduler may start the work of a command.
+"""Which scheduler may start the batches and runs of a command, such as ``batch run`` or ``workflow run``.
 
-A command's scheduler starts such work only while a command follows it. Any other scheduler continues it, but only
-with the models and servers that the command had. None starts it while it is paused by an interrupt.
+A command *follows* its work while it is connected and waits for the results. A command's own scheduler starts such work
+only while a command follows it. Any other scheduler continues it, but only with the models and servers that the command
+had. No scheduler starts it while it is paused by an interrupt.
 """
 
 from collections.abc import Iterable
@@ -22,7 +23,11 @@ _RESTRICTED: Final = "this process is restricted to another batch"
 
 
 class Held(NamedTuple):
-    """Why a shard's tasks may not start. `work` is the id of the batch or run whose record should say so, if any."""
+    """Why a shard's tasks may not start.
+
+    Attributes:
+        work: The id of the batch or run in whose record the reason is stored; empty if it is not stored.
+    """
 
     reason: str
     work: str = ""
@@ -41,9 +46,9 @@ class Commands:
         self._listener = listener
         self.work = {key: msgspec.convert(value, CommandWork) for part, key, value in facts if part == COMMANDS}
         self.restriction: RestrictToWork | None = None
-        self._followed = frozenset[str]()
+        self._followed_work = frozenset[str]()
         self._followed_runs = frozenset[str]()
-        # ``batch run`` leaves no record if it is of an earlier release, or has used a running scheduler.
+        # A batch of ``batch run`` has no record if an earlier release started it, or if it used a running scheduler.
         self._file_batches = {batch.id for batch in table.batches.values() if "out" in batch.meta}
 
     @property
@@ -55,21 +60,26 @@ class Commands:
         """Apply a restriction, and record this scheduler's models for the work that is followed."""
         self.restriction = None if event.batches is None else event
         self._followed_runs = frozenset(encode(run_id, "run") for run_id in event.runs)
-        self._followed = self._followed_runs | {encode(batch_id, "batch") for batch_id in event.batches or ()}
+        self._followed_work = self._followed_runs | {encode(batch_id, "batch") for batch_id in event.batches or ()}
         self.prune()
         self._record_followed()
 
     def record(self, name: str) -> None:
         """Store that a batch or run belongs to a command, which has this scheduler's models."""
-        before = self.work.get(name)
-        work = CommandWork(self._models()) if before is None else CommandWork(before.models | self._models())
-        work.interrupted = before is not None and before.interrupted
-        if work != before:
+        previous = self.work.get(name)
+        work = (
+            CommandWork(self._current_models())
+            if previous is None
+            else CommandWork(previous.models | self._current_models())
+        )
+        work.interrupted = previous is not None and previous.interrupted
+        if work != previous:
             self._store(name, work)
 
     def set_interrupted(self, name: str, *, interrupted: bool) -> None:
         """Store whether a batch or run is paused by an interrupt."""
-        self._store(name, CommandWork(self.work.get(name, CommandWork(self._models())).models, interrupted))
+        models = self.work.get(name, CommandWork(self._current_models())).models
+        self._store(name, CommandWork(models, interrupted))
 
     def is_interrupted(self, name: str) -> bool:
         """Return whether a batch or run is paused by an interrupt."""
@@ -78,7 +88,7 @@ class Commands:
     def changed_models(self, name: str) -> list[str]:
         """Return the handlers for which this scheduler has another model or server than the work's command had."""
         recorded = self.work.get(name, CommandWork()).models
-        return [handler for handler, model in self._models().items() if recorded.get(handler, model) != model]
+        return [handler for handler, model in self._current_models().items() if recorded.get(handler, model) != model]
 
     def handlers_changed(self) -> None:
         """Note that a handler has been registered, so that the work which waits is checked again."""
@@ -88,7 +98,7 @@ class Commands:
                 self._store(name, CommandWork(work.models))
 
     def recover(self) -> None:
-        """Drop what concerned only the previous scheduler."""
+        """Delete the records of finished work, and the reasons for which the previous scheduler let work wait."""
         self.prune()
         self.handlers_changed()
 
@@ -110,10 +120,11 @@ class Commands:
         if interrupted := next(filter(self.is_interrupted, recorded), None):
             return Held(f"{interrupted} is paused, because its command was interrupted")
         if restriction is None:
-            return next(filter(None, (self._other_model(name, shard.handler) for name in recorded)), None)
+            return next(filter(None, (self._held_for_other_model(name, shard.handler) for name in recorded)), None)
+        # With `queued`, a command's scheduler also runs the work of clients, but not that of other commands.
         if not restriction.queued:
             return Held(_RESTRICTED) if self._followed_runs.isdisjoint(above) else None
-        return self._left_behind(shard, recorded) if self._followed.isdisjoint(above) else None
+        return self._held_as_left_behind(shard, recorded) if self._followed_work.isdisjoint(above) else None
 
     def report(self, held: Held) -> None:
         """Store why work waits, and log it unless that is expected."""
@@ -123,7 +134,8 @@ class Commands:
             if self.restriction is None:
                 self._table.warn("the work of a command waits", work=held.work, reason=held.reason)
 
-    def _left_behind(self, shard: Shard, recorded: list[str]) -> Held | None:
+    def _held_as_left_behind(self, shard: Shard, recorded: list[str]) -> Held | None:
+        """Return a reason if the shard belongs to a command that no longer follows it."""
         if not recorded and shard.batch not in self._file_batches:
             return None
         name = recorded[0] if recorded else encode(shard.batch, "batch")
@@ -131,7 +143,8 @@ class Commands:
         otherwise = "a scheduler that is started on this ledger continues it too, unless you run"
         return Held(f"{cause}; {otherwise} `{work_command('cancel', name)}`", name)
 
-    def _other_model(self, name: str, handler: str) -> Held | None:
+    def _held_for_other_model(self, name: str, handler: str) -> Held | None:
+        """Return a reason if this scheduler has another model or server than the command that started the work."""
         spec = self._table.executor.handlers.get(handler)
         if spec is None:
             return None
@@ -161,10 +174,11 @@ class Commands:
         return batch is not None and not over(batch)
 
     def _record_followed(self) -> None:
-        for name in sorted(filter(self._is_unfinished, self._followed)):
+        for name in sorted(filter(self._is_unfinished, self._followed_work)):
             self.record(name)
 
-    def _models(self) -> dict[str, str]:
+    def _current_models(self) -> dict[str, str]:
+        """Return the model and server of each of this scheduler's models, by handler."""
         specs = self._table.executor.handlers.values()
         return {spec.name: model_and_server(spec.fingerprints) for spec in specs if spec.fingerprints}
 

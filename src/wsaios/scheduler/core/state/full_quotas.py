@@ -1,4 +1,4 @@
-"""Explain an online call that could not start because its tenant's own tasks fill the tenant's quota."""
+"""Explain a gateway request that could not start because its tenant's own tasks fill the tenant's quota."""
 
 from typing import Final
 
@@ -13,14 +13,14 @@ _REMEDY: Final = (
 
 
 class FullQuotas:
-    """Logs that once for each tenant."""
+    """Gives such a request a failure that names the cause, and logs one warning for each tenant."""
 
     def __init__(self, table: WorkingSet) -> None:
         self._table = table
         self._warned: set[str] = set()
 
     def failure_of(self, shard: Shard) -> Failure | None:
-        """Return the failure for an online call that expires now, or None if that has another cause."""
+        """Return the failure for a gateway request that expires now, or None if that has another cause."""
         executor = self._table.executor
         limiters = executor.slots.limiters.of(shard, lane_of(shard, executor.handlers))
         quota = next((limiter for limiter in limiters if limiter.of_tenant), None)

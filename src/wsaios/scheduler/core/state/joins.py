@@ -1,4 +1,9 @@
-"""Which unfinished tasks have joined work that other work started, by submitting its idempotency key."""
+"""Which tasks share work that they did not start.
+
+A task that submits an idempotency key which is already in use gets the existing task, batch or run. It has then
+*joined* that work. If the work's original submitter is cancelled, the work goes on for the tasks that have joined it.
+They *inherit* it, and are its *heirs*.
+"""
 
 from collections.abc import Collection, Iterable
 from typing import Any, Final
@@ -10,10 +15,7 @@ _FACT: Final = "joined_work"
 
 
 class Joins:
-    """Keeps each join as a fact until the task that joined has ended. Tasks and work are named by their ids.
-
-    A task *inherits* the work that it has joined when the work that started it is cancelled.
-    """
+    """Keeps each join as a fact until the task that joined has ended. Tasks and work are named by their ids as text."""
 
     def __init__(self, table: WorkingSet, facts: Iterable[tuple[str, str, Any]]) -> None:
         self._table = table
@@ -48,7 +50,10 @@ class Joins:
         }
 
     def hand_over(self, work: str, starters: Collection[str]) -> bool:
-        """Let the tasks that have joined some work inherit it, apart from `starters`. Return whether there are any."""
+        """Let the tasks that have joined some work inherit it, and return whether there are any.
+
+        `starters` is the work above it, which is being cancelled and so inherits nothing.
+        """
         heirs = sorted(self._joiners_of.get(work, set()).difference(starters))
         for heir in heirs:
             if not self._joined_by[heir][work]:

@@ -1,4 +1,9 @@
-"""Which work started the tasks and batches that the core holds, and what it has started itself."""
+"""The lineages of tasks and batches: which work started them, and which work they have started.
+
+Work is *below* the task, batch, run or goal that started it. It counts towards the caps *above* it, and is cancelled
+with that work. If it is spared instead, it is *marked* with `Lineage.spared_from`, and may call no model until someone
+continues it. This module notes such changes, and `core/accounts` acts on them.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -33,7 +38,8 @@ def lineage_of(body: Body, batch: int, meta: Mapping[str, Any]) -> Lineage:
     if batch:
         return lineage_in(meta).below(encode(batch, "batch"), capped=True)
     if body.lineage is None and body.step is not None:
-        return Lineage((encode(body.step[0], "run"),))
+        run_id, _, _ = body.step
+        return Lineage((encode(run_id, "run"),))
     return body.lineage or NO_LINEAGE
 
 
@@ -43,17 +49,19 @@ def is_capped(body: Body) -> bool:
 
 
 class Lineages:
-    """Gives the lineages of tasks, and notes which work has started other work and which of that was cancelled.
+    """Returns the lineages of tasks, and collects the changes that cancellations and accounts have yet to act on.
 
     Attributes:
         joins: The tasks that have joined a subtask of other work.
-        outliving: For each call that goes on after its attempt is over, the lineage of what it starts and uses.
-        cancelled: The cancelled work whose descendants have yet to be cancelled, with the time of its creation.
+        outliving: For each call that still runs although its attempt was cancelled or has timed out, the lineage to
+            which its usage and its subtasks belong.
+        cancelled: By name, the cancelled work whose descendants have yet to be cancelled, and when it was created.
         replaced: The work that was cancelled only for a trigger's next firing.
-        new_marks: The work that has yet to get another `Lineage.spared_from`, with all that is below it.
-        new_joins: The work that has just been joined and may be spared, each after the lineage below its joiner.
-        unchecked: The tasks and batches that may be model calls of spared work, each with whether it is new.
-        admitted: The shards with accounts that have got tasks, and that the accounts have yet to look at.
+        new_marks: By name, the `Lineage.spared_from` that some work and its descendants have yet to get. An empty mark
+            continues them.
+        new_joins: For each new join of work that may be spared, the lineage below the joining task and the work's name.
+        unchecked: The new or replayed tasks and batches that `SparedWork` has yet to check. The flag is True if new.
+        admitted: The ids of the shards that have got new tasks under a cap, which `AccountChain` has yet to check.
     """
 
     def __init__(self, table: WorkingSet, facts: Iterable[tuple[str, str, Any]], listener: TableListener) -> None:
@@ -78,10 +86,11 @@ class Lineages:
         return self.of(task).below(encode(task.id), capped=is_capped(task.body))
 
     def inherited(self, lineage: Lineage) -> Lineage:
-        """Return the lineage of new work, marked if its parent has been spared since it submitted that work."""
-        if lineage.spared_from or not lineage.above or kind_of(lineage.above[-1]) != "task":
+        """Return the lineage of new work, with its parent's mark if the parent has been spared since submitting it."""
+        if lineage.spared_from or not lineage.above:
             return lineage
-        parent = self._table.tasks.get(decode(lineage.above[-1]))
+        parent_name = lineage.above[-1]
+        parent = self._table.tasks.get(decode(parent_name)) if kind_of(parent_name) == "task" else None
         if parent is None or parent.body.lineage is None:
             return lineage
         return lineage.marked(parent.body.lineage.spared_from)
@@ -104,7 +113,10 @@ class Lineages:
             self._table.touch_batch(batch)
 
     def note_replay(self, task: Task, spared_from: str, *, was_cancelled: bool) -> None:
-        """Continue a replayed task and the spared work below it, unless spared work has asked for the replay."""
+        """Update the marks for a replayed task. `spared_from` is the mark of the work that has asked for the replay.
+
+        A replay by a person, or by work without a mark, continues the task and the spared work below it.
+        """
         if spared_from:
             self.unchecked.append((task, False))
         elif task.body.flags & Flag.STARTED_WORK and (was_cancelled or self.of(task).spared_from):
@@ -139,6 +151,7 @@ class Lineages:
     def note_child(self, lineage: Lineage) -> None:
         """Note on the parent in `lineage` that it has started other work, and on its batch or run if it has one."""
         table = self._table
+        # The last two are the parent and, if that is a row or a step, its batch or run.
         for name in lineage.above[-2:]:
             kind = kind_of(name)
             if kind == "task" and (task := table.tasks.get(decode(name))) is not None:
@@ -156,16 +169,19 @@ class Lineages:
                 self._listener.run_started_work(decode(name, "run"))
 
     def note_key(self, submitter: int, kind: Subtask, work_id: int) -> None:
-        """Note that a task has submitted the idempotency key of this task, batch or run."""
+        """Note that a task has submitted the idempotency key of this task, batch or run.
+
+        That is a join, unless the work is the task's own subtask or one of its ancestors.
+        """
         tasks = self._table.tasks
         name = encode(work_id, kind)
-        if submitter not in tasks or name in (below := self.below(tasks[submitter])).above:
+        if submitter not in tasks or name in (submitter_lineage := self.below(tasks[submitter])).above:
             return
         subtask = tasks.get(work_id) if kind == "task" else None
         if subtask is None or self.of(subtask).parent != encode(submitter):
             self.joins.add(submitter, name)
-            if not below.spared_from and (subtask is None or self.of(subtask).spared_from):
-                self.new_joins.append((below, name))
+            if not submitter_lineage.spared_from and (subtask is None or self.of(subtask).spared_from):
+                self.new_joins.append((submitter_lineage, name))
 
     def note_end(self, task: Task, state: State) -> None:
         """Note that a task which has started other work has ended."""
@@ -178,11 +194,14 @@ class Lineages:
             self.joins.release(encode(task.id))
 
     def _keep_as_follow_ups(self, joiner: Lineage, joined: list[str]) -> None:
+        """Flag the tasks that a successful task has joined, so that a cancellation treats them as its subtasks."""
         table = self._table
         task_ids = {decode(work) for work in joined if kind_of(work) == "task"}
         self._flag_follow_ups(joiner, [table.tasks[task_id] for task_id in sorted(task_ids) if task_id in table.tasks])
-        if stored := sorted(task_id for task_id in task_ids if task_id not in table.tasks):
-            table.ask(ById(tuple(stored)), lambda answer: self._flag_follow_ups(joiner, table.adopt(answer.tasks)))
+        if unloaded_ids := sorted(task_id for task_id in task_ids if task_id not in table.tasks):
+            table.ask(
+                ById(tuple(unloaded_ids)), lambda answer: self._flag_follow_ups(joiner, table.adopt(answer.tasks))
+            )
 
     def _flag_follow_ups(self, joiner: Lineage, tasks: Iterable[Task]) -> None:
         for task in tasks:
@@ -199,7 +218,8 @@ class Lineages:
         """Note that an attempt of a task has failed because a service was down or overloaded."""
         above = self.of(task).above
         if len(above) > 1 and kind_of(above[0]) == "goal":
-            self._listener.outage_in_cycle(above[1])
+            _, cycle_account, *_ = above
+            self._listener.outage_in_cycle(cycle_account)
 
     def note_outliving(self, task: Task) -> None:
         """Note that the current attempt of a task is about to end, although its call may go on."""

@@ -19,7 +19,7 @@ from wsaios.scheduler.core.state.lineages import Lineages
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
 _CHANGED: Final = ("order", "changed")
-"""The key of the fact with the queues that the last commit changed. A new owner asks for their first tasks again."""
+"""The key of the fact with the queues that the last commit changed. A new leader asks for their first tasks again."""
 
 
 class KeptTurn(msgspec.Struct):
@@ -29,8 +29,9 @@ class KeptTurn(msgspec.Struct):
 
     Attributes:
         has_open_steps: Its children have yet to be cancelled, and its clean-up has yet to be submitted.
-        calls: The attempts that kept the turn when it was stored. A new owner adopts those that workers still run.
+        calls: The attempts that kept the turn when it was stored. A new leader adopts those that workers still run.
         below: The tasks below it that have open steps themselves, or that clean up after such a task.
+        entry_key: The key of the task's record in its queue.
     """
 
     entry_key: str
@@ -40,7 +41,7 @@ class KeptTurn(msgspec.Struct):
 
 
 def calls_that_keep_turns(facts: Iterable[tuple[str, str, Any]]) -> set[Ref]:
-    """Return the attempts of finished tasks that kept a turn under the previous owner."""
+    """Return the attempts of finished tasks that kept a turn under the previous leader."""
     turns = (msgspec.convert(value, KeptTurn) for component, _, value in facts if component == KEPT_TURNS)
     return {ref for kept in turns for ref in kept.calls}
 
@@ -55,18 +56,18 @@ class OrderQueues:
     def __init__(self, table: WorkingSet, lineages: Lineages, facts: Iterable[tuple[str, str, Any]]) -> None:
         self._table = table
         self._lineages = lineages
-        self._changed: set[str] = set()
-        self._kept: dict[int, KeptTurn] = {}
+        self._changed_queues: set[str] = set()
+        self._kept_turns: dict[int, KeptTurn] = {}
         for component, key, value in facts:
             if (component, key) == _CHANGED:
-                self._changed.update(value)
+                self._changed_queues.update(value)
             elif component == KEPT_TURNS:
-                self._kept[int(key)] = msgspec.convert(value, KeptTurn)
+                self._kept_turns[int(key)] = msgspec.convert(value, KeptTurn)
         # The tasks whose kept turns have a fact, and those whose facts the commit under construction must write.
-        self._stored = set(self._kept)
-        self._unstored: set[int] = set()
-        self._has_changed_fact = bool(self._changed)
-        self.active = bool(self._changed or self._kept)
+        self._stored_turns = set(self._kept_turns)
+        self._unstored_turns: set[int] = set()
+        self._has_changed_fact = bool(self._changed_queues)
+        self.active = bool(self._changed_queues or self._kept_turns)
 
     def join(self, task_id: int, body: Body, tenant: str, cleans_up: int = 0) -> None:
         """Put a task at the end of its queue. The caller makes it pending.
@@ -76,7 +77,8 @@ class OrderQueues:
         table = self._table
         turn = body.turn
         assert turn is not None
-        if (kept := self._kept.get(cleans_up)) is not None:
+        if (kept := self._kept_turns.get(cleans_up)) is not None:
+            # The suffix makes it sort directly after the cancelled task.
             turn.position = kept.entry_key.partition("/")[2] + "+"
         else:
             number = table.ids.one(table.now_us)
@@ -84,7 +86,7 @@ class OrderQueues:
             turn.position = f"{number:019d}"
         turn.waits = True
         body.dependencies_left += 1
-        self._write(turn.entry_key(queue_name(tenant, turn.key)), task_id)
+        self._write_entry(turn.entry_key(queue_name(tenant, turn.key)), task_id)
 
     def leave(self, task: Task) -> None:
         """Remove a task that has just finished from its queue, unless it has to keep the turn for now."""
@@ -96,7 +98,7 @@ class OrderQueues:
             # Otherwise it would seem to have an unmet dependency, and could not be replayed.
             turn.waits = False
             body.dependencies_left -= 1
-            self._write(entry_key, None)
+            self._write_entry(entry_key, None)
             return
         has_open_steps = body.durable is not None and body.durable.has_waited
         previous_state, _, previous_fence, _ = body.history[-2]
@@ -106,81 +108,87 @@ class OrderQueues:
         # `settle` releases the turn in this same commit if no call is left, so the fact is rarely stored.
         if has_open_steps or may_have_call or self._lineages.outliving:
             calls = [(task.id, previous_fence)] if was_interrupted else []
-            self._kept[task.id] = KeptTurn(entry_key, has_open_steps, calls)
-            self._unstored.add(task.id)
+            self._kept_turns[task.id] = KeptTurn(entry_key, has_open_steps, calls)
+            self._unstored_turns.add(task.id)
             self.active = True
         else:
-            self._write(entry_key, None)
+            self._write_entry(entry_key, None)
 
     def keep_turns_above(self, task_id: int, lineage: Lineage) -> None:
         """Let the finished tasks in this lineage keep their turns until the steps of `task_id` are closed."""
-        for keeper, kept in self._kept.items():
-            if encode(keeper) in lineage.above and task_id not in kept.below:
+        for keeper_id, kept in self._kept_turns.items():
+            if encode(keeper_id) in lineage.above and task_id not in kept.below:
                 kept.below.append(task_id)
-                self._unstored.add(keeper)
+                self._unstored_turns.add(keeper_id)
 
     def steps_closed(self, task_id: int) -> None:
         """Note that a finished function's children have been cancelled, and that its clean-up has been submitted."""
-        for keeper, kept in self._kept.items():
-            if keeper == task_id:
+        for keeper_id, kept in self._kept_turns.items():
+            if keeper_id == task_id:
                 kept.has_open_steps = False
-                self._unstored.add(keeper)
+                self._unstored_turns.add(keeper_id)
             elif task_id in kept.below:
                 kept.below.remove(task_id)
-                self._unstored.add(keeper)
+                self._unstored_turns.add(keeper_id)
 
     def adopt_call(self, ref: Ref) -> None:
         """Note that a worker still runs one of `calls_that_keep_turns`."""
-        keepers = tuple(encode(task_id) for task_id, kept in self._kept.items() if ref in kept.calls)
+        keepers = tuple(encode(task_id) for task_id, kept in self._kept_turns.items() if ref in kept.calls)
         self._lineages.outliving.setdefault(ref, Lineage(keepers))
 
     def settle(self, *, knows_calls: bool) -> tuple[str, ...]:
         """Complete the commit, and return the queues whose first tasks it must ask for.
 
-        Without `knows_calls`, this owner cannot tell whether a call has stopped, so it releases no kept turn.
+        Without `knows_calls`, this leader cannot tell whether a call has stopped, so it releases no kept turn.
         """
         commit = self._table.commit
-        if self._kept:
+        if self._kept_turns:
             calls = self._running_calls()
-            for task_id, kept in list(self._kept.items()):
+            for task_id, kept in list(self._kept_turns.items()):
                 if knows_calls and not (kept.has_open_steps or kept.below or task_id in calls):
                     self._release(task_id)
             self._store_kept_turns(calls)
-        changed = sorted(self._changed)
-        self._changed.clear()
+        changed = sorted(self._changed_queues)
+        self._changed_queues.clear()
         # Clearing the fact is not worth a commit of its own.
         if changed or (self._has_changed_fact and commit.writes()):
             commit.facts.append((*_CHANGED, changed or None))
             self._has_changed_fact = bool(changed)
-        self.active = self._has_changed_fact or bool(self._kept)
+        self.active = self._has_changed_fact or bool(self._kept_turns)
         return tuple(changed)
 
     def _running_calls(self) -> dict[int, list[Ref]]:
         """Return the calls that go on although their attempts are over, by each task whose turn they keep."""
         calls: dict[int, list[Ref]] = {}
-        by_name = {encode(task_id): task_id for task_id in self._kept}
+        by_name = {encode(task_id): task_id for task_id in self._kept_turns}
         for ref, lineage in self._lineages.outliving.items():
-            for task_id in {ref[0], *(by_name[name] for name in lineage.above if name in by_name)}:
+            own_task_id, _ = ref
+            for task_id in {own_task_id, *(by_name[name] for name in lineage.above if name in by_name)}:
                 calls.setdefault(task_id, []).append(ref)
         return calls
 
     def _release(self, task_id: int) -> None:
-        self._write(self._kept.pop(task_id).entry_key, None)
-        self._unstored.discard(task_id)
-        if task_id in self._stored:
-            self._stored.remove(task_id)
+        """Give up a kept turn, so that the next task in the queue gets it."""
+        self._write_entry(self._kept_turns.pop(task_id).entry_key, None)
+        self._unstored_turns.discard(task_id)
+        if task_id in self._stored_turns:
+            self._stored_turns.remove(task_id)
             self._table.commit.facts.append((KEPT_TURNS, str(task_id), None))
 
     def _store_kept_turns(self, calls: Mapping[int, list[Ref]]) -> None:
-        for task_id in sorted(self._unstored):
-            kept = self._kept[task_id]
+        for task_id in sorted(self._unstored_turns):
+            kept = self._kept_turns[task_id]
             kept.calls = calls.get(task_id, kept.calls)
             self._table.commit.facts.append((KEPT_TURNS, str(task_id), msgspec.to_builtins(kept)))
-            self._write(kept.entry_key, -task_id)
-        self._stored |= self._unstored
-        self._unstored.clear()
+            self._write_entry(kept.entry_key, -task_id)
+        self._stored_turns |= self._unstored_turns
+        self._unstored_turns.clear()
 
-    def _write(self, entry_key: str, value: int | None) -> None:
+    def _write_entry(self, entry_key: str, value: int | None) -> None:
+        """Write or, with None, delete an entry of a queue.
+
+        `value` is the task's id, negated if it only keeps the turn.
+        """
         self._table.commit.records.append(RecordChange(QUEUES, entry_key, None if value is None else b"%d" % value))
-        self._changed.add(queue_in(entry_key))
+        self._changed_queues.add(queue_in(entry_key))
         self.active = True

@@ -10,7 +10,7 @@ from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.state.lineages import Lineages
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
-_OVERLAP: Final = (
+_OVERLAP_WARNING: Final = (
     "a task has started while another with the same concurrency key {}. To run them one after another, give the "
     "tasks an order_key; to silence this, set keep_slot=False on the handler"
 )
@@ -32,28 +32,28 @@ class _Released(NamedTuple):
 
 
 class ReleasedKeys:
-    """The tasks that wait without their keys. Each handler gets one warning."""
+    """Tracks the tasks that have released their concurrency keys while they wait. Each handler gets one warning."""
 
     def __init__(self, table: WorkingSet, lineages: Lineages) -> None:
         self._table = table
         self._lineages = lineages
-        self._keys: dict[int, str] = {}
-        self._waiting: dict[str, dict[int, _Released]] = {}
-        self._warned: set[str] = set()
+        self._key_by_task: dict[int, str] = {}
+        self._released_by_key: dict[str, dict[int, _Released]] = {}
+        self._warned_handlers: set[str] = set()
 
     def add(self, task: Task, reservation: Reservation, cause: Release) -> None:
         """Record that a task waits without its key, unless its options show that this is no surprise."""
         shard = reservation.shard
         spec = self._table.executor.handlers.get(shard.handler)
-        if spec is None or shard.handler in self._warned:
+        if spec is None or shard.handler in self._warned_handlers:
             return
         if cause is Release.MODEL:
             is_expected = spec.keep_slot is not None
         else:
             is_expected = spec.keep_slot is False or task.body.turn is not None
         if not is_expected:
-            self._keys[task.id] = shard.concurrency_key
-            self._waiting.setdefault(shard.concurrency_key, {})[task.id] = _Released(reservation, cause)
+            self._key_by_task[task.id] = shard.concurrency_key
+            self._released_by_key.setdefault(shard.concurrency_key, {})[task.id] = _Released(reservation, cause)
 
     def note_failure(self, task: Task, reservation: Reservation | None) -> None:
         """Record a durable function whose attempt has failed, if its retry will continue after stored steps."""
@@ -64,32 +64,32 @@ class ReleasedKeys:
 
     def discard(self, task_id: int) -> None:
         """Forget a task that has its key again, or has ended."""
-        if (key := self._keys.pop(task_id, None)) is not None:
-            del self._waiting[key][task_id]
-            if not self._waiting[key]:
-                del self._waiting[key]
+        if (key := self._key_by_task.pop(task_id, None)) is not None:
+            del self._released_by_key[key][task_id]
+            if not self._released_by_key[key]:
+                del self._released_by_key[key]
 
     def note_start(self, task: Task, shard: Shard, concurrency_limit: int) -> None:
         """Warn if a task that has just taken its key could do so only because others have given it up."""
         self.discard(task.id)
-        waiting = self._waiting.get(shard.concurrency_key)
+        waiting = self._released_by_key.get(shard.concurrency_key)
         if not waiting or shard.handler.startswith(MODEL):
             return
         # A task gives up its key so that the work which it starts can have it.
         ancestors = self._lineages.of(task).above
-        passed = [
+        overtaken = [
             released
             for task_id, released in waiting.items()
             if not _still_holds_key(released.reservation) and not (ancestors and encode(task_id) in ancestors)
         ]
-        if self._table.executor.slots.key_room(shard.concurrency_key, concurrency_limit) < len(passed):
-            for reservation, cause in passed:
+        if self._table.executor.slots.key_room(shard.concurrency_key, concurrency_limit) < len(overtaken):
+            for reservation, cause in overtaken:
                 self._warn(reservation.shard.handler, cause)
 
     def _warn(self, handler: str, cause: Release) -> None:
-        if handler not in self._warned:
-            self._warned.add(handler)
-            self._table.warn(_OVERLAP.format(cause.value), handler=handler)
+        if handler not in self._warned_handlers:
+            self._warned_handlers.add(handler)
+            self._table.warn(_OVERLAP_WARNING.format(cause.value), handler=handler)
 
 
 def _still_holds_key(reservation: Reservation) -> bool:

@@ -1,20 +1,24 @@
-"""Tell the routine cancellations of a trigger's ``cancel_running`` from those that are meant to stop all spending."""
+"""Remember which work was cancelled only because its trigger, with ``overlap="cancel_running"``, has fired again.
+
+That is routine, so the follow-up tasks of such work may still call models. After any other cancellation they may not.
+"""
 
 from collections.abc import Container, Sequence
 from itertools import pairwise
 from typing import Final
 
-_REMEMBERED: Final = 10_000
+_MAX_NAMES: Final = 10_000
 
 
 class ReplacedWork:
-    """Remembers by name the work that a newer firing has recently replaced, and what was cancelled with it.
+    """Holds the names of the work that a newer firing has recently replaced, and of what was cancelled with it.
 
-    Steps, rows and children are cancelled some commits after their parent, so a name outlasts its own cancellation.
-    Work that is unknown here counts as cancelled by a person, which spends nothing.
+    A name stays here after its cancellation, because steps, rows and children are cancelled some commits after their
+    parent. Work that is unknown here counts as cancelled by a person, which is the choice that spends nothing.
     """
 
     def __init__(self) -> None:
+        # False marks work that someone has withdrawn, so that `add_children` does not add it again.
         self._is_replaced: dict[str, bool] = {}
 
     def __contains__(self, name: str) -> bool:
@@ -23,11 +27,11 @@ class ReplacedWork:
     def add(self, name: str) -> None:
         """Note that work is cancelled for a newer firing."""
         self._is_replaced[name] = True
-        if len(self._is_replaced) > _REMEMBERED:
+        if len(self._is_replaced) > _MAX_NAMES:
             del self._is_replaced[next(iter(self._is_replaced))]
 
     def withdraw(self, name: str) -> None:
-        """Note that someone has continued or cancelled replaced work. Its parent then no longer decides for it."""
+        """Note that someone has continued or cancelled replaced work, which then no longer counts as replaced."""
         if name in self._is_replaced:
             self._is_replaced[name] = False
 

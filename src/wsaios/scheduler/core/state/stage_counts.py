@@ -19,7 +19,7 @@ class StageCounts:
         return queue_after(batch.meta, shard.handler) if batch is not None and THEN in batch.meta else None
 
     def more_come(self, shard: Shard) -> bool:
-        """Return whether more rows can arrive in this shard without any leaving it first.
+        """Return whether more rows can arrive in this shard before any leave it, so that it is worth waiting for them.
 
         This is False if the previous stage is blocked because this stage's queue is too full.
         """
@@ -28,35 +28,36 @@ class StageCounts:
         if batch is None or queue is None or queue.coming:
             return True
         handlers = [batch.handler, *(queue.handler for queue in queues(batch.meta))]
-        spec = self._working_set.executor.handlers.get(handlers[handlers.index(queue.handler) - 1])
+        previous_handler = handlers[handlers.index(queue.handler) - 1]
+        spec = self._working_set.executor.handlers.get(previous_handler)
         return spec is not None and queue.room >= queue.least(spec.batch_size)
 
-    def add_rows(self, shard: Shard, by: int) -> None:
-        """Add `by` to the number of rows at the shard's stage, running rows included."""
+    def add_rows(self, shard: Shard, change: int) -> None:
+        """Add `change` to the number of rows at the shard's stage, running rows included."""
         batch = self._working_set.batches[shard.batch]
         queue = queue_of(batch.meta, shard.handler) if THEN in batch.meta else None
         if queue is not None:
             self._working_set.touch_batch(batch)
-            queue.rows += by
-            if by < 0:
+            queue.rows += change
+            if change < 0:
                 self._listener.key_freed((shard.batch, queue.handler))
 
-    def add_paused(self, shard: Shard, by: int) -> None:
-        """Add `by` to the number of paused rows at the shard's stage."""
+    def add_paused(self, shard: Shard, change: int) -> None:
+        """Add `change` to the number of paused rows at the shard's stage."""
         batch = self._working_set.batches[shard.batch]
         queue = queue_of(batch.meta, shard.handler) if THEN in batch.meta else None
         if queue is not None:
             self._working_set.touch_batch(batch)
-            # The record may have been written by an owner that did not count paused rows.
-            queue.paused = max(0, queue.paused + by)
-            if by > 0:
+            # The record may have been written by a leader that did not count paused rows.
+            queue.paused = max(0, queue.paused + change)
+            if change > 0:
                 self._listener.key_freed((shard.batch, queue.handler))
 
-    def add_incoming(self, shard: Shard, by: int) -> None:
-        """Add `by` to the number of running rows that will enter the queue after this shard."""
+    def add_incoming(self, shard: Shard, change: int) -> None:
+        """Add `change` to the number of running rows that will enter the queue after this shard."""
         queue = self.after(shard) if shard.batch else None
         if queue is not None:
             self._working_set.touch_batch(self._working_set.batches[shard.batch])
-            queue.coming += by
-            if by < 0:
+            queue.coming += change
+            if change < 0:
                 self._listener.key_freed((shard.batch, queue.handler))

@@ -20,6 +20,7 @@ from wsaios.scheduler.core.state.active_features import ActiveFeatures
 from wsaios.scheduler.core.state.blob_uses import record_blob_uses
 
 SEALED: Final = "its batch was accepted"
+"""The reason in the history of a row that became ready because its batch was sealed."""
 CALLED_OFF: Final = "called_off"
 """Fact component for batches cancelled while some of their rows were still in the intake: batch id to reason."""
 _PENDING: Final = int(State.PENDING)
@@ -52,6 +53,14 @@ class WorkingSet:
         evicted: One set for each commit whose answers have not been processed yet, oldest first. It has the ids of the
             tasks that left memory between that commit and the next one in this list. A commit's answers may be out of
             date for the tasks in its own set and in all later sets.
+        id_high: The highest id that has been given out.
+        paused: The keys of the paused scopes, such as ``all:*``, ``lane:NAME`` and ``batch:ID``.
+        cancelled_batches: The facts of `CALLED_OFF`.
+        unanswered: The tokens of the requests whose replies have not been committed yet.
+        notes: By task id, the progress that its attempt has reported: a fraction and a text.
+        propagations: By task id, the outcomes that have yet to reach all dependents.
+        ended_now: The final states of the tasks that finish in the commit under construction.
+        drafting: Whether a commit is under construction.
     """
 
     def __init__(self, executor: Executor, opening: RecoveryState) -> None:
@@ -77,15 +86,16 @@ class WorkingSet:
         self.active = ActiveFeatures()
         self.counts: Counter[str] = Counter()
         self.shard_ids = {shard_key(shard): shard.id for shard in opening.shards}
-        self._next_shard = opening.shard_high + 1
+        self._next_shard_id = opening.shard_high + 1
+        # What the commit under construction has changed, loaded or asked for. `finish` resets these.
         self._dirty: dict[int, Task] = {}
         self._replayed: set[int] = set()
         self._touched_batches: dict[int, Batch] = {}
         self._new_payloads: dict[int, Payload] = {}
-        self._adopted: list[Task] = []
+        self._newly_loaded: list[Task] = []
         self.ended_now: dict[int, State] = {}
         self.evicted: deque[set[int]] = deque()
-        self._asked: list[tuple[Query, Any]] = []
+        self._queries: list[tuple[Query, Any]] = []
         self.effects = Effects(Commit(self.epoch, self.now_us))
         self.commit = self.effects.commit
         self.drafting = False
@@ -102,7 +112,7 @@ class WorkingSet:
 
     def ask(self, query: Query, then: Any) -> None:
         """Send a query to the ledger with this commit. `then(answer)` runs at the start of the next step."""
-        self._asked.append((query, then))
+        self._queries.append((query, then))
 
     def reply(self, token: Token, value: object = None, error: Exception | None = None) -> None:
         """Queue a reply to be sent after the commit. Do nothing if `token` is None."""
@@ -120,8 +130,8 @@ class WorkingSet:
         shard_id = self.shard_ids.get(key)
         if shard_id is not None:
             return self.shards[shard_id]
-        shard = Shard(self._next_shard, *key)
-        self._next_shard += 1
+        shard = Shard(self._next_shard_id, *key)
+        self._next_shard_id += 1
         self.shard_ids[key] = shard.id
         self.shards[shard.id] = shard
         self.commit.shards.append(shard)
@@ -135,12 +145,12 @@ class WorkingSet:
         """
         adopted = []
         for task in loaded:
-            if task.id in self.ended_now or self._staged(task):
+            if task.id in self.ended_now or self._is_staged(task):
                 continue
             record = self.tasks.setdefault(task.id, task)
             if record is task:
-                self._settle_seal(task)
-                self._adopted.append(task)
+                self._add_seal_to_history(task)
+                self._newly_loaded.append(task)
             adopted.append(record)
         return adopted
 
@@ -169,8 +179,8 @@ class WorkingSet:
     def finish(self) -> tuple[Effects, list[tuple[Query, Any]]]:
         """Complete the commit and evict what is no longer needed. Return the effects and the pending queries."""
         commit = self.commit
-        covers = self.executor.covers
-        for task in self._adopted:
+        is_needed = self.executor.covers
+        for task in self._newly_loaded:
             if task.id not in self._dirty:
                 self.forget(task)
         for task in self._dirty.values():
@@ -180,35 +190,35 @@ class WorkingSet:
                 commit.accepted.append(task)
             else:
                 commit.updated.append(task)
-            if task.state != _RUNNING and not covers(task):
+            if task.state != _RUNNING and not is_needed(task):
                 self._drop(task)
         if commit.passed and commit.saved:
             # A checkpoint is only valid for the handler that saved it.
-            advanced = {one.id for one in commit.passed}
+            advanced = {advance.id for advance in commit.passed}
             commit.saved = [checkpoint for checkpoint in commit.saved if checkpoint.id not in advanced]
         self._settle_batches()
         record_blob_uses(commit, self.shards)
         commit.id_high = self.id_high
         commit.now_us = self.now_us
         self.drafting = False
-        asked = self._asked
+        queries = self._queries
         self._dirty = {}
         self._touched_batches = {}
         self._new_payloads = {}
-        self._asked = []
+        self._queries = []
         if self.evicted:
             self.evicted[-1].update(self.ended_now)
         self.effects.ended = self.ended_now
         self._replayed = set()
-        self._adopted = []
+        self._newly_loaded = []
         self.visited = []
         self.ended_now = {}
-        if asked or commit.purged:
-            commit.questions.extend(query for query, _ in asked)
+        if queries or commit.purged:
+            commit.questions.extend(query for query, _ in queries)
             self.evicted.append(set())
             self.effects.again = True
-            self.effects.alone = bool(commit.purged) or any(type(query) is not ReadyAfter for query, _ in asked)
-        return self.effects, asked
+            self.effects.alone = bool(commit.purged) or any(type(query) is not ReadyAfter for query, _ in queries)
+        return self.effects, queries
 
     def handed(self, effects: Effects) -> None:
         """Record the commit's fences as the stored ones, since the next commit is applied after this one."""
@@ -230,6 +240,7 @@ class WorkingSet:
         self.evicted.popleft()
 
     def _drop(self, task: Task) -> None:
+        """Remove a task from memory, and note that outstanding answers may be out of date for it."""
         self.tasks.pop(task.id, None)
         self.notes.pop(task.id, None)
         if self.evicted:
@@ -262,7 +273,7 @@ class WorkingSet:
             if window.shard.batch == batch.id:
                 self.executor.drop(window)
 
-    def _settle_seal(self, task: Task) -> None:
+    def _add_seal_to_history(self, task: Task) -> None:
         """Add the change from pending to ready to the history of a row that was loaded after its batch was sealed.
 
         Sealing writes only the batch's record, so the stored row does not have that entry.
@@ -275,7 +286,7 @@ class WorkingSet:
                 task.body.reason = None
                 history.append((_READY, batch.sealed_us, task.fence, SEALED))
 
-    def _staged(self, task: Task) -> bool:
+    def _is_staged(self, task: Task) -> bool:
         batch = self.batches.get(self.shards[task.shard].batch)
         return batch is not None and batch.state != _SEALED
 

@@ -1,4 +1,8 @@
-"""Let a row wait for the answer that a provider's batch still owes to another batch with the same request."""
+"""Let a row wait for an answer that another batch has already ordered, so that it is not paid for twice.
+
+A *job* is one batch at a provider's batch API, and is identified by its token. If another batch has a row's request in
+an open job, the row stays pending until that job's results have been collected.
+"""
 
 from collections.abc import Iterator
 from functools import partial
@@ -8,6 +12,7 @@ from typing import Final
 from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.ports.ledger import ById, QueryResult
+from wsaios.kernel.provider_batch import Job
 from wsaios.kernel.reuse import AWAITED_JOBS, AWAITS_PROVIDER, PAYS_AGAIN, pays_again_note, waits_for_jobs
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Flag, Task
@@ -21,25 +26,28 @@ class AwaitedJobs:
     """Keeps such rows pending, and makes them ready when a job has been collected, so that they are looked up again.
 
     Attributes:
-        batches: The batches that wait for jobs.
+        batches: The ids of the batches that have waiting rows. Their metadata lists the jobs under `AWAITED_JOBS`.
     """
 
     def __init__(self, table: TaskTable, cycle: DispatchCycle) -> None:
         self._table = table
         self._stops = cycle.stops
-        self._rows = cycle.provider_rows
+        self._provider_rows = cycle.provider_rows
+        # The batches whose waiting rows are being made ready.
         self._waking: set[int] = set()
         self.batches: set[int] = set()
 
     def recover(self) -> None:
-        """Go on waiting where the previous core has."""
+        """Watch the batches whose rows were waiting under the previous core."""
         for batch in self._table.batches.values():
             if batch.meta.get(AWAITED_JOBS):
                 self._watch(batch)
 
     def open_jobs(self, batch: Batch) -> frozenset[str]:
         """Return the tokens of the jobs of the tenant's other batches whose results have not been collected."""
-        others = (job for job in self._rows.jobs.values() if job.tenant == batch.tenant and job.batch != batch.id)
+        others = (
+            job for job in self._provider_rows.jobs.values() if job.tenant == batch.tenant and job.batch != batch.id
+        )
         return frozenset(job.token for job in others if job.settled < job.rows)
 
     def is_waking(self, batch: int) -> bool:
@@ -47,24 +55,17 @@ class AwaitedJobs:
         return batch in self._waking
 
     def holds(self, batch: Batch, definition: BatchDefinition, task: Task, token: str) -> bool:
-        """Return whether a ready row, whose request is in this job, must not start yet. If it may, warn of the cost."""
+        """Decide about a ready row whose request is in the job `token`. Return True if it must not start yet.
+
+        A row that can wait for the job becomes pending. If it cannot, the user is warned that it is paid for again.
+        """
         table = self._table
-        job = self._rows.jobs.get(token)
+        job = self._provider_rows.jobs.get(token)
         if job is None or job.settled >= job.rows:
             # The results have arrived since the look-up, so the row needs another one.
             return True
-        out = batch.meta.get("out")
-        other = table.batches.get(job.batch)
-        # The job of a batch that was cancelled is being cancelled too, so it ends soon.
-        other_out = out if other is None else other.meta.get("out")
-        waits = waits_for_jobs(provider_batch=definition.provider_batch, out=out, other_out=other_out)
-        # A job is collected only by a process that has its handler.
-        if not (waits and definition.reuse and job.handler in table.executor.handlers) or self._rows.is_late(batch.id):
-            if PAYS_AGAIN not in batch.meta:
-                batch.meta[PAYS_AGAIN] = encode(job.batch, "batch")
-                table.touch_batch(batch)
-                if "key" not in batch.meta:  # otherwise `batch run` or `map` tells its user
-                    table.warn(pays_again_note(batch.meta[PAYS_AGAIN]), batch=encode(batch.id, "batch"))
+        if not self._may_wait(batch, definition, job):
+            self._warn_of_second_payment(batch, job)
             return False
         if token not in batch.meta.setdefault(AWAITED_JOBS, []):
             batch.meta[AWAITED_JOBS].append(token)
@@ -81,16 +82,36 @@ class AwaitedJobs:
             if batch is None or not batch.meta.get(AWAITED_JOBS):
                 self.batches.discard(batch_id)
                 continue
-            gives_up = self._rows.is_late(batch_id) or batch_id in self._stops.failing
-            if ended := set(batch.meta[AWAITED_JOBS]) - (frozenset() if gives_up else self.open_jobs(batch)):
+            gives_up = self._provider_rows.is_late(batch_id) or batch_id in self._stops.failing
+            still_awaited = frozenset() if gives_up else self.open_jobs(batch)
+            if ended_jobs := set(batch.meta[AWAITED_JOBS]) - still_awaited:
                 self._waking.add(batch_id)
-                self._wake(batch, ended, iter(walk([IdRange(*part) for part in batch.ranges])), QueryResult())
+                row_ids = iter(walk([IdRange(*part) for part in batch.ranges]))
+                self._wake(batch, ended_jobs, row_ids, QueryResult())
+
+    def _may_wait(self, batch: Batch, definition: BatchDefinition, job: Job) -> bool:
+        """Return whether the rows of a batch may wait for the job of another batch."""
+        output_file = batch.meta.get("out")
+        other = self._table.batches.get(job.batch)
+        # The job of a batch that was cancelled is being cancelled too, so it ends soon.
+        other_file = output_file if other is None else other.meta.get("out")
+        waits = waits_for_jobs(provider_batch=definition.provider_batch, out=output_file, other_out=other_file)
+        # A job is collected only by a process that has its handler.
+        can_collect = job.handler in self._table.executor.handlers
+        return waits and definition.reuse and can_collect and not self._provider_rows.is_late(batch.id)
+
+    def _warn_of_second_payment(self, batch: Batch, job: Job) -> None:
+        if PAYS_AGAIN not in batch.meta:
+            batch.meta[PAYS_AGAIN] = encode(job.batch, "batch")
+            self._table.touch_batch(batch)
+            if "key" not in batch.meta:  # otherwise `batch run` or `map` tells its user
+                self._table.warn(pays_again_note(batch.meta[PAYS_AGAIN]), batch=encode(batch.id, "batch"))
 
     def _watch(self, batch: Batch) -> None:
         self.batches.add(batch.id)
-        self._rows.watch(batch)
+        self._provider_rows.watch(batch)
 
-    def _wake(self, batch: Batch, ended: set[str], ids: Iterator[int], loaded: QueryResult) -> None:
+    def _wake(self, batch: Batch, ended_jobs: set[str], row_ids: Iterator[int], loaded: QueryResult) -> None:
         """Make the loaded rows ready and load the next ones. The jobs stay in the batch until all rows are ready."""
         table = self._table
         for task in table.adopt(loaded.tasks):
@@ -102,9 +123,9 @@ class AwaitedJobs:
                 table.touch(task)
         if table.batches.get(batch.id) is not batch:
             self._waking.discard(batch.id)
-        elif chunk := tuple(islice(ids, _CHUNK_ROWS)):
-            table.ask(ById(chunk), partial(self._wake, batch, ended, ids))
+        elif chunk := tuple(islice(row_ids, _CHUNK_ROWS)):
+            table.ask(ById(chunk), partial(self._wake, batch, ended_jobs, row_ids))
         else:
             self._waking.discard(batch.id)
-            batch.meta[AWAITED_JOBS] = [token for token in batch.meta[AWAITED_JOBS] if token not in ended]
+            batch.meta[AWAITED_JOBS] = [token for token in batch.meta[AWAITED_JOBS] if token not in ended_jobs]
             table.touch_batch(batch)

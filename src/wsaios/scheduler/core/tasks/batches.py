@@ -36,20 +36,25 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import make, needs_own_call
 
 STAGED: Final = "waiting for the rest of its batch to be uploaded"
-_FIRST_RANGE: Final = 4096
+_FIRST_RANGE_IDS: Final = 4096
 
 
 class Batches:
     """Opens, stages, seals and aborts batches.
 
     Staged rows are stored as ready tasks in a shard that may not start, so sealing writes only the batch record.
+
+    Attributes:
+        purging: By id, the aborted batches whose rows have yet to be deleted.
     """
 
     def __init__(self, table: TaskTable, reordering: Reordering) -> None:
         self._table = table
         self._reordering = reordering
-        self._room: dict[int, int] = {}
-        self._timed: set[int] = set()
+        # For each open batch, how many ids of its last range are unused.
+        self._ids_left: dict[int, int] = {}
+        # The open batches whose rows have a due time or an expiry time.
+        self._with_timers: set[int] = set()
         self._purged_rows = 0
         self.purging: dict[int, Batch] = {}
 
@@ -84,23 +89,24 @@ class Batches:
             self._table.reply(event.token, batch.rows)
 
     def _stage(self, batch: Batch, new: NewTask, payloads: Sequence[bytes]) -> list[Task]:
+        """Write rows that are copies of the template `new`, each with its own id and payload."""
         table = self._table
         ids = self._take_ids(batch, len(payloads))
         if not batch.rows:
             put_stages(batch.meta, new.then)
         new.id = ids[-1]
-        model = make(table, new, batch.id)
-        body = model.body
+        template = make(table, new, batch.id)
+        body = template.body
         if needs_own_call(table, new.handler, payloads[0]):
             body.cap = 1
-        body.reason = STAGED if model.due_us is None else body.reason
+        body.reason = STAGED if template.due_us is None else body.reason
         body.history = [(State.PENDING, table.now_us, 1, body.reason)]
-        rows = [msgspec.structs.replace(model, id=task_id) for task_id in ids]
+        rows = [msgspec.structs.replace(template, id=task_id) for task_id in ids]
         table.stage(rows, [Payload(task_id, new.codec, data) for task_id, data in zip(ids, payloads, strict=True)])
-        if model.due_us is not None or model.expires_us is not None:
-            self._timed.add(batch.id)
+        if template.due_us is not None or template.expires_us is not None:
+            self._with_timers.add(batch.id)
         batch.rows += len(ids)
-        window = table.executor.open(table.shards[model.shard], complete=False)
+        window = table.executor.open(table.shards[template.shard], complete=False)
         window.parked = Parked.UPLOADING
         table.touch_batch(batch)
         return rows
@@ -111,15 +117,16 @@ class Batches:
         batch = self.staging(event.token, "seal", event.batch)
         if batch is None:
             return
-        self._room.pop(batch.id, None)
+        self._ids_left.pop(batch.id, None)
+        # The last range of ids shrinks to the part that was used.
         if batch.ranges:
             first, _ = batch.ranges[-1]
             used = batch.rows - sum(length for _, length in batch.ranges[:-1])
             batch.ranges[-1] = (first, used)
         batch.state = BatchState.SEALED
         batch.sealed_us = table.now_us
-        if batch.id in self._timed:
-            self._timed.discard(batch.id)
+        if batch.id in self._with_timers:
+            self._with_timers.discard(batch.id)
             for timer in (table.executor.due, table.executor.expiring):
                 for task in timer.reset():
                     table.forget(task)
@@ -143,34 +150,43 @@ class Batches:
 
     def define(self, event: DefineBatch) -> None:
         """Change the definition of a batch. A stop stays in effect until the batch is resumed."""
+        self._change(event.token, event.batch, partial(self._define, event))
 
-        def change(batch: Batch) -> None:
-            meta = batch.meta
-            table = self._table
-            # Earlier releases did not mark a pause.
-            is_paused = OPERATOR_PAUSE in meta or (f"batch:{batch.id}" in table.paused and STOP not in meta)
-            if event.restricted and is_paused:
-                raise NotPossible("run", encode(batch.id, "batch"), "paused", "ask an operator to resume it")
-            before = definition_of(meta)
-            kept = operator_caps(meta) if event.restricted else {}
-            if STOP in meta:
-                for name, value in kept.items():
-                    # The submitter is about to resume the batch, which would then spend more than the submitter allows.
-                    if (own := event.options.get(name)) is not None and value is not None and own < value:
-                        state = "capped by an operator at " + option(name, value)
-                        raise NotPossible("resume", encode(batch.id, "batch"), state, "give that value, or none")
-            before = replace(fixed_part(before), **kept) if event.anew else before
-            put_definition(meta, changed(before, event.options | kept, handlers_of(batch), table.executor.handlers.get))
-            table.lineages.copy_caps(batch)
-            if event.lineage is not None:
-                put_lineage(meta, event.lineage)
-                table.lineages.note_child(event.lineage)
-            if not event.restricted:
-                earlier = meta.pop(OPERATOR_CAPS, ())
-                if names := [name for name in CAPS if name in event.options or (name in earlier and not event.anew)]:
-                    meta[OPERATOR_CAPS] = names
+    def _define(self, event: DefineBatch, batch: Batch) -> None:
+        """Apply new options. A `restricted` request is a submitter's, and cannot undo an operator's pause or caps."""
+        meta = batch.meta
+        table = self._table
+        if event.restricted:
+            self._check_submitter_may_define(event, batch)
+        definition = definition_of(meta)
+        kept_caps = operator_caps(meta) if event.restricted else {}
+        if event.anew:
+            definition = replace(fixed_part(definition), **kept_caps)
+        options = event.options | kept_caps
+        put_definition(meta, changed(definition, options, handlers_of(batch), table.executor.handlers.get))
+        table.lineages.copy_caps(batch)
+        if event.lineage is not None:
+            put_lineage(meta, event.lineage)
+            table.lineages.note_child(event.lineage)
+        if not event.restricted:
+            earlier_caps = meta.pop(OPERATOR_CAPS, ())
+            if names := [name for name in CAPS if name in event.options or (name in earlier_caps and not event.anew)]:
+                meta[OPERATOR_CAPS] = names
 
-        self._change(event.token, event.batch, change)
+    def _check_submitter_may_define(self, event: DefineBatch, batch: Batch) -> None:
+        """Raise `NotPossible` if an operator has paused the batch, or has set a higher cap than the submitter asks."""
+        meta = batch.meta
+        # Earlier releases did not mark a pause.
+        if OPERATOR_PAUSE in meta or (f"batch:{batch.id}" in self._table.paused and STOP not in meta):
+            raise NotPossible("run", encode(batch.id, "batch"), "paused", "ask an operator to resume it")
+        if STOP not in meta:
+            return
+        for name, operator_cap in operator_caps(meta).items():
+            # The submitter is about to resume the batch, which would then spend more than the submitter allows.
+            own_cap = event.options.get(name)
+            if own_cap is not None and operator_cap is not None and own_cap < operator_cap:
+                state = "capped by an operator at " + option(name, operator_cap)
+                raise NotPossible("resume", encode(batch.id, "batch"), state, "give that value, or none")
 
     def release(self, event: ReleaseBatch) -> None:
         """Clear a batch's `keep` flag, so that it can be pruned."""
@@ -204,8 +220,8 @@ class Batches:
     def discard(self, batch: Batch) -> None:
         """Mark an unsealed batch as aborted and schedule the deletion of its rows."""
         batch.state = BatchState.ABORTED
-        self._room.pop(batch.id, None)
-        self._timed.discard(batch.id)
+        self._ids_left.pop(batch.id, None)
+        self._with_timers.discard(batch.id)
         self._table.touch_batch(batch)
         self.purging[batch.id] = batch
         for window in list(self._table.executor.windows.values()):
@@ -222,14 +238,15 @@ class Batches:
                 table.batches.pop(batch_id, None)
                 continue
             table.commit.purged.extend(spans)
-            table.ask(BatchById(batch_id), partial(self._purged, batch))
+            table.ask(BatchById(batch_id), partial(self._chunk_purged, batch))
             break
 
     def record_purged(self, purged_rows: int) -> None:
         """Record how many rows the last commit deleted."""
         self._purged_rows = purged_rows
 
-    def _purged(self, batch: Batch, _: QueryResult) -> None:
+    def _chunk_purged(self, batch: Batch, _: QueryResult) -> None:
+        """Forget an aborted batch once a commit has found no more of its rows to delete."""
         if not self._purged_rows:
             self.purging.pop(batch.id, None)
             batch.rows = 0
@@ -252,16 +269,16 @@ class Batches:
         """Allocate `count` ids from the batch's current range. When it is full, add a range at least twice as long."""
         taken: list[int] = []
         while len(taken) < count:
-            room = self._room.get(batch.id, 0)
-            if not room:
-                length = max(_FIRST_RANGE, count - len(taken), batch.ranges[-1][1] * 2 if batch.ranges else 0)
-                fresh = self._table.ids.take(length, self._table.now_us)
-                batch.ranges.append((fresh.first, fresh.length))
-                self._table.id_high = max(self._table.id_high, fresh.last)
-                room = length
-            part = IdRange(*batch.ranges[-1])
-            used = part.length - room
-            here = min(room, count - len(taken))
-            taken += part.span(used, here)
-            self._room[batch.id] = room - here
+            ids_left = self._ids_left.get(batch.id, 0)
+            if not ids_left:
+                length = max(_FIRST_RANGE_IDS, count - len(taken), batch.ranges[-1][1] * 2 if batch.ranges else 0)
+                new_range = self._table.ids.take(length, self._table.now_us)
+                batch.ranges.append((new_range.first, new_range.length))
+                self._table.id_high = max(self._table.id_high, new_range.last)
+                ids_left = length
+            last_range = IdRange(*batch.ranges[-1])
+            used = last_range.length - ids_left
+            from_this_range = min(ids_left, count - len(taken))
+            taken += last_range.span(used, from_this_range)
+            self._ids_left[batch.id] = ids_left - from_this_range
         return taken

@@ -1,4 +1,4 @@
-"""What reports and reuse need of the cascades, whose package is built on this one."""
+"""The interface through which `Reports` and `Reuse` call `Cascades`, which they cannot import without a cycle."""
 
 from typing import Protocol
 

@@ -33,8 +33,8 @@ from wsaios.scheduler.core.tasks.stages import DROPPED
 
 _CHUNK: Final = 1000
 _NO_LANES: Final = frozenset[str](), frozenset[str]()
-_BROKEN: Final = (int(State.FAILED), int(State.LOST))
-_REPLAYABLE: Final = (*_BROKEN, int(State.CANCELLED))
+_FAILED_OR_LOST: Final = (int(State.FAILED), int(State.LOST))
+_REPLAYABLE: Final = (*_FAILED_OR_LOST, int(State.CANCELLED))
 
 
 class Sweep(msgspec.Struct):
@@ -46,6 +46,7 @@ class Sweep(msgspec.Struct):
         asked_us: When it was requested, or 0 if unknown. Tasks cancelled or replayed after that are left alone.
         but: Scopes that are excluded.
         spared_from: As in `Act`.
+        key: The key of the fact in which it is stored.
     """
 
     verb: str
@@ -59,11 +60,11 @@ class Sweep(msgspec.Struct):
     but: list[Scope] = []
     spared_from: str = ""
 
-    def before(self, at_us: int) -> bool:
+    def was_requested_before(self, at_us: int) -> bool:
         """Return whether the sweep was requested before `at_us`."""
         return 0 < self.asked_us < at_us
 
-    def ahead(self, task_id: int) -> bool:
+    def has_yet_to_reach(self, task_id: int) -> bool:
         """Return whether the sweep has yet to reach this task id."""
         return any(first <= task_id <= last for first, last in self.spans)
 
@@ -76,15 +77,15 @@ class TaskControl:
     """
 
     def __init__(self, table: TaskTable, dependencies: Dependencies, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """Load the sweeps that the previous owner left unfinished from `facts`."""
+        """Load the sweeps that the previous leader left unfinished from `facts`."""
         self._table = table
         self._dependencies = dependencies
         self._sweeps: dict[str, Sweep] = {}
-        self._by_scope: dict[str, list[Sweep]] | None = None
-        # `_emptied` holds the shards that are not refilled because a cancel is in progress. `_changed` is set when a
-        # sweep ends or its scope shrinks.
-        self._emptied: set[int] = set()
-        self._changed = False
+        self._cancels_by_scope: dict[str, list[Sweep]] | None = None
+        # `_unrefilled_shards` holds the shards that are not refilled because a cancel is in progress. `_sweeps_changed`
+        # is set when a sweep ends or its scope shrinks.
+        self._unrefilled_shards: set[int] = set()
+        self._sweeps_changed = False
         for component, key, value in facts:
             if component == "sweep":
                 sweep = self._sweeps[key] = msgspec.convert(value, Sweep)
@@ -94,22 +95,22 @@ class TaskControl:
         """Apply an operation, or start the query or sweep that will apply it."""
         scope = event.scope
         if scope.kind == "task":
-            self._find(event)
-        elif self._unknown(event):
+            self._load_task_and_act(event)
+        elif self._refuses_or_defers(event):
             return
         elif event.verb in {"pause", "resume"}:
             self._pause_or_resume(event)
         else:
-            self._sweep(event)
+            self._start_sweep(event)
 
     def is_sweeping(self) -> bool:
         """Return whether a cancel or a replay of many tasks is in progress."""
         return bool(self._sweeps)
 
     def recover(self) -> None:
-        """Resume the sweeps that the previous owner left unfinished."""
+        """Resume the sweeps that the previous leader left unfinished."""
         for sweep in list(self._sweeps.values()):
-            self._next(sweep)
+            self._query_next_chunk(sweep)
 
     def cancel(self, task: Task, reason: str) -> None:
         """Cancel an unfinished task. A running attempt is asked to stop and can no longer commit."""
@@ -124,28 +125,29 @@ class TaskControl:
         cancel, and so must not start anything yet. In the second are the lanes with an empty window that will not be
         refilled until the cancel completes.
         """
-        if not (self._sweeps or self._changed or self._emptied):
+        if not (self._sweeps or self._sweeps_changed or self._unrefilled_shards):
             return _NO_LANES
         self._unpark_skipped()
-        return self._cancel_in_memory(), self._stalled()
+        return self._cancel_in_memory(), self._stalled_lanes()
 
     def _cancel_in_memory(self) -> frozenset[str]:
-        if not self._cancels():
+        """Cancel one chunk of the tasks that sweeps will reach. Return the lanes that have more, as scope keys."""
+        if not self._cancel_sweeps():
             return frozenset()
-        room = _CHUNK
+        cancels_left = _CHUNK
         lanes = set()
         covering: dict[int, list[Sweep]] = {}
         for task in list(self._table.tasks.values()):
             if task.shard not in covering:
                 covering[task.shard] = self._sweeps_covering(task.shard)
             for sweep in covering[task.shard]:
-                if not sweep.ahead(task.id) or replayed_since(task, sweep.asked_us):
+                if not sweep.has_yet_to_reach(task.id) or replayed_since(task, sweep.asked_us):
                     continue
-                if room:
-                    room -= 1
+                if cancels_left:
+                    cancels_left -= 1
                     self._cancel_for(sweep, task)
                 else:
-                    lanes.add(Scope("lane", name=self._lane(task.shard)).key)
+                    lanes.add(Scope("lane", name=self._lane_of(task.shard)).key)
                 break
         return frozenset(lanes)
 
@@ -155,62 +157,66 @@ class TaskControl:
         If a whole batch is being cancelled, also park its window so that it does not block other work.
         """
         shard = window.shard
-        sweeps = self._sweeps_covering(shard.id) if self._cancels() else []
-        parts = [IdRange(*part) for part in self._ranges(shard.batch)]
-        if not sweeps or (parts and not any(sweep.ahead(part.last) for sweep in sweeps for part in parts)):
+        sweeps = self._sweeps_covering(shard.id) if self._cancel_sweeps() else []
+        id_ranges = [IdRange(*part) for part in self._id_ranges(shard.batch)]
+        if not sweeps:
             return False
-        if parts and not window.parked and window.head() is None:
-            whole = any(all(sweep.ahead(part.last) for part in parts) for sweep in sweeps)
-            window.parked = Parked.CANCELLING if whole else None
-        self._emptied.add(shard.id)
+        if id_ranges and not any(sweep.has_yet_to_reach(part.last) for sweep in sweeps for part in id_ranges):
+            return False
+        if id_ranges and not window.parked and window.head() is None:
+            cancels_whole_batch = any(all(sweep.has_yet_to_reach(part.last) for part in id_ranges) for sweep in sweeps)
+            window.parked = Parked.CANCELLING if cancels_whole_batch else None
+        self._unrefilled_shards.add(shard.id)
         return True
 
-    def _stalled(self) -> frozenset[str]:
-        windows = (self._table.executor.windows.get(shard_id) for shard_id in self._emptied)
+    def _stalled_lanes(self) -> frozenset[str]:
+        """Return the lanes with a window that is empty only because it is not refilled, as scope keys."""
+        windows = (self._table.executor.windows.get(shard_id) for shard_id in self._unrefilled_shards)
         headless = (window for window in windows if window is not None and not window.parked and window.head() is None)
         return frozenset(Scope("lane", name=window.lane).key for window in headless)
 
-    def _ranges(self, batch_id: int) -> list[tuple[int, int]]:
+    def _id_ranges(self, batch_id: int) -> list[tuple[int, int]]:
         batch = self._table.batches.get(batch_id)
         return [] if batch is None else batch.ranges
 
     def _unpark_skipped(self) -> None:
         """Unpark skipped windows if a sweep has ended or shrunk, or if new tasks have arrived in them."""
-        for shard_id in list(self._emptied):
+        for shard_id in list(self._unrefilled_shards):
             window = self._table.executor.windows.get(shard_id)
-            if window is None or self._changed:
-                self._emptied.discard(shard_id)
+            if window is None or self._sweeps_changed:
+                self._unrefilled_shards.discard(shard_id)
             if (
                 window is not None
-                and (self._changed or window.head() is not None)
+                and (self._sweeps_changed or window.head() is not None)
                 and window.parked in {None, Parked.CANCELLING}
             ):
                 self._table.executor.unpark(window)
-        self._changed = False
+        self._sweeps_changed = False
 
-    def _cancels(self) -> dict[str, list[Sweep]]:
+    def _cancel_sweeps(self) -> dict[str, list[Sweep]]:
         """Return the cancel sweeps in progress, by scope key."""
-        if self._by_scope is None:
-            self._by_scope = {}
+        if self._cancels_by_scope is None:
+            self._cancels_by_scope = {}
             for sweep in self._sweeps.values():
                 if sweep.verb == "cancel":
-                    self._by_scope.setdefault(sweep.scope.key, []).append(sweep)
-        return self._by_scope
+                    self._cancels_by_scope.setdefault(sweep.scope.key, []).append(sweep)
+        return self._cancels_by_scope
 
     def _sweeps_covering(self, shard_id: int) -> list[Sweep]:
         """Return the cancel sweeps in progress that cover a shard."""
         shard = self._table.shards.get(shard_id)
-        known = self._cancels()
+        by_scope = self._cancel_sweeps()
         if shard is None:
             return []
-        scopes = Scope("all"), Scope("lane", name=self._lane(shard_id)), Scope("batch", shard.batch)
-        in_scope = [sweep for scope in scopes for sweep in known.get(scope.key, ())]
+        scopes = Scope("all"), Scope("lane", name=self._lane_of(shard_id)), Scope("batch", shard.batch)
+        in_scope = [sweep for scope in scopes for sweep in by_scope.get(scope.key, ())]
         return [sweep for sweep in in_scope if self._covers(sweep, shard_id)]
 
-    def _lane(self, shard_id: int) -> str:
+    def _lane_of(self, shard_id: int) -> str:
         return lane_of(self._table.shards[shard_id], self._table.executor.handlers)
 
-    def _unknown(self, event: Act) -> bool:
+    def _refuses_or_defers(self, event: Act) -> bool:
+        """Return True if an operation cannot be applied now: its batch or lane is unknown, or must be loaded."""
         table = self._table
         scope = event.scope
         batch = table.batches.get(scope.number)
@@ -231,35 +237,40 @@ class TaskControl:
         elif event.verb in {"cancel", "replay"}:
             # Sweep even a finished batch: a replay in progress may bring its rows back at any time.
             self._visit(answer.batches[0])
-            self._sweep(event)
+            self._start_sweep(event)
         else:
             self._table.reply(event.token, 0)
 
-    def _missing(self, outcomes: list[Outcome]) -> bool:
+    def _load_missing_batches(self, outcomes: list[Outcome]) -> bool:
         """Load those batches of these outcomes that are not in memory. Return True if the caller must wait for any."""
         shards = self._table.shards
         batches = self._table.batches
         batch_ids = {shards[outcome.shard].batch for outcome in outcomes if outcome.shard in shards} - {0}
         missing = [batch_id for batch_id in batch_ids if batch_id not in batches]
         for batch_id in missing:
-            self._table.ask(BatchById(batch_id), partial(self._remember, batch_id))
+            self._table.ask(BatchById(batch_id), partial(self._missing_batch_loaded, batch_id))
         return bool(missing)
 
-    def _remember(self, batch_id: int, answer: QueryResult) -> None:
+    def _missing_batch_loaded(self, batch_id: int, answer: QueryResult) -> None:
+        """Keep a loaded batch in memory. One that has been deleted is represented by an aborted batch."""
         gone = Batch(batch_id, BatchState.ABORTED, "", "", 0)
         self._visit(answer.batches[0] if answer.batches else gone)
 
     def _is_deleted(self, outcome: Outcome) -> bool:
-        """Return whether this is a row of a deleted batch, which has yet to be pruned. Call `_missing` first."""
+        """Return whether this is a row of a deleted batch, which has yet to be pruned.
+
+        Call `_load_missing_batches` first.
+        """
         shard = self._table.shards.get(outcome.shard)
         batch = None if shard is None else self._table.batches.get(shard.batch)
         return batch is not None and batch.state == BatchState.ABORTED
 
     def _visit(self, batch: Batch) -> None:
+        """Keep a finished batch in memory for the current step."""
         self._table.batches.setdefault(batch.id, batch)
         self._table.visited.append(batch.id)
 
-    def _find(self, event: Act) -> None:
+    def _load_task_and_act(self, event: Act) -> None:
         task = self._table.tasks.get(event.scope.number)
         if task is not None and task.id not in self._table.ended_now:
             self._act_on_task(event, task)
@@ -273,7 +284,7 @@ class TaskControl:
         if tasks:
             self._act_on_task(event, tasks[0])
         elif answer.outcomes and event.verb == "replay":
-            if self._missing(answer.outcomes) or self._dependencies.delays_replay(answer.outcomes[0]):
+            if self._load_missing_batches(answer.outcomes) or self._dependencies.delays_replay(answer.outcomes[0]):
                 self._table.ask(ById((event.scope.number,)), partial(self.found, event))
             else:
                 self._replay_one(event, answer.outcomes[0])
@@ -322,8 +333,12 @@ class TaskControl:
         table = self._table
         body = task.body
         target = State(body.resume_to or State.READY)
-        over = task.due_us is None or task.due_us <= table.now_us
-        if target in {State.PENDING, State.RETRYING} and over and not (body.dependencies_left or is_held(body.cascade)):
+        is_due = task.due_us is None or task.due_us <= table.now_us
+        if (
+            target in {State.PENDING, State.RETRYING}
+            and is_due
+            and not (body.dependencies_left or is_held(body.cascade))
+        ):
             target = State.READY
         body.resume_to = 0
         if target == State.READY:
@@ -335,11 +350,13 @@ class TaskControl:
             table.executor.due.add(task)
 
     def _replay_one(self, event: Act, outcome: Outcome) -> None:
+        """Replay a task that was named by its id, or reply with the reason why it cannot be replayed."""
         if self._is_deleted(outcome):
             self._table.reply(event.token, error=UnknownTask(encode(outcome.id)))
         elif outcome.body.step is not None:
             name = encode(outcome.id)
-            run = encode(outcome.body.step[0], "run")
+            run_id, _, _ = outcome.body.step
+            run = encode(run_id, "run")
             hint = f"it belongs to a workflow step; retry the run: {run}"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
         elif parent := _parent_of(outcome):
@@ -389,7 +406,8 @@ class TaskControl:
             free_keys(table)
         else:
             table.paused.discard(key)
-        table.commit.facts.append(("pause", key, event.reason or "paused" if event.verb == "pause" else None))
+        value = (event.reason or "paused") if event.verb == "pause" else None
+        table.commit.facts.append(("pause", key, value))
         if event.verb == "resume":
             if batch is not None and any([batch.meta.pop(STOP, None), batch.meta.pop(OPERATOR_PAUSE, None)]):
                 table.touch_batch(batch)
@@ -398,35 +416,41 @@ class TaskControl:
                     table.executor.unpark(window)
         table.reply(event.token, 1)
 
-    def _sweep(self, event: Act) -> None:
+    def _start_sweep(self, event: Act) -> None:
+        """Start to cancel or replay the tasks of a batch, of a lane or of the whole ledger."""
         verb = event.verb
         scope = event.scope
         reason = event.reason
-        upto = self._table.id_high
-        spans = [(0, upto)]
+        spans = [(0, self._table.id_high)]
         if scope.kind == "batch":
             batch = self._table.batches.get(scope.number)
             spans = [(first, IdRange(first, length).last) for first, length in batch.ranges] if batch else []
-            if batch is not None and verb == "replay" and not event.spared_from:
-                self._table.lineages.note_batch_replay(batch)
-            if batch is not None and verb == "cancel" and STARTED_WORK in batch.meta:
-                self._table.lineages.cancelled[encode(batch.id, "batch")] = batch.created_us
-                if event.token is not None:
-                    self._table.lineages.replaced.withdraw(encode(batch.id, "batch"))
-            if batch is not None and verb == "cancel" and of_ledger(batch.id) and not finished(batch):
-                # Some of its rows may still be in the intake. They are cancelled when they are admitted.
-                stored_reason = self._table.cancelled_batches[batch.id] = reason or "cancelled"
-                self._table.commit.facts.append((CALLED_OFF, str(batch.id), stored_reason))
-            elif batch is not None and self._table.cancelled_batches.pop(batch.id, None) is not None:
-                self._table.commit.facts.append((CALLED_OFF, str(batch.id), None))
+            if batch is not None:
+                self._note_batch_sweep(event, batch)
         self._overrule(verb, scope)
         keys = (f"{verb} {scope.key} {serial}" for serial in count(1))
         key = next(key for key in keys if key not in self._sweeps)
         sweep = self._sweeps[key] = Sweep(verb, scope, reason, spans, event.token, key, asked_us=self._table.now_us)
         sweep.spared_from = event.spared_from
-        self._by_scope = None
+        self._cancels_by_scope = None
         self._store(sweep)
-        self._next(sweep)
+        self._query_next_chunk(sweep)
+
+    def _note_batch_sweep(self, event: Act, batch: Batch) -> None:
+        """Extend the cancel or replay of a batch to the work that it has started, and to its rows in the intake."""
+        table = self._table
+        if event.verb == "replay" and not event.spared_from:
+            table.lineages.note_batch_replay(batch)
+        if event.verb == "cancel" and STARTED_WORK in batch.meta:
+            table.lineages.cancelled[encode(batch.id, "batch")] = batch.created_us
+            if event.token is not None:
+                table.lineages.replaced.withdraw(encode(batch.id, "batch"))
+        if event.verb == "cancel" and of_ledger(batch.id) and not finished(batch):
+            # Some of its rows may still be in the intake. They are cancelled when they are admitted.
+            reason = table.cancelled_batches[batch.id] = event.reason or "cancelled"
+            table.commit.facts.append((CALLED_OFF, str(batch.id), reason))
+        elif table.cancelled_batches.pop(batch.id, None) is not None:
+            table.commit.facts.append((CALLED_OFF, str(batch.id), None))
 
     def _overrule(self, verb: str, scope: Scope) -> None:
         """Let a new cancel override the replays in progress, or a new replay the cancels.
@@ -443,31 +467,30 @@ class TaskControl:
             elif scope.kind != sweep.scope.kind and scope not in sweep.but:
                 sweep.but.append(scope)
                 self._store(sweep)
-                self._changed = True
+                self._sweeps_changed = True
 
     def _store(self, sweep: Sweep) -> None:
-        kept = msgspec.to_builtins(msgspec.structs.replace(sweep, token=None))
-        self._table.commit.facts.append(("sweep", sweep.key, kept))
+        value = msgspec.to_builtins(msgspec.structs.replace(sweep, token=None))
+        self._table.commit.facts.append(("sweep", sweep.key, value))
 
     def _end(self, sweep: Sweep) -> None:
         del self._sweeps[sweep.key]
         self._table.commit.facts.append(("sweep", sweep.key, None))
-        self._by_scope = None
-        self._changed = True
+        self._cancels_by_scope = None
+        self._sweeps_changed = True
         self._table.reply(sweep.token, sweep.met)
 
-    def _next(self, sweep: Sweep) -> None:
+    def _query_next_chunk(self, sweep: Sweep) -> None:
         if not sweep.spans:
             self._end(sweep)
-        elif sweep.verb == "cancel":
-            self._table.ask(
-                LiveAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], _CHUNK), partial(self._apply_chunk, sweep)
-            )
+            return
+        first_id, last_id = sweep.spans[0]
+        if sweep.verb == "cancel":
+            self._table.ask(LiveAfter(first_id - 1, last_id, _CHUNK), partial(self._apply_chunk, sweep))
         else:
             # A replay of a lane or of everything skips cancelled tasks, which users cancelled at unrelated times.
-            states = _REPLAYABLE if sweep.scope.kind == "batch" else _BROKEN
-            query = EndedAfter(sweep.spans[0][0] - 1, sweep.spans[0][1], states, _CHUNK)
-            self._table.ask(query, partial(self._apply_chunk, sweep))
+            states = _REPLAYABLE if sweep.scope.kind == "batch" else _FAILED_OR_LOST
+            self._table.ask(EndedAfter(first_id - 1, last_id, states, _CHUNK), partial(self._apply_chunk, sweep))
 
     def _apply_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
         if self._sweeps.get(sweep.key) is not sweep:
@@ -488,11 +511,11 @@ class TaskControl:
         sweep.met += 1
 
     def _replay_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
-        if self._missing(answer.outcomes) or any(map(self._dependencies.delays_replay, answer.outcomes)):
-            self._next(sweep)
+        if self._load_missing_batches(answer.outcomes) or any(map(self._dependencies.delays_replay, answer.outcomes)):
+            self._query_next_chunk(sweep)
             return
         for outcome in answer.outcomes:
-            is_due = _sweep_may_replay(outcome) and not sweep.before(outcome.ended_us)
+            is_due = _sweep_may_replay(outcome) and not sweep.was_requested_before(outcome.ended_us)
             if is_due and self._covers(sweep, outcome.shard) and not self._is_deleted(outcome):
                 self.replay(outcome)
                 self._note_replay(outcome, sweep.spared_from)
@@ -500,11 +523,13 @@ class TaskControl:
         self._advance(sweep, [outcome.id for outcome in answer.outcomes])
 
     def _advance(self, sweep: Sweep, ids: list[int]) -> None:
+        """Move a sweep past the ids of the chunk that it has applied, and query the next one."""
         if len(ids) < _CHUNK:
             sweep.spans.pop(0)
         else:
-            sweep.spans[0] = (ids[-1] + 1, sweep.spans[0][1])
-        self._next(sweep)
+            _, last_id = sweep.spans[0]
+            sweep.spans[0] = (ids[-1] + 1, last_id)
+        self._query_next_chunk(sweep)
 
     def _covers(self, sweep: Sweep, shard: int) -> bool:
         return self._in_scope(sweep.scope, shard) and not any(self._in_scope(scope, shard) for scope in sweep.but)
@@ -522,8 +547,8 @@ class TaskControl:
 
 def may_replay(outcome: Outcome) -> bool:
     """Return whether a finished task can be replayed by its id."""
-    belongs = outcome.body.step is not None or _parent_of(outcome)
-    return outcome.state in _REPLAYABLE and not (belongs or _has_unmet_dependencies(outcome))
+    is_step = outcome.body.step is not None or _parent_of(outcome)
+    return outcome.state in _REPLAYABLE and not (is_step or _has_unmet_dependencies(outcome))
 
 
 def _parent_of(outcome: Outcome) -> int:
@@ -551,5 +576,5 @@ def _has_unmet_dependencies(outcome: Outcome) -> bool:
 
 def replayed_since(task: Task, at_us: int) -> bool:
     """Return whether a task was replayed after this time. A time of 0 is unknown, so the answer is no."""
-    lines = pairwise(task.body.history) if task.body.flags & Flag.REPLAYED else ()
-    return any(one[0] in ENDED and 0 < at_us < then[1] for one, then in lines)
+    changes = pairwise(task.body.history) if task.body.flags & Flag.REPLAYED else ()
+    return any(old_state in ENDED and 0 < at_us < changed_us for (old_state, *_), (_, changed_us, *_) in changes)

@@ -37,7 +37,7 @@ class KeptAnswers:
     def __init__(self, table: TaskTable, reports: Reports) -> None:
         self._table = table
         self._reports = reports
-        self._asked: set[int] = set()
+        self._being_loaded: set[int] = set()
 
     def keep(self, handler: str, report: Ended, spend: Spend | None) -> None:
         """Store the result of an obsolete attempt that has succeeded."""
@@ -47,15 +47,15 @@ class KeptAnswers:
 
     def look_up(self, task_ids: Sequence[int]) -> None:
         """Ask the ledger for the answers of these tasks, whose jobs must have committed all their results."""
-        if new := [task_id for task_id in task_ids if task_id not in self._asked]:
-            self._asked.update(new)
-            query = RecordsByKey(KEPT_ANSWERS, tuple(map(str, new)), self._table.now_us)
-            self._table.ask(query, partial(self._found, new))
+        if new_ids := [task_id for task_id in task_ids if task_id not in self._being_loaded]:
+            self._being_loaded.update(new_ids)
+            query = RecordsByKey(KEPT_ANSWERS, tuple(map(str, new_ids)), self._table.now_us)
+            self._table.ask(query, partial(self._answers_loaded, new_ids))
 
-    def _found(self, task_ids: list[int], answer: QueryResult) -> None:
+    def _answers_loaded(self, task_ids: list[int], answer: QueryResult) -> None:
         table = self._table
         stored = {int(record.key): record.value for record in answer.records}
-        self._asked.difference_update(task_ids)
+        self._being_loaded.difference_update(task_ids)
         for task in filter(None, map(table.tasks.get, task_ids)):
             if task.state != State.READY or task.id in table.ended_now:
                 continue
@@ -63,9 +63,9 @@ class KeptAnswers:
             table.touch(task)
             if task.id in stored:
                 table.commit.records.append(RecordChange(KEPT_ANSWERS, str(task.id), None))
-                self._use(task, msgspec.msgpack.decode(stored[task.id], type=KeptAnswer))
+                self._finish_with(task, msgspec.msgpack.decode(stored[task.id], type=KeptAnswer))
 
-    def _use(self, task: Task, kept: KeptAnswer) -> None:
+    def _finish_with(self, task: Task, kept: KeptAnswer) -> None:
         """Finish the row's current stage. The history shows an attempt that took no time."""
         table = self._table
         shard = self._table.shards[task.shard]
@@ -75,5 +75,5 @@ class KeptAnswers:
             task.body.spend = (task.body.spend or NOTHING) + kept.spend
         table.move(task, State.RUNNING, "the provider's batch had already answered it", fence=True)
         table.stage_counts.add_incoming(shard, 1)
-        end = Ended(task.id, task.fence, Verdict.SUCCEEDED, kept.result, thinking=kept.thinking, origin=kept.origin)
-        self._reports.take([end])
+        report = Ended(task.id, task.fence, Verdict.SUCCEEDED, kept.result, thinking=kept.thinking, origin=kept.origin)
+        self._reports.take([report])

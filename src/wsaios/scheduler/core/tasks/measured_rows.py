@@ -1,7 +1,8 @@
-"""What a row reserves in a provider's batch for the parts whose size only the provider can tell.
+"""Estimate how many tokens of a cap a row must reserve while it is in a provider batch.
 
-These are its attachments, and an answer without a token limit. At first such a row reserves a generous bound. If the
-cap has no room for that, the first job is small, and later jobs go by the largest rows that have been measured.
+Two parts of a row have a size that only the provider can tell: its attachments, and an answer without a token limit. At
+first, a row reserves a generous upper bound for them. If the cap has no room for that, the first job is small. Later
+jobs reserve as much as the largest rows for which the provider has reported tokens.
 """
 
 from collections.abc import Sequence
@@ -20,12 +21,13 @@ _IMAGE_TOKENS: Final = 50_000
 _DOCUMENT_TOKENS: Final = 1_000_000
 _ANSWER_TOKENS: Final = 64_000
 _ANSWER_MARGIN: Final = 2
+"""An answer reserves this many times the tokens of the longest one so far."""
 _TRUSTED_PER_ROW: Final = 10
-"""For each measured row, this many rows at the provider go by the measurement. The others reserve the bound."""
+"""Each measured row lets this many rows at the provider use the measurement. The others reserve the upper bound."""
 
 
 class Measured(msgspec.Struct):
-    """How many rows of a batch's handler have been measured, and the most that one of them had of each amount."""
+    """The number of measured rows of a batch's handler, and the largest amounts that any of them had."""
 
     rows: int = 0
     input_tokens: int = 0
@@ -34,19 +36,22 @@ class Measured(msgspec.Struct):
     attached_bytes: int = 0
 
     def covers(self, rows_ahead: int) -> bool:
-        """Return whether a row may go by the measurement while so many others are at the provider."""
+        """Return whether a row may use the measurement, while `rows_ahead` other rows are at the provider."""
         return rows_ahead < self.rows * _TRUSTED_PER_ROW
 
     def margin(self, row: RowSize, *, trusted: bool) -> tuple[int, int]:
-        """Return the input and output tokens that a row reserves beyond its known size: the bound, unless `trusted`."""
-        read = row.images * _IMAGE_TOKENS + row.documents * _DOCUMENT_TOKENS
-        written = _ANSWER_TOKENS if row.output_tokens is None else 0
+        """Return the input and output tokens that a row reserves beyond its known size.
+
+        These are the upper bounds, unless the measurement is `trusted` for this row.
+        """
+        input_tokens = row.images * _IMAGE_TOKENS + row.documents * _DOCUMENT_TOKENS
+        output_tokens = _ANSWER_TOKENS if row.output_tokens is None else 0
         if not trusted:
-            return read, written
+            return input_tokens, output_tokens
         if self.attachments:
             scale = max(1, row.attachments / self.attachments, row.attached_bytes / max(1, self.attached_bytes))
-            read = min(read, ceil(self.input_tokens * scale))
-        return read, min(written, self.output_tokens * _ANSWER_MARGIN)
+            input_tokens = min(input_tokens, ceil(self.input_tokens * scale))
+        return input_tokens, min(output_tokens, self.output_tokens * _ANSWER_MARGIN)
 
 
 def measured_of(batch: Batch, handler: str) -> Measured:
@@ -56,14 +61,14 @@ def measured_of(batch: Batch, handler: str) -> Measured:
 
 def measure(batch: Batch, job: Job, reports: Sequence[Report]) -> None:
     """Add the token counts that the provider has reported for rows of a job to the batch's metadata."""
-    known = measured_of(batch, job.handler)
+    measured = measured_of(batch, job.handler)
     for report in reports:
         if type(report) is Ended and (spend := report.spend) is not None and spend.tokens:
             if spend.estimated and report.verdict == Verdict.RETRY_AFTER:
                 continue  # the provider has not returned this answer
-            known.rows += 1
-            known.input_tokens = max(known.input_tokens, spend.input_tokens)
-            known.output_tokens = max(known.output_tokens, spend.output_tokens)
-            known.attachments = max(known.attachments, job.attachments)
-            known.attached_bytes = max(known.attached_bytes, job.attached_bytes)
-    batch.meta[MEASURED] = batch.meta.get(MEASURED, {}) | {job.handler: msgspec.to_builtins(known)}
+            measured.rows += 1
+            measured.input_tokens = max(measured.input_tokens, spend.input_tokens)
+            measured.output_tokens = max(measured.output_tokens, spend.output_tokens)
+            measured.attachments = max(measured.attachments, job.attachments)
+            measured.attached_bytes = max(measured.attached_bytes, job.attached_bytes)
+    batch.meta[MEASURED] = batch.meta.get(MEASURED, {}) | {job.handler: msgspec.to_builtins(measured)}

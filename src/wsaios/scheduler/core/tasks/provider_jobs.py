@@ -41,7 +41,7 @@ from wsaios.scheduler.core.tasks.measured_rows import measure, measured_of
 from wsaios.scheduler.core.tasks.reports import Reports
 from wsaios.scheduler.core.tasks.reuse import answered_entry
 
-_MAX_SHOWN: Final = 50
+_MAX_SHOWN_JOBS: Final = 50
 _NO_LIMIT: Final = Stop("provider_batch", f"{NEEDS_ANSWER_LIMIT}; set the parameter max_tokens")
 
 
@@ -64,21 +64,21 @@ class ProviderJobs:
     ) -> None:
         self._table = table
         self._cycle = cycle
-        self._rows = cycle.provider_rows
+        self._provider_rows = cycle.provider_rows
         self._reports = reports
-        self._kept = kept
-        self._rows.load(opening.facts)
-        self._inherited = [(task.id, task.fence) for task in opening.running if at_provider(task)]
-        self.adopts = recover and bool(self._inherited or self._rows.jobs)
+        self._kept_answers = kept
+        self._provider_rows.load(opening.facts)
+        self._inherited_attempts = [(task.id, task.fence) for task in opening.running if at_provider(task)]
+        self.adopts = recover and bool(self._inherited_attempts or self._provider_rows.jobs)
 
     def act(self, event: ActOnJob) -> None:
         """Carry out a request of the provider lane, such as opening a job. The reply is sent after the commit."""
         reply: object = None
         match action := event.action:
             case WantRows():
-                reply = self._rows.want(action)
+                reply = self._provider_rows.want(action)
             case StartOnline():
-                self._rows.on_trial.add((action.batch, action.handler))
+                self._provider_rows.on_trial.add((action.batch, action.handler))
             case OpenJob():
                 reply = self._open(action.job, action.rows)
             case UpdateJob():
@@ -86,109 +86,125 @@ class ProviderJobs:
             case ReportRows():
                 self._reports.take(action.reports)
             case AdoptRows():
-                inherited = self._inherited
-                self._inherited = []
+                inherited = self._inherited_attempts
+                self._inherited_attempts = []
                 self._give_back(ref for ref in inherited if ref not in action.refs)
             case StopSending():
-                self._stop(action)
+                self._stop_sending(action)
         self._table.reply(event.token, reply)
 
     def _open(self, job: pb.Job, rows: Sequence[RowSize]) -> Admission:
+        """Open a job with as many of these rows as the caps allow.
+
+        The reply has the job, the indexes of the rows in it, and those of the rows that have to wait.
+        """
         cycle = self._cycle
         shard = _shard_of(job)
-        if job.token in self._rows.jobs:
+        if job.token in self._provider_rows.jobs:
             # The request is repeated because its commit seemed to fail.
-            self._rows.inherited_jobs.discard(job.token)
+            self._provider_rows.inherited_jobs.discard(job.token)
             self._update(UpdateJob(job, close=True))
-        live = [at for at, row in enumerate(rows) if self._rows.is_live(row.ref)]
+        live = [index for index, row in enumerate(rows) if self._provider_rows.is_live(row.ref)]
         spec = self._table.executor.handlers.get(job.handler)
         batch = self._table.batches.get(job.batch)
         if not live or batch is None:
             return Admission(None, [], [])
-        left = cycle.caps.left(shard)
+        caps_left = cycle.caps.left(shard)
         # Once other calls have been paid for, a stop would waste them, so answers without a limit are measured instead.
-        is_first = job.handler == batch.handler and CASCADE not in batch.meta
-        if left and is_first and any(rows[at].output_tokens is None for at in live):
+        is_first_model = job.handler == batch.handler and CASCADE not in batch.meta
+        if caps_left and is_first_model and any(rows[index].output_tokens is None for index in live):
             cycle.stops.stop(batch, _NO_LIMIT)
         if spec is None or not cycle.may_send(job.batch, job.tenant, job.handler) or cycle.caps.above.explain(shard):
-            self._give_back(rows[at].ref for at in live)
+            self._give_back(rows[index].ref for index in live)
             return Admission(None, [], [])
-        count, total, margin = (0, NOTHING, 0) if left is None else self._fitting(job, [rows[at] for at in live], left)
+        count, total, margin = (
+            (0, NOTHING, 0)
+            if caps_left is None
+            else self._rows_that_fit(job, [rows[index] for index in live], caps_left)
+        )
         if not count:
             return Admission(None, [], live)
         job = replace(
             job,
             rows=count,
-            input_tokens=sum(rows[at].input_tokens for at in live[:count]),
-            reserved_tokens=total.tokens - margin if left or rows[live[0]].output_tokens is not None else 0,
+            input_tokens=sum(rows[index].input_tokens for index in live[:count]),
+            reserved_tokens=total.tokens - margin if caps_left or rows[live[0]].output_tokens is not None else 0,
             reserved_nanocost=total.nanocost,
             margin_tokens=margin,
             lineage=lineage_in(batch.meta),
-            attachments=max(rows[at].attachments for at in live[:count]),
-            attached_bytes=max(rows[at].attached_bytes for at in live[:count]),
+            attachments=max(rows[index].attachments for index in live[:count]),
+            attached_bytes=max(rows[index].attached_bytes for index in live[:count]),
         )
         self._update(UpdateJob(job))
-        tasks = self._rows.job_tasks[job.token] = {rows[at].ref[0] for at in live[:count]}
+        task_ids = {task_id for task_id, _ in (rows[index].ref for index in live[:count])}
+        self._provider_rows.job_tasks[job.token] = task_ids
         self._table.commit.entries += [
-            IndexEntry(job.batch, task, job.handler, job=job.token) for task in sorted(tasks)
+            IndexEntry(job.batch, task_id, job.handler, job=job.token) for task_id in sorted(task_ids)
         ]
         return Admission(job, live[:count], live[count:])
 
-    def _fitting(self, job: pb.Job, rows: Sequence[RowSize], left: Sequence[Cap]) -> tuple[int, Spend, int]:
-        """Return how many rows fit into what is `left` of the caps, what they reserve, and its `margin_tokens`."""
+    def _rows_that_fit(self, job: pb.Job, rows: Sequence[RowSize], caps_left: Sequence[Cap]) -> tuple[int, Spend, int]:
+        """Return how many rows fit into what is `caps_left` of the caps, what they reserve, and its `margin_tokens`."""
         table = self._table
         total = NOTHING
         margin = 0
         price = table.executor.handlers[job.handler].price
         measured = measured_of(table.batches[job.batch], job.handler)
-        own = [other for other in self._rows.jobs.values() if (other.batch, other.handler) == (job.batch, job.handler)]
-        sent = sum(other.rows - other.settled for other in own)
-        others = self._rows.reserved(job.batch) or NOTHING
+        own_jobs = [
+            other
+            for other in self._provider_rows.jobs.values()
+            if (other.batch, other.handler) == (job.batch, job.handler)
+        ]
+        rows_at_provider = sum(other.rows - other.settled for other in own_jobs)
+        already_reserved = self._provider_rows.reserved(job.batch) or NOTHING
         for count, row in enumerate(rows):
-            trusted = measured.covers(sent + count)
-            read, written = measured.margin(row, trusted=trusted) if left else (0, 0)
-            # Bounds are far too high, so they leave half of a cap to the tenant's other work.
-            is_bound = (read or written) and not trusted and (sent or count)
-            if any(cap.reached(total + total + others if is_bound else total) for cap in left):
+            trusted = measured.covers(rows_at_provider + count)
+            input_tokens, output_tokens = measured.margin(row, trusted=trusted) if caps_left else (0, 0)
+            # Upper bounds are far too high, so they may take only half of a cap. The rest is for the tenant's other
+            # work.
+            uses_upper_bound = (input_tokens or output_tokens) and not trusted and (rows_at_provider or count)
+            if any(cap.reached(total + total + already_reserved if uses_upper_bound else total) for cap in caps_left):
                 return count, total, margin
-            margin += read + written
-            read = read + row.input_tokens
-            written = written + (row.output_tokens or 0)
-            charge = Charge(job.handler, read, written, service_tier=BATCH_TIER)
-            nanocost = price.most_nanocost(charge, table.now_us) if price is not None and left else 0
-            total += Spend(tokens=read + written, nanocost=nanocost)
+            margin += input_tokens + output_tokens
+            input_tokens = input_tokens + row.input_tokens
+            output_tokens = output_tokens + (row.output_tokens or 0)
+            charge = Charge(job.handler, input_tokens, output_tokens, service_tier=BATCH_TIER)
+            nanocost = price.most_nanocost(charge, table.now_us) if price is not None and caps_left else 0
+            total += Spend(tokens=input_tokens + output_tokens, nanocost=nanocost)
         return len(rows), total, margin
 
     def _update(self, update: UpdateJob) -> None:
+        """Store or close a job, and apply the results that have arrived for it."""
         job = update.job
         commit = self._table.commit
         if update.close:
-            self._rows.jobs.pop(job.token, None)
-            self._rows.job_tasks.pop(job.token, None)
+            self._provider_rows.jobs.pop(job.token, None)
+            self._provider_rows.job_tasks.pop(job.token, None)
             commit.records.append(RecordChange(pb.JOB_ROWS, job.token, None))
         else:
-            self._rows.jobs[job.token] = job
+            self._provider_rows.jobs[job.token] = job
         commit.facts.append((pb.JOBS, job.token, None if update.close else msgspec.to_builtins(job)))
         commit.records += update.records
-        self._show(job, hide=update.close and not job.id)
+        self._update_shown_jobs(job, hide=update.close and not job.id)
         if job.margin_tokens and update.reports and (batch := self._table.batches.get(job.batch)) is not None:
             measure(batch, job, update.reports)
             self._table.touch_batch(batch)
-        self._apply(job, update.reports)
+        self._apply_results(job, update.reports)
 
-    def _apply(self, job: pb.Job, reports: Sequence[Report]) -> None:
+    def _apply_results(self, job: pb.Job, reports: Sequence[Report]) -> None:
         for report in reports:
-            if type(report) is Ended and not self._rows.is_live((report.task, report.fence)):
+            if type(report) is Ended and not self._provider_rows.is_live((report.task, report.fence)):
                 # Its task was cancelled or paused, but the answer was paid for.
                 spend = report.spend and self._reports.spending.record_obsolete(
                     _shard_of(job), job.lineage, report, report.spend
                 )
                 if report.verdict == Verdict.SUCCEEDED:
-                    self._kept.keep(job.handler, report, spend)
+                    self._kept_answers.keep(job.handler, report, spend)
                     self._table.commit.entries.append(answered_entry(job.batch, job.handler, report, is_result=False))
-        self._reports.take([report for report in reports if self._rows.is_live((report.task, report.fence))])  # type: ignore[union-attr]
+        self._reports.take([report for report in reports if self._provider_rows.is_live((report.task, report.fence))])  # type: ignore[union-attr]
 
-    def _show(self, job: pb.Job, *, hide: bool) -> None:
+    def _update_shown_jobs(self, job: pb.Job, *, hide: bool) -> None:
+        """Update the list of jobs in the batch's metadata, from which its progress is shown."""
         batch = self._table.batches.get(job.batch)
         if batch is None:
             return
@@ -196,16 +212,17 @@ class ProviderJobs:
         shown[job.token] = msgspec.to_builtins(pb.ProviderBatchView(job.token, job.id, job.state, job.rows, job.done))
         if hide:
             del shown[job.token]
-        closed = [token for token in shown if token not in self._rows.jobs]
-        for token in closed[: max(0, len(shown) - _MAX_SHOWN)]:
+        closed = [token for token in shown if token not in self._provider_rows.jobs]
+        for token in closed[: max(0, len(shown) - _MAX_SHOWN_JOBS)]:
             del shown[token]
         batch.meta[pb.SHOWN] = list(shown.values())
         self._table.touch_batch(batch)
 
-    def _stop(self, action: StopSending) -> None:
+    def _stop_sending(self, action: StopSending) -> None:
+        """Stop a batch that cannot use the batch API. If only a later stage cannot, send that stage's rows directly."""
         table = self._table
         batch = self._table.batches.get(action.batch)
-        tokens = {job.token for job in self._rows.jobs.values() if job.batch == action.batch}
+        tokens = {job.token for job in self._provider_rows.jobs.values() if job.batch == action.batch}
         if action.cannot_collect:
             for other in list(table.batches.values()):
                 if not tokens.isdisjoint(other.meta.get(AWAITED_JOBS, ())):
@@ -222,7 +239,8 @@ class ProviderJobs:
         table.warn(message, batch=encode(batch.id, "batch"), handler=action.handler)
 
     def _give_back(self, refs: Iterable[pb.Ref]) -> None:
-        self._reports.take([Returned(*ref) for ref in refs if self._rows.is_live(ref)])
+        """Make the rows of these attempts ready again, because they were not sent."""
+        self._reports.take([Returned(*ref) for ref in refs if self._provider_rows.is_live(ref)])
 
 
 def _shard_of(job: pb.Job) -> Shard:

@@ -58,8 +58,8 @@ from wsaios.scheduler.core.tasks.spending import Spending
 from wsaios.scheduler.core.tasks.stages import Stages
 
 _SUCCEEDED: Final = Verdict.SUCCEEDED
-_TEMPORARY: Final = frozenset({Cause.OUTAGE, Cause.OVERLOAD, Cause.RATE_LIMIT})
-_DONE: Final = State.SUCCEEDED
+_TEMPORARY_CAUSES: Final = frozenset({Cause.OUTAGE, Cause.OVERLOAD, Cause.RATE_LIMIT})
+_SUCCEEDED_STATE: Final = State.SUCCEEDED
 _RUNNING: Final = int(State.RUNNING)
 _INTERRUPTED: Final = "its program was interrupted"
 _MAX_INTERRUPTS: Final = 3
@@ -83,7 +83,7 @@ class SharedJitter:
         self._reservation: Reservation | None = None
         self._drawn = 0.0
 
-    def of(self, reservation: Reservation | None) -> None:
+    def switch_to(self, reservation: Reservation | None) -> None:
         """Switch to the call with this reservation. A new number is drawn unless it is the same call as before."""
         if reservation is None or reservation is not self._reservation:
             self._reservation = reservation
@@ -98,6 +98,9 @@ class Reports:
     """Applies engine reports to tasks and slots.
 
     `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
+
+    A task's `body.cap` is the largest micro-batch that it may join, or 0 for any. It is halved to find a row that
+    fails.
     """
 
     def __init__(self, table: TaskTable, rng: Rng, cycle: DispatchCycle, reuse: Reuse, cascades: CascadeHooks) -> None:
@@ -117,7 +120,7 @@ class Reports:
         probes = self._provider_failures.probes
         for report in reports:
             if type(report) is not Ended:
-                self._other(report)
+                self._take_other(report)
                 continue
             if report.spend is not None or report.thinking:
                 self._record_answer(report)
@@ -127,7 +130,7 @@ class Reports:
             if report.verdict != _SUCCEEDED:
                 if report.logged:
                     self._table.effects.logged.add(report.task)
-                self._ended(report)
+                self._not_succeeded(report)
                 continue
             if checks_caps:
                 self._caps.record_success(report)
@@ -139,7 +142,7 @@ class Reports:
         ref = (report.task, report.fence)
         if report.freed:
             table.free(ref, report.ran_us)
-        task = self._holder(ref)
+        task = self._current_task(ref)
         if task is None:
             return
         self._provider_failures.record_success(task)
@@ -154,7 +157,7 @@ class Reports:
             self._stages.pass_on(task, report.result)
         else:
             reason = f"Output: {storable(report.output).rstrip()}" if report.output else None
-            table.close(task, _DONE, reason, result=report.result)
+            table.close(task, _SUCCEEDED_STATE, reason, result=report.result)
 
     def _record_answer(self, report: Ended) -> None:
         """Record what an attempt used, and a model's thinking, whatever the verdict."""
@@ -166,11 +169,12 @@ class Reports:
         if report.thinking and task is not None and task.fence == report.fence:
             task.body.thinking = storable(report.thinking)
 
-    def _other(self, report: Report) -> None:
+    def _take_other(self, report: Report) -> None:
+        """Apply a report that is not the end of an attempt."""
         if type(report) is ProgressReport:
             self._progress(report)
         elif type(report) is WorkerLost:
-            self._lost(report)
+            self._worker_lost(report)
         elif type(report) is Freed:
             self._table.free((report.task, report.fence))
         elif type(report) is Replaced:
@@ -187,12 +191,12 @@ class Reports:
         elif type(report) is Yielded:
             self._yielded(report)
         elif type(report) is OverdueThread:
-            self._reserve_for(report)
+            self._reserve_for_overdue_thread(report)
         else:
-            self._start_report(report)
+            self._take_dispatch_report(report)
 
-    def _reserve_for(self, thread: OverdueThread) -> None:
-        """Reserve what a thread holds that timed out under an earlier owner. Its task may have ended long ago."""
+    def _reserve_for_overdue_thread(self, thread: OverdueThread) -> None:
+        """Reserve what a thread holds that timed out under an earlier leader. Its task may have ended long ago."""
         slots = self._table.executor.slots
         now_us = self._table.now_us
         work = thread.work
@@ -207,7 +211,8 @@ class Reports:
             self._table.lineages.outliving.setdefault(ref, NO_LINEAGE)
         slots.set_released(refs[0], released=thread.replaced, now_us=now_us, why=HUNG)
 
-    def _start_report(self, report: Report) -> None:
+    def _take_dispatch_report(self, report: Report) -> None:
+        """Apply a report about when calls begin."""
         if type(report) is Returned:
             self._returned(report)
         elif type(report) is Delayed:
@@ -219,33 +224,33 @@ class Reports:
             assert type(report) is Started
             self._table.counts["started"] += 1
 
-    def _ended(self, report: Ended) -> None:
+    def _not_succeeded(self, report: Ended) -> None:
         """Apply an attempt that did not succeed: retry its task, or fail it."""
         ref = (report.task, report.fence)
         reservation = (
             self._table.free(ref, report.ran_us) if report.freed else self._table.executor.slots.set_overdue(ref)
         )
-        task = self._holder(ref)
+        task = self._current_task(ref)
         if task is None:
             return
         _name_worker(task, report.worker)
         if not report.freed:
             self._table.lineages.note_outliving(task)
-        # The owner survived this attempt, so reset the task's crash count.
-        suspect = task.body.deaths >= SUSPECT_DEATHS
+        # The leader survived this attempt, so reset the task's crash count.
+        was_suspect = task.body.deaths >= SUSPECT_DEATHS
         task.body.deaths = 0
         task.body.worker_deaths = 0
         failure = _storable(report.failure or _NO_FAILURE)
         options = self._options(task)
-        self._charge(task, reservation, report.ran_us)
-        self._jitter.of(reservation)
-        size = self.sizes.pop(AttemptRef(*ref), 1) if reservation is None else reservation.size
+        self._update_mlfq_key(task, reservation, report.ran_us)
+        self._jitter.switch_to(reservation)
+        micro_batch_size = self.sizes.pop(AttemptRef(*ref), 1) if reservation is None else reservation.size
         report = self._with_budget_rule(task, report)
         self._note_outage(task, report.cause)
-        excused = self._excuse(task, report, options, failure)
+        waits_for_provider = self._excuse(task, report, options, failure)
         if report.failed_steps and (durable := task.body.durable) is not None:
             durable.retry = list(dict.fromkeys((*durable.retry, *report.failed_steps)))
-        if (free_retry := self._free_retry(task, report, options, failure, excused=excused)) is not None:
+        if (free_retry := self._free_retry(task, report, options, failure, excused=waits_for_provider)) is not None:
             task.body.attempts -= 1
             self._retry(task, *free_retry)
         elif report.verdict == Verdict.FAILED:
@@ -253,11 +258,11 @@ class Reports:
             task.body.cap = 0
             self._failed(task, options, failure)
         elif report.verdict == Verdict.FAILED_TOGETHER:
-            self._failed_together(task, options, failure, size)
-        elif report.verdict == Verdict.TIMED_OUT and suspect and not task.body.flags & Flag.ONCE:
+            self._failed_together(task, options, failure, micro_batch_size)
+        elif report.verdict == Verdict.TIMED_OUT and was_suspect and not task.body.flags & Flag.ONCE:
             self._requeue(task, "timed out while running in quarantine; retrying")
         elif report.verdict == Verdict.TIMED_OUT:
-            self._timed_out(task, options, failure, size)
+            self._timed_out(task, options, failure, micro_batch_size)
         elif report.verdict == Verdict.GIVEN_UP:
             self._give_up(task, f"given up: {failure.message}", failure)
         else:
@@ -295,7 +300,7 @@ class Reports:
         return None
 
     def _note_outage(self, task: Task, cause: Cause) -> None:
-        if self._table.active.goals and cause in _TEMPORARY:
+        if self._table.active.goals and cause in _TEMPORARY_CAUSES:
             self._table.lineages.note_outage(task)
 
     def _excuse(self, task: Task, report: Ended, options: Effective, failure: Failure) -> bool:
@@ -312,10 +317,10 @@ class Reports:
         """
         table = self._table
         as_new = replace(task.body, accepted_us=table.now_us, delay_us=0)
-        new = table.executor.place(table.shards[task.shard], as_new, table.now_us)
-        task.key = max(new, task.key + 1)
+        new_key = table.executor.place(table.shards[task.shard], as_new, table.now_us)
+        task.key = max(new_key, task.key + 1)
 
-    def _charge(self, task: Task, reservation: Reservation | None, ran_us: int | None) -> None:
+    def _update_mlfq_key(self, task: Task, reservation: Reservation | None, ran_us: int | None) -> None:
         """Under MLFQ, update a task's sort key by the run time that it used. Coroutines already track their level."""
         table = self._table
         policy = table.executor.ordering.policy
@@ -327,6 +332,7 @@ class Reports:
             task.key = policy.again(task.key, reservation.ran(table.now_us, ran_us), table.now_us)
 
     def _failed(self, task: Task, options: Effective, failure: Failure) -> None:
+        """Retry a task after its backoff, or fail it if it has no attempts left."""
         reason = str(failure)
         if failure.kind == KeyboardInterrupt.__name__ and not options.at_most_once and not _often_interrupted(task):
             # Ctrl-C is raised in whichever coroutine happens to be running, so it does not count as a failure.
@@ -348,6 +354,7 @@ class Reports:
         self._retry(task, wait_s, f"its micro-batch of {size} failed; retrying {how}: {failure}")
 
     def _timed_out(self, task: Task, options: Effective, failure: Failure, size: int) -> None:
+        """Retry a micro-batch that has timed out in halves. A single task uses up an attempt."""
         if size > 1 and not task.body.flags & Flag.ONCE:
             task.body.cap = half(size)
             self._requeue(task, f"its micro-batch of {size} timed out; retrying in halves")
@@ -359,6 +366,7 @@ class Reports:
             self._note_aborted(task, failure)
 
     def _note_aborted(self, task: Task, failure: Failure) -> None:
+        """Have it logged that a task runs again after a timeout or the loss of its worker. Rows are not logged."""
         shard = self._table.shards[task.shard]
         if not (shard.batch or task.body.flags & Flag.TRANSIENT):
             self._table.effects.aborted.append((task.id, shard, failure))
@@ -384,12 +392,13 @@ class Reports:
         table.move(task, State.READY, reason, fence=True)
         table.executor.offer(task, table.shards[task.shard])
 
-    def _lost(self, report: WorkerLost) -> None:
+    def _worker_lost(self, report: WorkerLost) -> None:
+        """Requeue the tasks of a worker that has died. Fail one that has repeatedly been alone on such a worker."""
         table = self._table
         alone = len(report.held) == 1 and not report.beside_other_lanes
         for ref in report.held:
             reservation = self._table.free((ref.task, ref.fence))
-            task = self._holder((ref.task, ref.fence))
+            task = self._current_task((ref.task, ref.fence))
             if task is None:
                 continue
             _name_worker(task, report.worker)
@@ -433,9 +442,10 @@ class Reports:
             table.effects.resumes.append(Resumed(AttemptRef(*ref), None))
 
     def _returned(self, report: Returned) -> None:
+        """Requeue a task whose attempt the engine has given back before it began."""
         ref = (report.task, report.fence)
         reservation = self._table.free(ref, begun=False)
-        task = self._holder(ref)
+        task = self._current_task(ref)
         if task is None:
             return
         history = task.body.history
@@ -456,11 +466,13 @@ class Reports:
             executor.unmet_demands[executor.demand(task, self._table.shards[task.shard])] = reason
         self._requeue(task, f"{NOT_PLACED}: {reason}" if report.lacks_resources else GIVEN_BACK)
         body = task.body
-        if not body.spilled and all(_is_return(end) for start, end in pairwise(body.history) if start[0] == _RUNNING):
+        run_ends = (end for (state, _, _, _), end in pairwise(body.history) if state == _RUNNING)
+        if not body.spilled and all(map(_is_return, run_ends)):
             body.flags &= ~Flag.STARTED
             executor.expiring.add(task)
 
     def _progress(self, report: ProgressReport) -> None:
+        """Store what a running attempt has reported: log lines, usage, progress or a checkpoint."""
         if report.log is not None:
             self._store_log(report, report.log)
             return
@@ -469,7 +481,7 @@ class Reports:
             reservation = self._table.executor.slots.reservation((report.task, report.fence))
             if reservation is not None:
                 reservation.spent = {unit: millionths(amount) for unit, amount in report.used.items()}
-        task = self._holder((report.task, report.fence))
+        task = self._current_task((report.task, report.fence))
         if task is None:
             return
         if report.fraction is not None or report.note:
@@ -483,10 +495,11 @@ class Reports:
         if task is None or not (task.body.flags & Flag.TRANSIENT or task.fence - report.fence >= KEPT_ATTEMPTS):
             self._table.commit.records.extend(storing(report.task, report.fence, log))
 
-    def _holder(self, ref: tuple[int, int]) -> Task | None:
+    def _current_task(self, ref: tuple[int, int]) -> Task | None:
         """Return the task if this attempt still holds its fence. Otherwise count a stale report and return None."""
-        task = self._table.tasks.get(ref[0])
-        if task is None or task.state != _RUNNING or task.fence != ref[1]:
+        task_id, fence = ref
+        task = self._table.tasks.get(task_id)
+        if task is None or task.state != _RUNNING or task.fence != fence:
             self._table.counts["stale"] += 1
             return None
         return task
@@ -505,7 +518,8 @@ def _name_worker(task: Task, worker: str) -> None:
 
 def _is_return(entry: Entry) -> bool:
     """Return whether a history entry says that the attempt before it never began."""
-    return (entry[3] or "").startswith((GIVEN_BACK, NOT_PLACED))
+    _, _, _, reason = entry
+    return (reason or "").startswith((GIVEN_BACK, NOT_PLACED))
 
 
 def _storable(failure: Failure) -> Failure:
@@ -515,4 +529,4 @@ def _storable(failure: Failure) -> Failure:
 
 def _often_interrupted(task: Task) -> bool:
     """Return whether the task was interrupted so often that its handler must be raising KeyboardInterrupt itself."""
-    return sum(entry[3] == _INTERRUPTED for entry in task.body.history) >= _MAX_INTERRUPTS
+    return sum(reason == _INTERRUPTED for _, _, _, reason in task.body.history) >= _MAX_INTERRUPTS

@@ -48,11 +48,12 @@ _NO_ORIGIN: Final = Origin()
 
 
 class Reuse:
-    """Lets the rows of a model start only after a look-up, which gives each its entry and may give it an answer.
+    """Lets a row call its model only after a look-up, which adds the row's entry to the index and may find an answer.
 
-    A look-up holds for one round. A new round begins with each core, when a model changes, and when work is resumed,
-    since other batches may have its answers by then. A batch has one look-up at a time, so that equal rows get
-    different occurrence numbers.
+    A look-up is valid for one *round*. A new round begins with each core, when a model changes, and when work is
+    resumed, since other batches may have the row's answer by then.
+
+    A batch has one look-up at a time, so that identical rows are numbered in order, and each gets its own answer.
     """
 
     def __init__(self, table: TaskTable, cycle: DispatchCycle, cascades: CascadeHooks) -> None:
@@ -60,14 +61,17 @@ class Reuse:
         self._table = table
         self._cycle = cycle
         self._stages = Stages(table)
+        # The first round marks the attempts that were already running when this core began.
         self._first_round = (table.epoch << _ROUND_BITS) + 1
         self._round = self._first_round + 1
-        self._model_rounds: dict[str, int] = {}
+        # By handler: the round in which its model last changed, and the model that it had before.
+        self._round_of_model_change: dict[str, int] = {}
         self._earlier_models: dict[str, str] = {}
-        self._asked: dict[int, LookUp] = {}
-        self._waiting: dict[int, set[int]] = {}
-        self._full: set[int] = set()
-        self._recorded: set[tuple[str, ...]] = set()
+        # By batch: its look-up in progress, and the ids of the shards that wait for it.
+        self._open_look_ups: dict[int, LookUp] = {}
+        self._waiting_shards: dict[int, set[int]] = {}
+        self._shards_with_full_queue: set[int] = set()
+        self._recorded_fingerprints: set[tuple[str, ...]] = set()
         self.awaited = AwaitedJobs(table, cycle)
 
     def recover(self) -> None:
@@ -82,13 +86,16 @@ class Reuse:
         before = self._table.executor.handlers.get(spec.name)
         if before is not None and before.fingerprints != spec.fingerprints:
             self._round += 1
-            if split_serving(before.fingerprints)[0] != split_serving(spec.fingerprints)[0]:
-                self._model_rounds[spec.name] = self._round
+            old_model, _ = split_serving(before.fingerprints)
+            new_model, _ = split_serving(spec.fingerprints)
+            if old_model != new_model:
+                self._round_of_model_change[spec.name] = self._round
                 self._earlier_models[spec.name] = model_and_server(before.fingerprints)
 
     def acted(self, event: Act) -> None:
         """Begin a new round if work is resumed or replayed."""
-        self._round += event.verb in {"resume", "replay"}
+        if event.verb in {"resume", "replay"}:
+            self._round += 1
 
     def rows_allowed(self, window: ShardWindow) -> int:
         """Return how many rows at the front of a batch's window may start, and request a look-up for the next ones."""
@@ -98,11 +105,11 @@ class Reuse:
         batch = table.batches.get(shard.batch)
         if spec is None or not spec.fingerprints or batch is None:
             return MANY
-        in_bulk = batch.meta.get(DEFINITION, {}).get("provider_batch")
-        front = window.front(max(spec.batch_size, LOOK_UP_ROWS if in_bulk else _FRONT_ROWS))
+        uses_provider_batch = batch.meta.get(DEFINITION, {}).get("provider_batch")
+        front = window.front(max(spec.batch_size, LOOK_UP_ROWS if uses_provider_batch else _FRONT_ROWS))
         for count, task in enumerate(front):
             if task.looked_up != self._round and self._needs_look_up(batch, task):
-                self._ask(window, batch, spec)
+                self._request_look_up(window, batch, spec)
                 return count if count >= spec.batch_size else 0
         return max(len(front), spec.batch_size)
 
@@ -118,15 +125,15 @@ class Reuse:
 
     def is_busy(self, batch: int) -> bool:
         """Return whether rows of a batch are being looked up, or are about to be."""
-        return batch in self._asked or self.awaited.is_waking(batch)
+        return batch in self._open_look_ups or self.awaited.is_waking(batch)
 
     def run(self) -> None:
         """Let the rows go on that have waited for a job, or for room in the queue of their next stage."""
         if self.awaited.batches:
             self.awaited.run()
-        for shard_id in sorted(self._full):
+        for shard_id in sorted(self._shards_with_full_queue):
             if shard_id not in self._table.shards or self._has_room(self._table.shards[shard_id]):
-                self._full.discard(shard_id)
+                self._shards_with_full_queue.discard(shard_id)
                 self._wake(shard_id)
 
     def take(self, event: LookedUp) -> None:
@@ -136,17 +143,17 @@ class Reuse:
         shard = look_up.shard
         batch = table.batches.get(look_up.shard.batch)
         table.reply(event.token)
-        if self._asked.get(shard.batch) is not look_up:
+        if self._open_look_ups.get(shard.batch) is not look_up:
             return
-        del self._asked[shard.batch]
+        del self._open_look_ups[shard.batch]
         if batch is not None and event.error:
             self._cycle.stops.stop(batch, Stop("reuse", event.error))
         elif batch is not None and look_up.round == self._round:
             for row in event.rows:
                 task = table.tasks.get(row.task)
                 if task is not None and task.state == State.READY and task.shard == shard.id:
-                    self._apply(batch, look_up, task, row)
-        for shard_id in sorted(self._waiting.pop(shard.batch, ())):
+                    self._apply_to_row(batch, look_up, task, row)
+        for shard_id in sorted(self._waiting_shards.pop(shard.batch, ())):
             self._wake(shard_id)
 
     def index_earlier(self, event: IndexEarlier) -> None:
@@ -161,11 +168,11 @@ class Reuse:
         """Add the answer of a running row to its entry, if it is certain which model gave it."""
         shard = self._table.shards[task.shard]
         batch = self._table.batches.get(shard.batch)
-        is_current = task.looked_up >= self._model_rounds.get(shard.handler, 0)
+        is_current = task.looked_up >= self._round_of_model_change.get(shard.handler, 0)
         if is_current or at_provider(task):
             entry = answered_entry(shard.batch, shard.handler, report, is_result=_gives_result(task))
             self._table.commit.entries.append(entry)
-        self._note_origin(batch, report.origin)
+        self._note_cached(batch, report.origin)
         # A provider's batch keeps the model that it was sent to, which may be neither of the two.
         if batch is not None and not at_provider(task):
             self._note_model(batch, shard.handler, "" if is_current else self._earlier_models[shard.handler])
@@ -190,7 +197,8 @@ class Reuse:
             batch.meta[ANSWERED_BY] = by_handler | {handler: [*by_handler.get(handler, ()), model]}
             self._table.touch_batch(batch)
 
-    def _note_origin(self, batch: Batch | None, origin: Origin | None) -> None:
+    def _note_cached(self, batch: Batch | None, origin: Origin | None) -> None:
+        """Record in a batch that an answer went through the cache, so that identical rows may have copies of it."""
         if batch is not None and origin is not None and origin.shared and CACHED not in batch.meta:
             batch.meta[CACHED] = True
             self._table.touch_batch(batch)
@@ -199,13 +207,14 @@ class Reuse:
         # A row that was taken out of a provider's batch keeps its entry, until its own answer has been looked for.
         return task.looked_up != self._round and not (task.body.flags & Flag.LEFT_AT_PROVIDER and SHOWN in batch.meta)
 
-    def _ask(self, window: ShardWindow, batch: Batch, spec: HandlerSpec) -> None:
+    def _request_look_up(self, window: ShardWindow, batch: Batch, spec: HandlerSpec) -> None:
+        """Request a look-up for the first rows of a window, unless its batch has one in progress or has stopped."""
         table = self._table
         shard = window.shard
-        if shard.id in self._full:
+        if shard.id in self._shards_with_full_queue:
             return
-        self._waiting.setdefault(batch.id, set()).add(shard.id)
-        if batch.id in self._asked or self._cycle.stops.stopped(batch):
+        self._waiting_shards.setdefault(batch.id, set()).add(shard.id)
+        if batch.id in self._open_look_ups or self._cycle.stops.stopped(batch):
             return
         front = window.front(max(spec.batch_size, LOOK_UP_ROWS))
         tasks = [task.id for task in front if self._needs_look_up(batch, task)]
@@ -213,16 +222,19 @@ class Reuse:
         expensive = table.executor.handlers.get(definition.expensive_handler)
         jobs = {token: self._cycle.provider_rows.jobs[token].origin for token in self.awaited.open_jobs(batch)}
         sources = msgspec.convert(batch.meta.get(SOURCES), Sources | None)
-        self._asked[batch.id] = look_up = LookUp(shard, tasks, self._round, definition, spec, expensive, jobs, sources)
+        self._open_look_ups[batch.id] = look_up = LookUp(
+            shard, tasks, self._round, definition, spec, expensive, jobs, sources
+        )
         table.effects.look_ups.append(look_up)
         self._record_endpoints(spec.fingerprints)
 
     def _record_endpoints(self, fingerprints: tuple[str, ...]) -> None:
         """Store which endpoints a model has, so that its entries are still found when it has others."""
-        if fingerprints not in self._recorded:
-            self._recorded.add(fingerprints)
+        if fingerprints not in self._recorded_fingerprints:
+            self._recorded_fingerprints.add(fingerprints)
             model = model_in(fingerprints)[0]
-            ids = [endpoint.id for endpoint in split_serving(fingerprints)[1].endpoints]
+            _, serving = split_serving(fingerprints)
+            ids = [endpoint.id for endpoint in serving.endpoints]
             if len(ids) > 1:
                 self._table.commit.facts.append((ENDPOINT_SETS, f"{model}/{'/'.join(ids):.400}", [model, ids]))
 
@@ -238,7 +250,8 @@ class Reuse:
         queue = self._table.stage_counts.after(shard)
         return queue is None or queue.overflow == "wait" or queue.taken < queue.buffer
 
-    def _apply(self, batch: Batch, look_up: LookUp, task: Task, row: FoundRow) -> None:
+    def _apply_to_row(self, batch: Batch, look_up: LookUp, task: Task, row: FoundRow) -> None:
+        """Store a row's entry. Then give the row the answer that was found, or let it start, or let it wait."""
         task.body.flags &= ~Flag.AWAITS_JOB
         if row.entry is not None:
             self._table.commit.entries.append(row.entry)
@@ -247,45 +260,45 @@ class Reuse:
                 task.looked_up = self._round
                 self._cascades.holds_looked_up(batch, task, row)
         elif task.body.then and not self._has_room(look_up.shard):
-            self._full.add(task.shard)
+            self._shards_with_full_queue.add(task.shard)
         elif not self._cascades.holds_looked_up(batch, task, row):
-            self._give(batch, look_up.shard, task, row)
+            self._reuse_answer(batch, look_up.shard, task, row)
 
-    def _give(self, batch: Batch, shard: Shard, task: Task, row: FoundRow) -> None:
+    def _reuse_answer(self, batch: Batch, shard: Shard, task: Task, row: FoundRow) -> None:
         """Complete a row's stage with a reused answer. Its history shows this as an attempt that took no time."""
         table = self._table
         body = task.body
         entry = row.entry
         source = row.source
         assert entry is not None and source is not None and source.completion is not None  # noqa: PT018
-        ended = source.completion
+        completion = source.completion
         reason = f"reused the answer of {encode(source.task)}"
         is_result = _gives_result(task)
         cascade = body.cascade
         entry.token_limit = source.token_limit
         entry.data = b"" if is_result else row.result
-        entry.completion = replace(ended, thinking="" if is_result else row.thinking)
+        entry.completion = replace(completion, thinking="" if is_result else row.thinking)
         self._note_model(batch, shard.handler)
-        input_tokens = ended.tokens - ended.output_tokens if ended.output_tokens else 0
-        self._note_prompt(batch, task, ended.origin or _NO_ORIGIN, input_tokens)
+        input_tokens = completion.tokens - completion.output_tokens if completion.output_tokens else 0
+        self._note_prompt(batch, task, completion.origin or _NO_ORIGIN, input_tokens)
         if entry.occurrence:
-            self._note_origin(batch, ended.origin)
-        if ended.origin is not None:
-            table.note_answer(task, ended.origin)
+            self._note_cached(batch, completion.origin)
+        if completion.origin is not None:
+            table.note_answer(task, completion.origin)
         table.move(task, State.RUNNING, reason, fence=True)
         body.thinking = row.thinking or body.thinking
         body.spend = (body.spend or NOTHING) + Spend(
-            truncated=int(ended.truncated),
-            finish_reason=ended.finish_reason,
-            cut_prompts=int(ended.cut_prompt),
-            margin=ended.margin,
-            label_warning=ended.label_warning,
+            truncated=int(completion.truncated),
+            finish_reason=completion.finish_reason,
+            cut_prompts=int(completion.cut_prompt),
+            margin=completion.margin,
+            label_warning=completion.label_warning,
         )
         body.flags |= Flag.STARTED
         table.stage_counts.add_incoming(shard, 1)
         if cascade is not None and self._cascades.succeeded(task, row.result):
             # The estimate of what a cheap model has saved is in proportion to its tokens.
-            cascade.tokens = ended.tokens
+            cascade.tokens = completion.tokens
             return
         if not body.flags & Flag.REUSED:
             body.flags |= Flag.REUSED
@@ -303,7 +316,7 @@ def answered_entry(batch: int, handler: str, report: Ended, *, is_result: bool) 
     spend = report.spend or NOTHING
     thinking = "" if is_result else storable(report.thinking)
     output_tokens = 0 if spend.estimated else spend.output_tokens
-    ended = Completion(
+    completion = Completion(
         spend.finish_reason,
         spend.truncated > 0,
         output_tokens,
@@ -314,7 +327,7 @@ def answered_entry(batch: int, handler: str, report: Ended, *, is_result: bool) 
         margin=spend.margin,
         label_warning=spend.label_warning,
     )
-    return IndexEntry(batch, report.task, handler, completion=ended, data=b"" if is_result else report.result)
+    return IndexEntry(batch, report.task, handler, completion=completion, data=b"" if is_result else report.result)
 
 
 def _gives_result(task: Task) -> bool:

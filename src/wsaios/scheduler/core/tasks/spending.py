@@ -19,7 +19,7 @@ from wsaios.scheduler.core.dispatch.caps import Caps
 from wsaios.scheduler.core.state.lineages import is_capped
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-_MAX_OPEN: Final = 10_000
+_MAX_SUBTOTALS_IN_MEMORY: Final = 10_000
 _Group = tuple[str, int, str, int | None]
 """The tenant, day, handler and batch of a subtotal."""
 
@@ -32,20 +32,22 @@ class Spending:
 
     Attributes:
         watched: What the batch that was passed to `watch` has used in this process.
+        unwritten: The subtotals that have changed since the last commit.
     """
 
     def __init__(self, table: TaskTable, caps: Caps) -> None:
         self._table = table
         self._caps = caps
-        self._open: dict[_Group, tuple[str, Spend]] = {}
-        self._opened = 0
-        self._batch = 0
+        # The record key and the running sum of each subtotal that this core writes.
+        self._subtotals: dict[_Group, tuple[str, Spend]] = {}
+        self._subtotals_created = 0
+        self._watched_batch = 0
         self.unwritten: dict[_Group, None] = {}
         self.watched = NOTHING
 
     def watch(self, batch: int) -> None:
         """Add up this batch's usage in `watched` from now on."""
-        self._batch = batch
+        self._watched_batch = batch
 
     def record(self, report: Ended, spend: Spend) -> None:
         """Record what an attempt used. Call this before its outcome is applied.
@@ -74,12 +76,12 @@ class Spending:
             spend = msgspec.structs.replace(spend, margin=None, label_warning="")
             if spend == NOTHING:
                 return
-        self._book(shard, lineage, reservation, report, spend)
+        self._add_to_totals(shard, lineage, reservation, report, spend)
 
     def record_obsolete(self, shard: Shard, lineage: Lineage, report: Ended, spend: Spend) -> Spend:
         """Record the usage of a row at a provider's batch API whose task was cancelled or paused. Return it, priced."""
         spend = self._priced(shard.handler, report, spend)
-        self._book(shard, lineage, None, report, msgspec.structs.replace(spend, truncated=0))
+        self._add_to_totals(shard, lineage, None, report, msgspec.structs.replace(spend, truncated=0))
         return spend
 
     def _has_lineage(self, task: Task, shard: Shard) -> bool:
@@ -87,14 +89,16 @@ class Spending:
             return LINEAGE in self._table.batches[shard.batch].meta
         return task.body.lineage is not None or task.body.step is not None
 
-    def _book(
+    def _add_to_totals(
         self, shard: Shard, lineage: Lineage, reservation: Reservation | None, report: Ended, spend: Spend
     ) -> None:
+        """Add usage to the totals of its tenant and its batch, to their caps, and to the accounts of the work above."""
         day = self._table.now_us // DAY_US
-        self._add((shard.tenant, day, shard.handler, None), spend)
-        self._add((shard.tenant, day, shard.handler, shard.batch), spend)
+        self._add_to_subtotal((shard.tenant, day, shard.handler, None), spend)
+        self._add_to_subtotal((shard.tenant, day, shard.handler, shard.batch), spend)
+        # Estimated usage of a failed attempt is not that of a whole answer, so it does not change the average row.
         whole = not spend.estimated or report.verdict == Verdict.SUCCEEDED
-        self._enforce(shard, reservation, spend, whole=whole)
+        self._charge_caps_and_limits(shard, reservation, spend, whole=whole)
         if lineage.above:
             # The subtotals above already count a row for its own batch.
             own_batch = encode(shard.batch, "batch") if shard.batch else ""
@@ -105,13 +109,13 @@ class Spending:
     def write(self) -> None:
         """Add the changed subtotals to the commit."""
         for group in self.unwritten:
-            key, spend = self._open[group]
+            key, spend = self._subtotals[group]
             tenant, day, handler, batch = group
             value = msgspec.json.encode(Subtotal(tenant, day, handler, batch or 0, spend))
             self._table.commit.records.append(RecordChange(BY_TENANT if batch is None else BY_BATCH, key, value))
         self.unwritten = {}
-        if len(self._open) > _MAX_OPEN:
-            self._open = {}
+        if len(self._subtotals) > _MAX_SUBTOTALS_IN_MEMORY:
+            self._subtotals = {}
 
     def _priced(self, handler: str, report: Ended, spend: Spend) -> Spend:
         """Return a model's usage at the scheduler's prices, and that of any other handler as it was reported."""
@@ -129,31 +133,33 @@ class Spending:
         spec = self._table.executor.handlers.get(handler)
         return None if spec is None else spec.price
 
-    def _add(self, group: _Group, spend: Spend) -> None:
-        key, before = self._open.get(group) or (self._new_key(group), NOTHING)
-        self._open[group] = key, before + spend
+    def _add_to_subtotal(self, group: _Group, spend: Spend) -> None:
+        key, before = self._subtotals.get(group) or (self._new_key(group), NOTHING)
+        self._subtotals[group] = key, before + spend
         self.unwritten[group] = None
 
     def _new_key(self, group: _Group) -> str:
         tenant, day, _, batch = group
-        self._opened += 1
+        self._subtotals_created += 1
         prefix = Subtotal.prefix(tenant if batch is None else batch, day)
-        return f"{prefix}{self._table.now_us:x}.{self._table.epoch}.{self._opened}"
+        return f"{prefix}{self._table.now_us:x}.{self._table.epoch}.{self._subtotals_created}"
 
-    def _enforce(self, shard: Shard, reservation: Reservation | None, spend: Spend, *, whole: bool) -> None:
+    def _charge_caps_and_limits(
+        self, shard: Shard, reservation: Reservation | None, spend: Spend, *, whole: bool
+    ) -> None:
         """Charge usage to the caps and, for a model, to the rate limits.
 
         Other handlers charge their rate limits themselves, through `Context.used`.
         """
-        model = shard.handler.startswith(MODEL)
-        uncounted = model and spend.calls > 0 and not spend.tokens
-        if model and not uncounted and reservation is not None:
+        is_model = shard.handler.startswith(MODEL)
+        lacks_token_counts = is_model and spend.calls > 0 and not spend.tokens
+        if is_model and not lacks_token_counts and reservation is not None:
             # The rows of a micro-batch share its requests, so take the maximum and not the sum. The number is 0 if all
             # answers were cached, and above 1 if a request was repeated.
             before = reservation.spent or {}
             requests = max(before.get(REQUESTS, 0), spend.calls * MILLION)
             reservation.spent = {TOKENS: before.get(TOKENS, 0) + spend.tokens * MILLION, REQUESTS: requests}
-        if self._batch and shard.batch == self._batch:
+        if self._watched_batch and shard.batch == self._watched_batch:
             self.watched += spend
         if self._caps.active:
             self._caps.record(shard, spend, whole=whole)

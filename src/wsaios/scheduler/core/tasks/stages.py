@@ -22,11 +22,13 @@ class Stages:
     def pass_on(self, task: Task, result: bytes) -> None:
         """Pass the result of a handler that is not the last to the next one."""
         table = self._table
-        before = self._table.shards[task.shard]
+        previous_shard = self._table.shards[task.shard]
         handler = task.body.then[0]
-        template = NewTask(handler, b"", tenant=before.tenant, priority=task.body.priority, lineage=task.body.lineage)
-        template.concurrency_key = self._key(before, handler)
-        shard = table.shard(template, before.batch)
+        template = NewTask(
+            handler, b"", tenant=previous_shard.tenant, priority=task.body.priority, lineage=task.body.lineage
+        )
+        template.concurrency_key = self._next_concurrency_key(previous_shard, handler)
+        shard = table.shard(template, previous_shard.batch)
         queue = queue_of(table.batches[shard.batch].meta, handler) if shard.batch else None
         advanced = table.pass_on(task, shard, result)
         if queue is None or queue.overflow == "wait" or queue.taken <= queue.buffer:
@@ -34,25 +36,25 @@ class Stages:
             return
         if queue.overflow == "drop_oldest":
             table.executor.offer(advanced, shard)
-            self._drop(queue, shard, advanced)
+            self._drop_oldest(queue, shard, advanced)
             return
         queue.lost += 1
         reason = f"the queue for {handler} is full: {amount(queue.taken - 1, 'row')} in a buffer of {queue.buffer:,}"
         table.close(advanced, State.FAILED, reason, failure=Failure(OVERFLOW, reason))
 
-    def _key(self, before: Shard, handler: str) -> str:
+    def _next_concurrency_key(self, previous_shard: Shard, handler: str) -> str:
         """Return the concurrency key for the next stage.
 
         A key given to the task applies to all stages. A handler's default key applies only to that handler.
         """
         handlers = self._table.executor.handlers
-        own, following = (
+        previous_default, next_default = (
             str(spec.calls.get("concurrency_key", "")) if spec is not None else ""
-            for spec in (handlers.get(before.handler), handlers.get(handler))
+            for spec in (handlers.get(previous_shard.handler), handlers.get(handler))
         )
-        return following if before.concurrency_key == own else before.concurrency_key
+        return next_default if previous_shard.concurrency_key == previous_default else previous_shard.concurrency_key
 
-    def _drop(self, queue: Queue, shard: Shard, newest: Task) -> None:
+    def _drop_oldest(self, queue: Queue, shard: Shard, newest: Task) -> None:
         """Cancel the oldest waiting row of a queue, which may be `newest`.
 
         Running rows are never dropped. If all the others are running, the queue may exceed its buffer by one row.
@@ -60,9 +62,9 @@ class Stages:
         window = self._table.executor.windows[shard.id]
         oldest = window.head() or newest
         if oldest is newest and len(window) <= 1:
-            again = [*self._table.executor.due.of_shard(shard.id)]
-            if not again and queue.taken <= queue.buffer + 1:
+            retrying = [*self._table.executor.due.of_shard(shard.id)]
+            if not retrying and queue.taken <= queue.buffer + 1:
                 return
-            oldest = min((newest, *again), key=lambda task: task.id)
+            oldest = min((newest, *retrying), key=lambda task: task.id)
         queue.lost += 1
         self._table.close(oldest, State.CANCELLED, f"{DROPPED} in the queue for {queue.handler}")

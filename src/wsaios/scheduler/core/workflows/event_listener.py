@@ -20,8 +20,9 @@ class RunEventListener:
         """Create the listener. `loading` returns whether some runs are not in memory yet."""
         self._waits = waits
         self._loading = loading
+        # None until the search has ended, and also if it was abandoned because the filters took too long.
         self._recipients: list[StepRef] | None = None
-        self._searched = False
+        self._search_ended = False
         self._event: EmittedEvent | None = None
 
     def ready(self, event: EmittedEvent) -> bool:
@@ -31,9 +32,9 @@ class RunEventListener:
         if self._event is not event:
             self._event = event
             self._recipients = None
-            self._searched = False
-            self._waits.find_recipients(event, self._found)
-        return self._searched
+            self._search_ended = False
+            self._waits.find_recipients(event, self._recipients_found)
+        return self._search_ended
 
     def admit(self, event: EmittedEvent) -> None:
         """Raise `InvalidInput` or `QuotaExceeded` if the event must be refused."""
@@ -47,6 +48,6 @@ class RunEventListener:
         self._event = None
         return bool(self._recipients)
 
-    def _found(self, recipients: list[StepRef] | None) -> None:
+    def _recipients_found(self, recipients: list[StepRef] | None) -> None:
         self._recipients = recipients
-        self._searched = True
+        self._search_ended = True
