@@ -1,1 +1,4 @@
-"""Work and all that it has started: its cancellation, and its upgrade. The caps are checked in `dispatch`."""
+"""Cancelling work together with all that it has started, and converting the caps that old releases stored.
+
+The caps themselves are checked in `dispatch`.
+"""

@@ -1,4 +1,8 @@
-"""Cancels the tasks, batches and runs that cancelled work has started, directly or through other work."""
+"""Cancels the tasks, batches and runs that cancelled work has started, directly or through other work.
+
+Work is *below* the work that started it, and its *lineage* lists the work *above* it. `Cancellations` says which
+descendants are spared. Those get a *mark*, which is described in `spared.py`.
+"""
 
 from collections.abc import Iterable, Mapping
 from functools import partial
@@ -22,8 +26,8 @@ _FACT: Final = "cancelled_work"
 _REPLACED: Final = "replaced"
 _CHUNK: Final = 1000
 _CLOCK_SKEW_MS: Final = 60_000
-"""The ids of tasks that came through the intake follow the database's clock, which may be behind the owner's."""
-_Outcomes = Mapping[int, int]
+"""The ids of tasks that came through the intake follow the database's clock, which may be behind the leader's."""
+_StatesById = Mapping[int, int]
 """The states of tasks, by id."""
 
 
@@ -32,8 +36,8 @@ class _Cause(NamedTuple):
 
     Attributes:
         cancelled: The outermost cancelled work above it.
-        unknown: The tasks between the cancelled work and this work that may have succeeded. Only the ledger knows.
-            A `Flag.FOLLOW_UP` stands for a success above it, so it is listed too, even if it is this work.
+        unknown: The ids of the tasks in between that may have succeeded, which only the ledger knows. A task with
+            `Flag.FOLLOW_UP` counts as succeeded, so it is listed too, even if it is this work itself.
         is_routine: Whether all cancelled work above it was only replaced by a trigger's next firing.
     """
 
@@ -46,13 +50,13 @@ class _Cause(NamedTuple):
         """The reason with which the work ends."""
         return reason_for(self.cancelled)
 
-    def is_below_success(self, outcomes: _Outcomes) -> bool:
+    def is_below_success(self, ancestor_states: _StatesById) -> bool:
         """Return whether one of those tasks has succeeded. One that has been pruned counts as such."""
-        return any(outcomes.get(task_id, State.SUCCEEDED) == State.SUCCEEDED for task_id in self.unknown)
+        return any(ancestor_states.get(task_id, State.SUCCEEDED) == State.SUCCEEDED for task_id in self.unknown)
 
 
-class _Covered(NamedTuple):
-    """What was pending when a scan began."""
+class _ScanScope(NamedTuple):
+    """The cancellations and changes of marks that were pending when a scan began, and that it completes."""
 
     cancellations: dict[str, tuple[int, int]]
     marks: dict[str, MarkChange]
@@ -64,24 +68,34 @@ class _Covered(NamedTuple):
         return join(max(0, min(times_ms) - _CLOCK_SKEW_MS), 0, 0)
 
 
-def _outcomes_in(answer: QueryResult) -> _Outcomes:
+def _states_in(answer: QueryResult) -> _StatesById:
+    """Return the states of the tasks in an answer. A `Flag.FOLLOW_UP` counts as succeeded; see `_Cause`."""
     records: list[Task | Outcome] = [*answer.tasks, *answer.outcomes]
     return {task.id: State.SUCCEEDED if task.body.flags & Flag.FOLLOW_UP else task.state for task in records}
 
 
+def _is_cancelled_here(cause: _Cause, ancestor_states: _StatesById, *, is_function_child: bool) -> bool:
+    """Decide about a plain task, or about a model call that a durable function has made.
+
+    Below a successful task, a plain task is spared. So is a durable function, which then does not cancel its model
+    call. Anywhere else the plain task is cancelled, and the function cancels its call itself.
+    """
+    is_below_success = cause.is_below_success(ancestor_states)
+    return is_below_success if is_function_child else not is_below_success
+
+
 class Cancellations:
-    """Finds the descendants of cancelled work by their lineages, in one scan of the unfinished tasks for all of it.
+    """Finds the descendants of cancelled work by their lineages. One scan of the unfinished tasks serves all of it.
 
     A cancellation is stored as a fact until a scan has completed, so it continues after a crash. Work that is started
     or replayed after the cancellation, for example to clean up, is left alone. So are the steps of a run, the rows of a
-    batch and the children of a durable function: they are cancelled with that work.
+    batch and the children of a durable function: the run, batch or function cancels those itself.
 
     Two kinds of descendants are spared:
 
-    - Below a task that has succeeded, the tasks that call no model. That task keeps its result, so the follow-ups that
-      it has scheduled are due. Model calls, batches and runs there are cancelled. This includes a task that it has
-      only joined. `SparedWork` refuses their later model calls, unless a trigger has only replaced the cancelled work.
-      Its changes of marks share the scan.
+    - The follow-ups that a successful task has submitted or joined, if they are tasks and call no model. That task
+      keeps its result, so they are still due. `SparedWork` refuses the model calls that they submit later, unless the
+      cancelled work was only replaced by a trigger's next firing.
     - Work with an idempotency key that another unfinished task has joined, with all that is below it. It is cancelled
       with the last of those tasks.
     """
@@ -99,10 +113,10 @@ class Cancellations:
         self._scanning = False
         self._cancelled_batches: set[int] = set()
         # The tasks with `Flag.SHARED` that the pending cancellations have met.
-        self._shared: set[int] = set()
+        self._shared_tasks: set[int] = set()
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """Continue the cancellations that the previous owner left unfinished."""
+        """Continue the cancellations that the previous leader left unfinished."""
         for component, name, value in facts:
             if component == _FACT:
                 created_us, cancelled_us, *notes = value
@@ -112,29 +126,30 @@ class Cancellations:
 
     def store(self) -> None:
         """Add the new cancellations to the commit, and have `run` called in another step."""
-        self._take()
+        self._take_new()
         self._table.ask(ById(()), lambda _: None)
 
     def run(self) -> None:
         """Cancel the descendants that are in memory, so that none of them starts, and begin a scan for the others."""
         table = self._table
-        self._take()
+        self._take_new()
         if table.lineages.joins:
             self._cancel_abandoned()
-        self._visit(list(table.tasks.values()))
+        self._apply_pending(list(table.tasks.values()))
         self._cancel_batches()
         for run, lineage in self._runs.lineages():
             if cause := self._cause(encode(run.id, "run"), lineage, run.created_us):
-                self._pass_on(encode(run.id, "run"), cause)
+                self._note_if_routine(encode(run.id, "run"), cause)
                 self._runs.end(run.id, cause.reason)
         if self._spared.pending:
             self._spared.change_batches_and_runs(self.pending)
         if not self._scanning and not self._runs.loading:
             self._scanning = True
-            covered = _Covered(dict(self.pending), dict(self._spared.pending))
-            self._scan(covered, covered.first_id(), table.id_high)
+            scope = _ScanScope(dict(self.pending), dict(self._spared.pending))
+            self._scan(scope, scope.first_id(), table.id_high)
 
-    def _take(self) -> None:
+    def _take_new(self) -> None:
+        """Move the new cancellations and changes of marks to the pending ones, and store them."""
         table = self._table
         for name, created_us in table.lineages.cancelled.items():
             self.pending[name] = created_us, table.now_us
@@ -143,11 +158,11 @@ class Cancellations:
         table.lineages.cancelled = {}
         self._spared.take_changes()
 
-    def _visit(self, tasks: list[Task], outcomes: _Outcomes | None = None) -> None:
+    def _apply_pending(self, tasks: list[Task], ancestor_states: _StatesById | None = None) -> None:
         """Apply the pending cancellations to these tasks, and then the pending changes of marks."""
         if self.pending:
-            self._shared.update(task.id for task in tasks if task.body.flags & Flag.SHARED)
-            self._cancel_tasks(tasks, outcomes)
+            self._shared_tasks.update(task.id for task in tasks if task.body.flags & Flag.SHARED)
+            self._cancel_tasks(tasks, ancestor_states)
         if self._spared.pending:
             self._spared.change_tasks(tasks, self.pending)
 
@@ -166,13 +181,14 @@ class Cancellations:
 
     def _cause(self, name: str, lineage: Lineage, created_us: int, task: Task | None = None) -> _Cause | None:
         """Return the cancellation that reaches some work. Work that another task has joined is handed over instead."""
-        cancelled = [
-            ancestor
-            for ancestor in filter(self.pending.__contains__, lineage.above)
-            if created_us <= (at_us := self.pending[ancestor][1]) and not (task and replayed_since(task, at_us))
-        ]
+        cancelled = []
+        for ancestor in filter(self.pending.__contains__, lineage.above):
+            _, cancelled_us = self.pending[ancestor]
+            if created_us <= cancelled_us and not (task and replayed_since(task, cancelled_us)):
+                cancelled.append(ancestor)
         if not cancelled:
             return None
+        outermost = cancelled[0]
         between = lineage.between(cancelled[-1])
         joins = self._table.lineages.joins
         if joins and any(joins.hand_over(work, lineage.above) for work in (*between, name)):
@@ -181,23 +197,24 @@ class Cancellations:
         replaced = self._table.lineages.replaced
         replaced.add_children(lineage.above, cancelled)
         is_routine = all(ancestor in replaced for ancestor in cancelled)
-        return _Cause(cancelled[0], list(filter(self._may_have_succeeded, tasks)), is_routine)
+        return _Cause(outermost, list(filter(self._may_have_succeeded, tasks)), is_routine)
 
-    def _pass_on(self, name: str, cause: _Cause) -> None:
+    def _note_if_routine(self, name: str, cause: _Cause) -> None:
         """Note that the cancellation of some work is routine, if its cause is."""
         if cause.is_routine:
             self._table.lineages.replaced.add(name)
 
     def _may_have_succeeded(self, task_id: int) -> bool:
+        """Return False if it is known without the ledger that a task does not count as succeeded."""
         table = self._table
         if (task := table.tasks.get(task_id)) is not None:
             return bool(task.body.flags & Flag.FOLLOW_UP)
         return table.ended_now.get(task_id, State.SUCCEEDED) == State.SUCCEEDED
 
-    def _cancel_tasks(self, tasks: list[Task], outcomes: _Outcomes | None = None) -> None:
+    def _cancel_tasks(self, tasks: list[Task], ancestor_states: _StatesById | None = None) -> None:
         """Cancel those of the tasks that a cancellation reaches.
 
-        Where that depends on how the tasks above have ended, ask the ledger, and continue with its `outcomes`.
+        Where that depends on how the tasks above have ended, ask the ledger, and continue with its `ancestor_states`.
         """
         undecided: set[int] = set()
         for task in tasks:
@@ -207,42 +224,45 @@ class Cancellations:
             cause = self._cause(encode(task.id), body.lineage, body.accepted_us, task)
             if cause is None:
                 continue
-            is_child = body.durable is not None and bool(body.durable.parent)
+            is_function_child = body.durable is not None and bool(body.durable.parent)
             is_model_call = calls_model(self._table, task)
             if not is_model_call:
-                self._mark(task, body.lineage, cause)
-            if is_child and not is_model_call:
+                self._mark_as_spared(task, body.lineage, cause)
+            if is_function_child and not is_model_call:
                 continue
-            if is_model_call and not is_child:
+            if is_model_call and not is_function_child:
                 self._cancel_task(task, cause)
-            elif cause.unknown and outcomes is None:
+            elif cause.unknown and ancestor_states is None:
                 undecided.update(cause.unknown, (task.id,))
-            # Below a success, a durable function is spared, so its model calls have to be cancelled without it.
-            elif cause.is_below_success(outcomes or {}) == is_child:
+            elif _is_cancelled_here(cause, ancestor_states or {}, is_function_child=is_function_child):
                 self._cancel_task(task, cause)
         if undecided:
-            self._table.ask(ById(tuple(sorted(undecided))), self._decide_tasks)
+            self._table.ask(ById(tuple(sorted(undecided))), self._ancestors_loaded)
 
     def _cancel_task(self, task: Task, cause: _Cause) -> None:
         if task.body.flags & Flag.STARTED_WORK:
-            self._pass_on(encode(task.id), cause)
+            self._note_if_routine(encode(task.id), cause)
         self._control.cancel(task, cause.reason)
 
-    def _decide_tasks(self, answer: QueryResult) -> None:
-        self._shared.update(outcome.id for outcome in answer.outcomes if outcome.body.flags & Flag.SHARED)
-        self._visit(self._table.adopt(answer.tasks), _outcomes_in(answer))
+    def _ancestors_loaded(self, answer: QueryResult) -> None:
+        """Decide about the tasks for which `_cancel_tasks` had to ask the ledger."""
+        self._shared_tasks.update(outcome.id for outcome in answer.outcomes if outcome.body.flags & Flag.SHARED)
+        self._apply_pending(self._table.adopt(answer.tasks), _states_in(answer))
 
-    def _mark(self, task: Task, lineage: Lineage, cause: _Cause) -> None:
-        """Mark a task as spared before it is known to be, because it may submit a model call meanwhile."""
+    def _mark_as_spared(self, task: Task, lineage: Lineage, cause: _Cause) -> None:
+        """Mark a task as spared before that is decided, because it may submit a model call meanwhile.
+
+        It gets no mark if it is a follow-up of routinely replaced work, or is shared with unrelated work.
+        """
         if cause.is_routine and cause.unknown:
             return
-        if not self._shared.isdisjoint(cause.unknown):
+        if not self._shared_tasks.isdisjoint(cause.unknown):
             self._table.lineages.mark(task, "")
         elif not lineage.spared_from or lineage.spared_from in lineage.between(cause.cancelled):
             self._table.lineages.mark(task, cause.cancelled)
 
-    def _cancel_batches(self, outcomes: _Outcomes | None = None) -> None:
-        """Cancel the batches that a cancellation reaches. `outcomes` is as in `_cancel_tasks`."""
+    def _cancel_batches(self, ancestor_states: _StatesById | None = None) -> None:
+        """Cancel the batches that a cancellation reaches. `ancestor_states` is as in `_cancel_tasks`."""
         undecided: set[int] = set()
         for batch in list(self._table.batches.values()):
             if LINEAGE not in batch.meta or over(batch) or batch.id in self._cancelled_batches:
@@ -255,42 +275,43 @@ class Cancellations:
                 self._table.lineages.mark_batch(batch, cause.cancelled)
             elif PARENT not in batch.meta:
                 self._cancel_batch(batch, cause)
-            elif outcomes is None:
+            elif ancestor_states is None:
                 undecided.update(cause.unknown)
-            elif outcomes.keys() >= set(cause.unknown) and cause.is_below_success(outcomes):
+            elif ancestor_states.keys() >= set(cause.unknown) and cause.is_below_success(ancestor_states):
                 self._cancel_batch(batch, cause)
         if undecided:
-            self._table.ask(ById(tuple(sorted(undecided))), lambda answer: self._cancel_batches(_outcomes_in(answer)))
+            self._table.ask(ById(tuple(sorted(undecided))), lambda answer: self._cancel_batches(_states_in(answer)))
 
     def _cancel_batch(self, batch: Batch, cause: _Cause) -> None:
-        self._pass_on(encode(batch.id, "batch"), cause)
+        self._note_if_routine(encode(batch.id, "batch"), cause)
         self._cancelled_batches.add(batch.id)
         if batch.state == BatchState.STAGING:
             self._batches.discard(batch)
         else:
             self._control.act(Act(None, "cancel", Scope("batch", batch.id), cause.reason))
 
-    def _scan(self, covered: _Covered, after: int, upto: int) -> None:
-        self._table.ask(LiveAfter(after, upto, _CHUNK), partial(self._scanned, covered, upto))
+    def _scan(self, scope: _ScanScope, after: int, last_id: int) -> None:
+        self._table.ask(LiveAfter(after, last_id, _CHUNK), partial(self._chunk_loaded, scope, last_id))
 
-    def _scanned(self, covered: _Covered, upto: int, answer: QueryResult) -> None:
-        self._visit(self._table.adopt(task for task in answer.tasks if task.body.lineage is not None))
+    def _chunk_loaded(self, scope: _ScanScope, last_id: int, answer: QueryResult) -> None:
+        self._apply_pending(self._table.adopt(task for task in answer.tasks if task.body.lineage is not None))
         if len(answer.tasks) >= _CHUNK:
-            self._scan(covered, answer.tasks[-1].id, upto)
+            self._scan(scope, answer.tasks[-1].id, last_id)
         else:
             heirs = {decode(heir) for joiners in self._table.lineages.joins.inherited().values() for heir in joiners}
             # This query is answered after the one about the undecided tasks, which needs `pending`.
-            self._table.ask(ById(tuple(sorted(heirs))), partial(self._complete, covered))
+            self._table.ask(ById(tuple(sorted(heirs))), partial(self._complete_scan, scope))
 
-    def _complete(self, covered: _Covered, heirs: QueryResult) -> None:
+    def _complete_scan(self, scope: _ScanScope, heirs: QueryResult) -> None:
+        """Forget what a scan has applied to all tasks, except for work that has been cancelled again meanwhile."""
         self._scanning = False
         self._cancelled_batches.clear()
-        self._spared.complete(covered.marks)
-        if covered.cancellations:
+        self._spared.complete(scope.marks)
+        if scope.cancellations:
             self._spared.mark_inherited(self._table.adopt(heirs.tasks))
-        for name, times in covered.cancellations.items():
+        for name, times in scope.cancellations.items():
             if self.pending[name] == times:
                 del self.pending[name]
                 self._table.commit.facts.append((_FACT, name, None))
         if not self.pending:
-            self._shared.clear()
+            self._shared_tasks.clear()

@@ -1,6 +1,8 @@
 """Refuses the model calls of work that a cancellation has spared, until someone continues that work.
 
-Such work is marked by `Lineage.spared_from`, and all that it starts inherits the mark.
+When work is cancelled, some of its descendants go on; see `Cancellations`. They must not spend any more, so they get a
+*mark*: `Lineage.spared_from`, the name of the cancelled work. All that they start inherits the mark. Work is
+*continued*, and loses its mark, when it is replayed or retried, or when a task without a mark joins it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -33,7 +35,7 @@ class MarkChange(NamedTuple):
 
 
 def reason_for(cancelled: str) -> str:
-    """Return why work ends that is below this cancelled work. A cycle is named by its goal."""
+    """Return the reason with which work below this cancelled work ends. For a goal's cycle, it names the goal."""
     return CANCELLED_ABOVE + cancelled.partition(".")[0]
 
 
@@ -62,7 +64,7 @@ class SparedWork:
         self.pending: dict[str, MarkChange] = {}
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """Continue the changes that the previous owner left unfinished."""
+        """Continue the changes that the previous leader left unfinished."""
         self.pending.update((name, MarkChange(*value)) for component, name, value in facts if component == _FACT)
 
     def refuse_model_calls(self) -> None:
@@ -88,21 +90,25 @@ class SparedWork:
                 table.ask(ById((decode(name),)), partial(self._joined_task_loaded, joiner))
             elif kind_of(name) == "batch":
                 if (batch := table.batches.get(decode(name, "batch"))) is not None:
-                    self._continue_for(joiner, name, lineage_in(batch.meta))
+                    self._continue_joined_work(joiner, name, lineage_in(batch.meta))
             elif (terms := self._runs.accounts.by_run.get(decode(name, "run"))) is not None:
-                self._continue_for(joiner, name, terms.lineage)
+                self._continue_joined_work(joiner, name, terms.lineage)
 
     def _joined_task_loaded(self, joiner: Lineage, answer: QueryResult) -> None:
         for task in self._table.adopt(answer.tasks):
-            self._continue_for(joiner, encode(task.id), self._table.lineages.of(task))
+            self._continue_joined_work(joiner, encode(task.id), self._table.lineages.of(task))
 
-    def _continue_for(self, joiner: Lineage, name: str, lineage: Lineage) -> None:
+    def _continue_joined_work(self, joiner: Lineage, name: str, lineage: Lineage) -> None:
+        """Continue work that has a mark, unless the task that has joined it is below the same cancelled work."""
         lineages = self._table.lineages
         if lineage.spared_from and lineage.spared_from not in joiner.above:
             lineages.new_marks[name] = ""
 
     def mark_inherited(self, heirs: Iterable[Task]) -> None:
-        """Mark the shared work that only spared tasks have inherited. `heirs` are all tasks that have inherited any."""
+        """Mark the joined work that now goes on only for spared tasks.
+
+        `heirs` are all tasks that have inherited work.
+        """
         lineages = self._table.lineages
         mark_of = {encode(heir.id): lineages.of(heir).spared_from for heir in heirs}
         for work, joiners in lineages.joins.inherited().items():
@@ -154,17 +160,20 @@ class SparedWork:
         if not changes:
             return None
         latest = max(changes, key=lambda change: change.at_us)
-        is_cancelled_since = any(cancellations[work][1] > latest.at_us for work in cancellations.keys() & lineage.above)
+        cancelled_above = (cancellations[work] for work in cancellations.keys() & lineage.above)
+        is_cancelled_since = any(cancelled_us > latest.at_us for _, cancelled_us in cancelled_above)
         if is_cancelled_since or bool(latest.spared_from) == bool(mark):
             return None
         return latest.spared_from
 
     def _mark_task(self, task: Task, spared_from: str) -> None:
+        """Set a task's mark, and cancel the task if it is spared and calls a model."""
         self._table.lineages.mark(task, spared_from)
         if spared_from and calls_model(self._table, task):
             self._control.cancel(task, reason_for(spared_from))
 
     def _mark_batch(self, batch: Batch, spared_from: str) -> None:
+        """Set a batch's mark, and cancel the batch if it is spared and calls a model."""
         self._table.lineages.mark_batch(batch, spared_from)
         if spared_from and has_model(batch) and batch.state == BatchState.SEALED:
             self._control.act(Act(None, "cancel", Scope("batch", batch.id), reason_for(spared_from)))

@@ -35,9 +35,10 @@ class Upgrade:
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
         """Query the listed tasks, if there are any, and the totals of their child batches."""
         table = self._table
-        listed = next((value for *key, value in facts if tuple(key) == _FACT), None)
-        if listed is None:
+        task_ids = next((value for *key, value in facts if tuple(key) == _FACT), None)
+        if task_ids is None:
             return
+        # Each child batch, with two answers: its subtotals of usage, and the step of its parent.
         batches: list[tuple[Batch, list[QueryResult]]] = []
         for batch in table.batches.values():
             if (parent := parent_of(batch.meta)) is not None and LINEAGE not in batch.meta:
@@ -45,11 +46,12 @@ class Upgrade:
                 batches.append((batch, answers))
                 table.ask(records_of(BY_BATCH, Subtotal.prefix(batch.id)), answers.append)
                 table.ask(RecordsByKey(STEPS, (parent.step,), 0), answers.append)
-        table.ask(ById(tuple(sorted(listed))), partial(self._convert, actions_in(facts), batches))
+        table.ask(ById(tuple(sorted(task_ids))), partial(self._convert, actions_in(facts), batches))
 
     def _convert(
         self, actions: dict[int, Lineage], batches: list[tuple[Batch, list[QueryResult]]], listed: QueryResult
     ) -> None:
+        """Convert the listed tasks and their child batches. `actions` has the lineages of the tasks of goals."""
         table = self._table
         table.commit.facts.append((*_FACT, None))
         work: list[Task | Outcome | Batch] = [
@@ -57,18 +59,19 @@ class Upgrade:
             *listed.outcomes,
             *(batch for batch, _ in batches),
         ]
-        totals = {batch.id: answers for batch, answers in batches}
+        batch_answers = {batch.id: answers for batch, answers in batches}
         # A parent has a smaller id than its children, so it is converted first.
         for task_or_batch in sorted(work, key=lambda task_or_batch: task_or_batch.id):
             if isinstance(task_or_batch, Batch):
-                self._convert_batch(task_or_batch, *totals[task_or_batch.id])
+                self._convert_batch(task_or_batch, *batch_answers[task_or_batch.id])
             else:
                 self._convert_task(task_or_batch, actions.get(task_or_batch.id))
 
-    def _convert_task(self, task: Task | Outcome, of_goal: Lineage | None) -> None:
+    def _convert_task(self, task: Task | Outcome, goal_lineage: Lineage | None) -> None:
+        """Give a task its lineage, and charge the accounts above it with the usage that its parent has not counted."""
         durable = task.body.durable
         assert durable is not None  # the migration has listed only such tasks
-        lineage = of_goal or self._below(durable.parent)
+        lineage = goal_lineage or self._lineage_below(durable.parent)
         self._charge(lineage.charged, _minus(task.body.spend or NOTHING, durable.passed or NOTHING))
         if isinstance(task, Task):
             task.body.lineage = lineage if lineage.above else None
@@ -77,15 +80,16 @@ class Upgrade:
                 self.adopt_budget(task)
 
     def _convert_batch(self, batch: Batch, subtotals: QueryResult, steps: QueryResult) -> None:
+        """Do the same for a child batch."""
         parent = parent_of(batch.meta)
         assert parent is not None  # checked when it was chosen
-        lineage = self._below(parent.task)
-        passed = next((decode_step(record.value).spend for record in steps.records), None)
-        self._charge(lineage.charged, _minus(total_of(subtotals), passed or NOTHING))
+        lineage = self._lineage_below(parent.task)
+        counted_by_parent = next((decode_step(record.value).spend for record in steps.records), None)
+        self._charge(lineage.charged, _minus(total_of(subtotals), counted_by_parent or NOTHING))
         put_lineage(batch.meta, lineage)
         self._table.touch_batch(batch)
 
-    def _below(self, parent: int) -> Lineage:
+    def _lineage_below(self, parent: int) -> Lineage:
         """Return the lineage of a task's children. If the task has ended, they are cancelled, and need none."""
         task = self._table.tasks.get(parent)
         if task is None:
@@ -106,6 +110,7 @@ class Upgrade:
         self._table.ask(records_of(LATE, prefix_of(task.id)), partial(self._move_late_usage, encode(task.id)))
 
     def _move_late_usage(self, name: str, answer: QueryResult) -> None:
+        """Charge an account with the usage that was stored apart, because it was reported after its attempt."""
         for record in answer.records:
             self._table.commit.records.append(RecordChange(LATE, record.key, None))
             self._charge([name], decode_late(record.value).spend)
@@ -118,6 +123,7 @@ class Upgrade:
 
 
 def _minus(total: Spend, part: Spend) -> Spend:
+    """Subtract the whole-number fields, such as tokens and cost. The other fields get their defaults."""
     amounts: dict[str, Any] = {
         name: value for name, value in msgspec.structs.asdict(total).items() if isinstance(value, int)
     }
