@@ -1,4 +1,7 @@
-"""Starting the child task of a ``call`` and the child batch of a ``call_many``."""
+"""Starting the child task of a ``call`` and the child batch of a ``call_many``.
+
+In both, `key` is the record key of the step that starts the child.
+"""
 
 from hashlib import blake2b
 from typing import Final
@@ -36,24 +39,24 @@ class Children:
             self._batches.discard(batch)
         request.batch = 0
 
-    def start_task(self, request: WatchStep, key: str, step: StepRecord, ended: list[Outcome]) -> None:
+    def start_task(self, request: WatchStep, key: str, step: StepRecord, earlier_outcomes: list[Outcome]) -> None:
         """Start the child task of a ``call``. Its lane must have been checked already.
 
-        `ended` has the outcome of the child that this step started earlier, if any. If that child failed, was lost or
-        was cancelled, it is replayed, so it keeps its id, its steps and its idempotency keys. A new task is submitted
-        instead if the child has no steps and the function now calls it with other arguments.
+        `earlier_outcomes` has the outcome of the child that this step started earlier, if any. If that child failed,
+        was lost or was cancelled, it is replayed, so it keeps its id, its steps and its idempotency keys. A new task is
+        submitted instead if the child has no steps and the function now calls it with other arguments.
         """
         new = request.child
         table = self._table
         assert new is not None
         new.lineage = self._lineage_below(request)
         digest = blake2b(new.handler.encode() + new.payload, digest_size=8).hexdigest()
-        if ended and self._replay(ended[0], digest):
+        if earlier_outcomes and self._replay_earlier_child(earlier_outcomes[0], digest):
             table.lineages.unchecked.append((table.tasks[step.child], True))
         else:
             self._admission.submit(Submit(None, [new]))
             step.child = new.id
-            self._keep(new.id, request.task)
+            self._keep_with_parent(new.id, request.task)
         body = table.tasks[step.child].body
         durable = body.durable = body.durable or Durable()
         durable.parent = request.task
@@ -63,7 +66,8 @@ class Children:
         durable.arguments = request.wait.arguments
         body.lineage = new.lineage
 
-    def _replay(self, outcome: Outcome, digest: str) -> bool:
+    def _replay_earlier_child(self, outcome: Outcome, digest: str) -> bool:
+        """Replay the child that a step started earlier, if that is possible, and return whether it was."""
         durable = outcome.body.durable
         if durable is None or outcome.state not in _REPLAYABLE or not (durable.recorded or durable.digest == digest):
             return False
@@ -80,7 +84,7 @@ class Children:
         batch.meta[PARENT] = msgspec.to_builtins(ParentStep(request.task, key))
         put_lineage(batch.meta, self._lineage_below(request))
         self._batches.seal(SealBatch(None, batch.id))
-        self._keep(batch.id, request.task)
+        self._keep_with_parent(batch.id, request.task)
         return True
 
     def restart_batch(self, request: WatchStep, batch: Batch) -> None:
@@ -101,5 +105,6 @@ class Children:
         lineages.note_child(lineage)
         return lineage
 
-    def _keep(self, child: int, parent: int) -> None:
+    def _keep_with_parent(self, child: int, parent: int) -> None:
+        """Record that a child must not be pruned before its parent."""
         self._table.commit.records.append(RecordChange(KEPT, f"{prefix_of(child)}{parent}", b""))

@@ -1,7 +1,7 @@
-"""Let a cancelled function run its clean-up, although its task has ended.
+"""Let a cancelled durable function run its clean-up code, such as ``finally`` blocks, although its task has ended.
 
-A call that is in memory does so itself, and may still store steps. For any other function, a new task starts it again
-on the steps of the cancelled one, and it is cancelled where it had been waiting.
+If the function's call is in memory, it cleans up itself, and may still store steps. If it is suspended, a new task runs
+it again with the stored steps of the cancelled task, and gets the cancellation where that one had been waiting.
 """
 
 from collections.abc import Callable
@@ -20,15 +20,15 @@ from wsaios.scheduler.core.tasks.admission import Admission
 
 
 class CleanUps:
-    """Starts the tasks that clean up, and recognises the calls that do."""
+    """Starts the tasks that clean up, and recognises the requests of cancelled calls that are cleaning up."""
 
     def __init__(self, table: TaskTable, store: Store, admission: Admission) -> None:
         self._table = table
         self._store = store
         self._admission = admission
 
-    def start(self, outcome: Outcome, batch: QueryResult) -> None:
-        """Submit the task that cleans up after a cancelled one. `batch` has the batch of that one, if any."""
+    def start(self, outcome: Outcome, loaded: QueryResult) -> None:
+        """Submit the task that cleans up after a cancelled one. `loaded` has the batch of that one, if it was a row."""
         shard = self._table.shards[outcome.shard]
         body = outcome.body
         new = NewTask(shard.handler, b'{"cleans_up":"%s"}' % encode(outcome.id).encode(), lane=shard.lane)
@@ -39,25 +39,31 @@ class CleanUps:
         new.options = body.options
         new.hints = body.hints
         new.traceparent = body.traceparent
-        lineage = lineage_of(body, shard.batch, batch.batches[0].meta if batch.batches else {})
+        batch = loaded.batches[0] if loaded.batches else None
+        lineage = lineage_of(body, shard.batch, {} if batch is None else batch.meta)
+        # A clean-up may call models, even below cancelled work.
         new.lineage = lineage.marked("") if lineage.above else None
         if (task := self._admission.accept_clean_up(new, outcome.id)) is not None:
-            meta = next((stored.meta for stored in batch.batches if definition_of(stored.meta).renders), None)
-            self._store.enrol(task).cleans = CleanUp(outcome.id, len(body.then), shard.batch, meta)
+            # The batch's metadata is kept only if it is needed to render the row's arguments.
+            meta = batch.meta if batch is not None and definition_of(batch.meta).renders else None
+            self._store.durable_of(task).cleans = CleanUp(outcome.id, len(body.then), shard.batch, meta)
             self._table.order_queues.keep_turns_above(task.id, lineage)
 
     def if_cancelled(self, event: ReadSteps | WriteStep | Suspend, then: Callable[[Outcome], None]) -> None:
-        """Call `then` if the request is of a call that was in memory when its task was cancelled. Else reply None."""
+        """Call `then` if a request comes from a call that was in memory when its task was cancelled.
+
+        Otherwise reply None, which tells the call that its attempt is over.
+        """
 
         def on_loaded(answer: QueryResult) -> None:
             for outcome in answer.outcomes:
-                ended_it = outcome.state == State.CANCELLED and outcome.fence == event.fence + 1
-                if ended_it and _was_in_memory(outcome) and outcome.id not in self._table.tasks:
+                cancelled_this_attempt = outcome.state == State.CANCELLED and outcome.fence == event.fence + 1
+                if cancelled_this_attempt and _was_in_memory(outcome) and outcome.id not in self._table.tasks:
                     then(outcome)
                     return
             self._table.reply(event.token)
 
-        self._table.ask(self._store.tasks([event.task]), on_loaded)
+        self._table.ask(self._store.tasks_query([event.task]), on_loaded)
 
 
 def needs_clean_up(outcome: Outcome, *, has_open_wait: bool) -> bool:
@@ -66,16 +72,19 @@ def needs_clean_up(outcome: Outcome, *, has_open_wait: bool) -> bool:
     if outcome.state != State.CANCELLED or body.durable is None or body.flags & Flag.ONCE or _was_in_memory(outcome):
         return False
     # A function that waits for its retry has run its `finally` blocks when it failed.
-    return bool(body.durable.waits) or (has_open_wait and body.history[-2][0] != State.RETRYING)
+    return bool(body.durable.waits) or (has_open_wait and body.previous_state != State.RETRYING)
 
 
 def steps_of(task: Task | Outcome) -> tuple[int, int]:
-    """Return the id under which a task's steps are stored, and the number of handlers that follow its function."""
+    """Return the id under which a task's steps are stored, and the number of handlers that follow its function.
+
+    A task that cleans up uses the steps of the cancelled task.
+    """
     cleans = None if task.body.durable is None else task.body.durable.cleans
     return (task.id, len(task.body.then)) if cleans is None else (cleans.task, cleans.stages_left)
 
 
 def _was_in_memory(outcome: Outcome) -> bool:
-    """Return whether a call was running when the task ended, and had got further than the start of its function."""
+    """Return whether a task's call was running when it ended, and had read its steps since it was last suspended."""
     durable = outcome.body.durable
-    return outcome.body.history[-2][0] == State.RUNNING and not (durable is not None and durable.waits)
+    return outcome.body.previous_state == State.RUNNING and not (durable is not None and durable.waits)

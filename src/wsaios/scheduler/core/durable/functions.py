@@ -52,7 +52,7 @@ PARK_S: Final = 60.0
 """How long a call stays parked while it waits for a child, before it is suspended."""
 _PAGE_STEPS: Final = 200
 _PAGE_BYTES: Final = 2 << 20
-_NAMED: Final = 3
+_MAX_NAMED_WAITS: Final = 3
 
 
 class Functions:
@@ -60,6 +60,9 @@ class Functions:
 
     A suspended function is a pending task. Like other pending tasks, it stays in memory only if its due time is among
     the nearest ones.
+
+    A call that waits for a child is first *parked*: it stays in memory, but releases its concurrency key. A *watcher*
+    is the request with which a running call waits for one of its steps.
 
     Attributes:
         handlers: The method for each event.
@@ -70,27 +73,27 @@ class Functions:
     ) -> None:
         self._table = table
         self._control = control
-        self._seen = 0
+        self._outcomes_seen = 0
         self._store = store = Store(table)
         self.watchers = Watchers(table)
         self._clean_ups = CleanUps(table, store, admission)
         self._notices = Notices(table, store, self.watchers, control, book, self._clean_ups)
         self._children = Children(table, admission, batches, control)
-        self._parked = ParkedCallKeys(table, store, self.watchers)
+        self._parked_keys = ParkedCallKeys(table, store, self.watchers)
         self._waits = Waits(table, store, self.watchers, self._children, self._notices.wake)
         self.handlers: dict[type, Callable[[Any], None]] = {
-            ev.ReadSteps: self._read,
-            ev.WriteStep: self._write,
+            ev.ReadSteps: self._read_steps,
+            ev.WriteStep: self._write_step,
             ev.WatchStep: self._watch,
             ev.UnwatchStep: self._waits.unwatch,
             ev.Suspend: self._suspend,
-            ev.Park: self._parked.change,
+            ev.Park: self._parked_keys.change,
             ev.DeliverSignal: self._waits.signal,
-            ev.KeepSubtask: self._keep,
+            ev.KeepSubtask: self._keep_subtask,
         }
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """Continue what the previous owner left unfinished."""
+        """Continue what the previous leader left unfinished."""
         self._notices.recover(facts)
 
     def run(self) -> bool:
@@ -99,77 +102,86 @@ class Functions:
         Return whether any had finished.
         """
         closed = self._table.effects.closed
-        ends = [end for end in closed[self._seen :] if end.outcome.body.durable is not None]
-        self._seen = len(closed)
-        for end in ends:
-            self._table.released_keys.discard(end.outcome.id)
-            self._notices.task_ended(end)
+        finished_tasks = [
+            finished_task
+            for finished_task in closed[self._outcomes_seen :]
+            if finished_task.outcome.body.durable is not None
+        ]
+        self._outcomes_seen = len(closed)
+        for finished_task in finished_tasks:
+            self._table.released_keys.discard(finished_task.outcome.id)
+            self._notices.task_ended(finished_task)
         for request in self.watchers.due():
             self._watch(request)
-        self._parked.resume()
-        return bool(ends)
+        self._parked_keys.resume()
+        return bool(finished_tasks)
 
     def settle(self) -> None:
         """Process the tasks and child batches that finished late in this step.
 
         Call this before the commit is closed.
         """
-        if len(self._table.effects.closed) > self._seen and self.run():
+        if len(self._table.effects.closed) > self._outcomes_seen and self.run():
             # This may have woken a parent, but the dispatch cycle has already run. An empty query forces another step,
             # in which the parent can start.
-            self._table.ask(self._store.tasks(()), lambda _: None)
+            self._table.ask(self._store.tasks_query(()), lambda _: None)
         for batch in self._table.touched_batches():
             if parent_of(batch.meta) is not None:
                 self._notices.batch_changed(batch)
-        self._seen = 0
+        self._outcomes_seen = 0
         self._store.committed()
-        self._table.active.functions = bool(self._parked.resuming) or self.watchers.next_us() is not None
+        self._table.active.functions = bool(self._parked_keys.resuming) or self.watchers.next_us() is not None
 
     def awaiting_keys(self) -> list[tuple[int, int]]:
         """Return the attempts of the parked calls that wait to take their concurrency keys again."""
-        return [(event.task, event.fence) for event in self._parked.resuming]
+        return [(event.task, event.fence) for event in self._parked_keys.resuming]
 
     def replay_from(self, event: Act) -> None:
         """Replay a task after deleting the step `event.scope.name` and those that started after it."""
         task_id = event.scope.number
-        queries = self._store.tasks([task_id]), self._store.under(STEPS, prefix_of(task_id))
+        queries = self._store.tasks_query([task_id]), self._store.prefix_query(STEPS, prefix_of(task_id))
         self._store.ask(queries, partial(self._replay_from, event))
 
-    def _replay_from(self, event: Act, loaded: QueryResult, answer: QueryResult) -> None:
+    def _replay_from(self, event: Act, loaded: QueryResult, stored_steps: QueryResult) -> None:
         store = self._store
         task_id = event.scope.number
         name = event.scope.name
         if loaded.outcomes and may_replay(loaded.outcomes[0]) and task_id not in self._table.tasks:
             prefix = step_key(task_id, len(loaded.outcomes[0].body.then))
-            steps = {key: decode_step(value) for key, value in store.records_in(answer, STEPS, task_id, prefix)}
-            first = steps.get(prefix + name)
-            if first is None:
-                known = ", ".join(step.name for key, step in steps.items() if key.startswith(prefix)) or "none"
-                reason = f"{encode(task_id)} has no step {name!r}; its steps: {known:.1000}"
+            steps = {key: decode_step(value) for key, value in store.records_in(stored_steps, STEPS, task_id, prefix)}
+            first_step = steps.get(prefix + name)
+            if first_step is None:
+                step_names = ", ".join(step.name for key, step in steps.items() if key.startswith(prefix)) or "none"
+                reason = f"{encode(task_id)} has no step {name!r}; its steps: {step_names:.1000}"
                 self._table.reply(event.token, error=InvalidInput("from_step", reason))
                 return
             for key, step in steps.items():
-                if step.started_us >= first.started_us:
+                if step.started_us >= first_step.started_us:
                     store.put(STEPS, task_id, key, None)
         self._control.found(event, loaded)
 
     def _watch(self, request: ev.WatchStep) -> None:
         self._waits.watch(request)
 
-    def _read(self, event: ev.ReadSteps) -> None:
-        task = self._store.running(event.task, event.fence)
+    def _read_steps(self, event: ev.ReadSteps) -> None:
+        """Reply with the next page of a function's stored steps, or with None if the attempt is over."""
+        task = self._store.running_task(event.task, event.fence)
         if event.cancelled:
             self._clean_ups.if_cancelled(event, lambda _: self._table.reply(event.token, StepPage([], "", None)))
-        elif task is None or task.body.durable is None or not task.body.durable.recorded:
-            self._table.reply(event.token, task and StepPage([], "", self._suspend_after_s(task), PARK_S))
+        elif task is None:
+            self._table.reply(event.token)
+        elif task.body.durable is None or not task.body.durable.recorded:
+            self._table.reply(event.token, StepPage([], "", self._suspend_after_s(task), PARK_S))
         elif task.body.durable.cleans is not None:
-            self._table.ask(self._store.tasks([task.body.durable.cleans.task]), partial(self._read_cancelled, event))
+            self._table.ask(
+                self._store.tasks_query([task.body.durable.cleans.task]), partial(self._read_cancelled, event)
+            )
         else:
             self._read_page(event, task)
 
     def _read_cancelled(self, event: ev.ReadSteps, answer: QueryResult) -> None:
         """Read the steps for a clean-up, unless its function has been replayed or deleted since it was cancelled."""
-        task = self._store.running(event.task, event.fence)
+        task = self._store.running_task(event.task, event.fence)
         if task is not None and any(outcome.state == State.CANCELLED for outcome in answer.outcomes):
             self._read_page(event, task)
             return
@@ -178,12 +190,13 @@ class Functions:
         self._table.reply(event.token)
 
     def _read_page(self, event: ev.ReadSteps, task: Task) -> None:
+        """Query a page of steps. The first page begins an attempt, so the waits of earlier attempts are dropped."""
         assert task.body.durable is not None
         if not event.after:
             task.body.durable.waits = []
             task.body.durable.waiting = ""
             for name, watcher in list(self.watchers.of(task.id).items()):
-                if watcher.requests[0].fence != event.fence:
+                if watcher.request.fence != event.fence:
                     for request in self.watchers.take(task.id, name):
                         self._table.reply(request.token)
         prefix = step_key(*steps_of(task))
@@ -192,35 +205,38 @@ class Functions:
         self._table.ask(query, partial(self._page_loaded, event))
 
     def _page_loaded(self, event: ev.ReadSteps, answer: QueryResult) -> None:
-        task = self._store.running(event.task, event.fence)
+        """Reply with the steps whose results the function can use, and the names of those that it must run again."""
+        task = self._store.running_task(event.task, event.fence)
         if task is None:
             self._table.reply(event.token)
             return
-        durable = self._store.enrol(task)
+        durable = self._store.durable_of(task)
         size_bytes = 0
-        after = ""
+        last_key = ""
         steps: list[StepRecord] = []
-        begun: list[str] = []
-        discarded = tuple(name.removesuffix(DISCARD) + "/" for name in durable.retry if name.endswith(DISCARD))
+        to_run_again: list[str] = []
+        discarded_prefixes = tuple(name.removesuffix(DISCARD) + "/" for name in durable.retry if name.endswith(DISCARD))
         for count, record in enumerate(answer.records, start=1):
             step = decode_step(record.value)
-            if f"{step.name}/".startswith(discarded):
-                self._store.put(STEPS, steps_of(task)[0], record.key, None)
-                begun.append(step.name)
+            if f"{step.name}/".startswith(discarded_prefixes):
+                stored_under, _ = steps_of(task)
+                self._store.put(STEPS, stored_under, record.key, None)
+                to_run_again.append(step.name)
             elif step.state == "succeeded" or (step.state == "failed" and step.name not in durable.retry):
                 steps.append(step)
             else:
-                begun.append(step.name)
+                to_run_again.append(step.name)
             size_bytes += len(record.value)
             if count == _PAGE_STEPS or size_bytes > _PAGE_BYTES:
-                after = record.key
+                last_key = record.key
                 break
-        if discarded and not after:
+        if discarded_prefixes and not last_key:
             durable.retry = [name for name in durable.retry if not name.endswith(DISCARD)]
             self._table.touch(task)
-        self._table.reply(event.token, StepPage(steps, after, self._suspend_after_s(task), PARK_S, begun))
+        self._table.reply(event.token, StepPage(steps, last_key, self._suspend_after_s(task), PARK_S, to_run_again))
 
     def _suspend_after_s(self, task: Task) -> float | None:
+        """Return how long a call may wait in memory before it is suspended, or None if it must never be suspended."""
         executor = self._table.executor
         shard = self._table.shards[task.shard]
         if task.body.flags & (Flag.ONCE | Flag.TRANSIENT):
@@ -229,10 +245,11 @@ class Functions:
         frees_slot = executor.runs_on_event_loop(lane, shard.handler)
         return SUSPEND_AFTER_S if frees_slot and executor.options(task, shard.handler).timeout_s is None else 0.0
 
-    def _write(self, event: ev.WriteStep) -> None:
+    def _write_step(self, event: ev.WriteStep) -> None:
+        """Store a step that a function has completed."""
         table = self._table
         step = event.step
-        task = self._store.running(event.task, event.fence)
+        task = self._store.running_task(event.task, event.fence)
         if task is None and event.cancelled:
             self._clean_ups.if_cancelled(event, partial(self._store_step, event))
             return
@@ -240,7 +257,7 @@ class Functions:
             table.reply(event.token)
             return
         body = task.body
-        durable = self._store.enrol(task)
+        durable = self._store.durable_of(task)
         if body.deaths or body.losses or body.worker_deaths or step.name in durable.retry:
             # A function that makes progress is not the cause of the crashes that it has seen.
             body.deaths = body.losses = body.worker_deaths = 0
@@ -260,15 +277,16 @@ class Functions:
         self._table.reply(event.token, value=True)
 
     def _clean_up_later(self, event: ev.Suspend, outcome: Outcome) -> None:
-        """Start the clean-up of a call that takes its cancellation for the suspension which it has just asked for."""
+        """Start the clean-up of a call that was cancelled just as it asked to be suspended, and so has left memory."""
         batch = BatchById(self._table.shards[outcome.shard].batch)
         self._table.ask(batch, partial(self._clean_ups.start, outcome))
         self._table.reply(event.token)
 
     def _suspend(self, event: ev.Suspend) -> None:
+        """Make a running function pending until one of the steps that it waits for ends. The attempt does not count."""
         table = self._table
         watchers = self.watchers.of(event.task)
-        task = self._store.running(event.task, event.fence)
+        task = self._store.running_task(event.task, event.fence)
         if task is None:
             self._clean_ups.if_cancelled(event, partial(self._clean_up_later, event))
             return
@@ -276,13 +294,13 @@ class Functions:
             table.reply(event.token, value=False)
             return
         waiting = [watchers[name] for name in event.names]
-        waits = [watcher.requests[0].wait for watcher in waiting]
-        durable = self._store.enrol(task)
+        waits = [watcher.request.wait for watcher in waiting]
+        durable = self._store.durable_of(task)
         durable.waiting = describe(waiting)
         durable.waits = [StepWait(wait.name, wait.kind, wait.subject) for wait in waits]
         if (reservation := table.executor.slots.reservation((task.id, task.fence))) is not None:
-            self._parked.note_released_key(task, reservation)
-        keeps_turn = self._parked.keeps_turn(event)
+            self._parked_keys.note_released_key(task, reservation)
+        keeps_turn = self._parked_keys.keeps_turn(event)
         table.cancel_attempt(task)
         task.body.attempts -= 1
         task.body.deaths = task.body.losses = task.body.worker_deaths = 0
@@ -295,7 +313,8 @@ class Functions:
         table.active.functions = True
         table.reply(event.token)
 
-    def _keep(self, event: ev.KeepSubtask) -> None:
+    def _keep_subtask(self, event: ev.KeepSubtask) -> None:
+        """Note that a task has submitted a subtask with an idempotency key, and look that key up."""
         if (parent := self._table.tasks.get(event.parent)) is not None:
             # A subtask with a key may go through the intake, and so be admitted only after its parent has ended.
             self._table.lineages.note_child(self._table.lineages.below(parent))
@@ -321,8 +340,8 @@ class Functions:
 def describe(waiting: list[Watcher]) -> str:
     """Say what a function waits for."""
     parts = []
-    for watcher in waiting[:_NAMED]:
-        wait = watcher.requests[0].wait
+    for watcher in waiting[:_MAX_NAMED_WAITS]:
+        wait = watcher.request.wait
         until = "" if watcher.wake_us is None else f" until {moment(watcher.wake_us):%Y-%m-%d %H:%M:%S} UTC"
         if wait.kind == "wait_for":
             parts.append(f"for the event {wait.subject!r}{until}")
@@ -330,5 +349,5 @@ def describe(waiting: list[Watcher]) -> str:
             parts.append(f"in the sleep {wait.name!r}{until}")
         else:
             parts.append(f"for {wait.subject} in the step {wait.name!r}")
-    more = f", and for {len(waiting) - _NAMED} more steps" if len(waiting) > _NAMED else ""
+    more = f", and for {len(waiting) - _MAX_NAMED_WAITS} more steps" if len(waiting) > _MAX_NAMED_WAITS else ""
     return f"waits {', and '.join(parts)}{more}"

@@ -1,4 +1,8 @@
-"""The concurrency keys of the calls that wait in memory for a child."""
+"""The concurrency keys of parked calls: durable functions that stay in memory while they wait for a child.
+
+A parked call normally releases its key. With `keep_slot`, it keeps the key while it waits for the models that the event
+lists in `kept_for`, unless one of those needs the same key.
+"""
 
 from collections.abc import Sequence
 
@@ -26,11 +30,15 @@ class ParkedCallKeys:
         self.resuming: list[Park] = []
 
     def change(self, event: Park) -> None:
-        """Park a call, or queue it for its key."""
+        """Park a call or, with `event.back`, queue it to take its key again.
+
+        The reply is True if the call may go on in memory, False if it must be suspended, and None if its attempt is
+        over.
+        """
         table = self._table
         slots = self._table.executor.slots
         reservation = slots.reservation((event.task, event.fence))
-        if self._store.running(event.task, event.fence) is None:
+        if self._store.running_task(event.task, event.fence) is None:
             table.reply(event.token)
         elif event.back:
             self.resuming.append(event)
@@ -52,7 +60,7 @@ class ParkedCallKeys:
         self.resuming = []
         for event in resuming:
             reservation = slots.reservation((event.task, event.fence))
-            if self._store.running(event.task, event.fence) is None:
+            if self._store.running_task(event.task, event.fence) is None:
                 table.reply(event.token)
             elif reservation is None or slots.retake_key(reservation):
                 table.released_keys.discard(event.task)
@@ -61,7 +69,10 @@ class ParkedCallKeys:
                 self.resuming.append(event)
 
     def keeps_turn(self, event: Suspend) -> bool:
-        """Return whether a call with `keep_slot` is suspended only because its worker stops."""
+        """Return whether a suspended call should be ready again at once, so that no later task takes its key first.
+
+        That is so for a call with `keep_slot` that is suspended only because its worker stops.
+        """
         reservation = self._table.executor.slots.reservation((event.task, event.fence))
         if reservation is None or not event.kept_for:
             return False
@@ -69,17 +80,19 @@ class ParkedCallKeys:
 
     def note_released_key(self, task: Task, reservation: Reservation) -> None:
         """Record that a task gives up its key, if it does so to wait for children."""
-        waits = [watcher.requests[0].wait for watcher in self._watchers.of(task.id).values()]
+        waits = [watcher.request.wait for watcher in self._watchers.of(task.id).values()]
         children = [wait.subject for wait in waits if wait.kind in {"call", "call_many"}]
         if reservation.shard.concurrency_key and children:
             only_models = all(child.startswith(MODEL) for child in children)
             self._table.released_keys.add(task, reservation, Release.MODEL if only_models else Release.CHILD)
 
     def _must_release_key(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
+        """Return whether a call does not keep its key for `models`, or one of them needs that key."""
         keys = {model.concurrency_key or self._spec_of(model).calls.get("concurrency_key") for model in models}
         return not models or reservation.key in keys
 
     def _must_release_resources(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
+        """Return whether a call holds resources that it does not keep for `models`, or that one of them needs."""
         held = {unit for unit, _ in reservation.options.resources}
         if not models:
             return bool(held)

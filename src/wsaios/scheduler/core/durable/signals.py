@@ -1,4 +1,7 @@
-"""The records of the events that no step has taken yet, and their keys."""
+"""How the events that are sent to a durable function are stored until one of its ``wait_for`` steps takes them.
+
+A stored event is called a *signal*. Its record key has the task's id, the event's name and its time of arrival.
+"""
 
 from typing import Final
 

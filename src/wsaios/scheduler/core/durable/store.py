@@ -10,7 +10,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-_ALL: Final = 10_000_000
+_MAX_RECORDS: Final = 10_000_000
 
 
 class Store:
@@ -22,18 +22,19 @@ class Store:
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
-        self._written: dict[tuple[str, int], dict[str, bytes | None]] = {}
+        # By collection and task id, the records written in the commit under construction. None stands for a deletion.
+        self._uncommitted: dict[tuple[str, int], dict[str, bytes | None]] = {}
 
     def committed(self) -> None:
         """Forget the uncommitted writes. The commit is complete, so the answers to later queries include them."""
-        self._written.clear()
+        self._uncommitted.clear()
 
-    def running(self, task_id: int, fence: int) -> Task | None:
+    def running_task(self, task_id: int, fence: int) -> Task | None:
         """Return the task if it is running and `fence` is that of its current attempt. Otherwise return None."""
         task = self._table.tasks.get(task_id)
         return task if task is not None and task.state == State.RUNNING and task.fence == fence else None
 
-    def enrol(self, task: Task) -> Durable:
+    def durable_of(self, task: Task) -> Durable:
         """Return a task's `Durable` state, creating it if necessary.
 
         On first use, also register the task as one that has records, so that pruning deletes them with it.
@@ -47,7 +48,7 @@ class Store:
 
     def note_progress(self, task: Task) -> None:
         """Record that a task's function has a step which a retry will not run again."""
-        durable = self.enrol(task)
+        durable = self.durable_of(task)
         if durable.stored_stage != len(task.body.then):
             durable.stored_stage = len(task.body.then)
             self._table.touch(task)
@@ -55,7 +56,7 @@ class Store:
     def put(self, collection: str, task: int, key: str, value: bytes | None) -> None:
         """Write a record of a task, or delete it if `value` is None."""
         self._table.commit.records.append(RecordChange(collection, key, value))
-        self._written.setdefault((collection, task), {})[key] = value
+        self._uncommitted.setdefault((collection, task), {})[key] = value
         self._table.active.functions = True
 
     def put_step(self, task: int, key: str, step: StepRecord) -> None:
@@ -66,40 +67,39 @@ class Store:
         """Send queries with one commit, and pass all their answers to `then`."""
         answers: list[QueryResult] = []
 
-        def last(answer: QueryResult) -> None:
+        def on_last_answer(answer: QueryResult) -> None:
             then(*answers, answer)
 
         for query in queries[:-1]:
             self._table.ask(query, answers.append)
-        self._table.ask(queries[-1], last)
+        self._table.ask(queries[-1], on_last_answer)
 
-    def tasks(self, task_ids: Iterable[int]) -> ById:
+    def tasks_query(self, task_ids: Iterable[int]) -> ById:
         """Return the query for these tasks, ignoring 0."""
         return ById(tuple(sorted(set(task_ids) - {0})))
 
-    def live(self, answer: QueryResult, task_id: int) -> Task | None:
+    def unfinished_task(self, answer: QueryResult, task_id: int) -> Task | None:
         """Return the unfinished task with this id, from memory or else from the answer, or None."""
         self._table.adopt(task for task in answer.tasks if task.id == task_id)
         return self._table.tasks.get(task_id)
 
-    def one(self, key: str) -> RecordsByKey:
+    def step_query(self, key: str) -> RecordsByKey:
         """Return the query for one step."""
         return RecordsByKey(STEPS, (key,), 0)
 
-    def under(self, collection: str, prefix: str, limit: int = _ALL) -> RecordsBetween:
+    def prefix_query(self, collection: str, prefix: str, limit: int = _MAX_RECORDS) -> RecordsBetween:
         """Return the query for the records whose keys start with `prefix`."""
         return RecordsBetween(collection, prefix, end_of(prefix), limit, descending=False, now_us=0)
 
     def step_in(self, answer: QueryResult, task: int, key: str) -> StepRecord | None:
-        """Return the step from the answer to a `one` query, or None. An uncommitted write takes precedence."""
+        """Return the step from the answer to a `step_query`, or None. An uncommitted write takes precedence."""
         stored = answer.records[0].value if answer.records else None
-        value = self._written.get((STEPS, task), {}).get(key, stored)
+        value = self._uncommitted.get((STEPS, task), {}).get(key, stored)
         return None if value is None else decode_step(value)
 
     def records_in(self, answer: QueryResult, collection: str, task: int, prefix: str) -> list[tuple[str, bytes]]:
-        """Return the records from the answer to an `under` query, ordered by key, with uncommitted writes applied."""
+        """Return the records from the answer to a `prefix_query`, ordered by key, with uncommitted writes applied."""
         values: dict[str, bytes | None] = {record.key: record.value for record in answer.records}
-        values.update(
-            written for written in self._written.get((collection, task), {}).items() if written[0].startswith(prefix)
-        )
+        uncommitted = self._uncommitted.get((collection, task), {})
+        values.update((key, value) for key, value in uncommitted.items() if key.startswith(prefix))
         return [(key, value) for key, value in sorted(values.items()) if value is not None]

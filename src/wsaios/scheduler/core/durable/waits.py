@@ -60,44 +60,44 @@ class Waits:
         self._watchers = watchers
         self._children = children
         self._wake = wake
-        self._signals = 0
+        self._signals_stored = 0
 
     def watch(self, request: WatchStep, child: int = 0) -> None:
-        """Query the ledger for the step and for what it depends on. `_loaded` continues with the answers.
+        """Query the ledger for the step and for what it depends on. `_step_loaded` continues with the answers.
 
         `child` is the id of the task or batch that the step started in an earlier attempt, if that is needed too.
         """
-        task = self._holder(request)
+        task = self._running_task(request)
         store = self._store
         wait = request.wait
         if task is None:
             return
         key = step_key(task.id, len(task.body.then), wait.name)
-        queries: list[Query] = [store.one(key)]
+        queries: list[Query] = [store.step_query(key)]
         if wait.kind == "wait_for":
-            queries.append(store.under(SIGNALS, signal_prefix(task.id, wait.subject), 1))
+            queries.append(store.prefix_query(SIGNALS, signal_prefix(task.id, wait.subject), 1))
         elif child:
-            queries.append(store.tasks([child]) if wait.kind == "call" else BatchById(child))
-        store.ask(queries, partial(self._loaded, request, key))
+            queries.append(store.tasks_query([child]) if wait.kind == "call" else BatchById(child))
+        store.ask(queries, partial(self._step_loaded, request, key))
 
     def unwatch(self, request: UnwatchStep) -> None:
         """Stop waiting for a step, and put back the event that it has taken.
 
         A `watch` that is still waiting for the ledger is processed first, because answers come in order.
         """
-        task = self._store.running(request.task, request.fence)
+        task = self._store.running_task(request.task, request.fence)
         if task is None:
             self._table.reply(request.token, value=True)
             return
         key = step_key(task.id, len(task.body.then), request.name)
-        self._store.ask([self._store.one(key)], partial(self._unwatch, request, key))
+        self._store.ask([self._store.step_query(key)], partial(self._unwatch, request, key))
 
     def _unwatch(self, request: UnwatchStep, key: str, loaded: QueryResult) -> None:
-        task = self._store.running(request.task, request.fence)
+        task = self._store.running_task(request.task, request.fence)
         if task is not None:
             for watching in self._watchers.take(task.id, request.name):
                 self._table.reply(watching.token)
-            self._list_wait(task, request.name, None)
+            self._update_approval(task, request.name, None)
             if (step := self._store.step_in(loaded, task.id, key)) is not None:
                 step.stopped_fence = request.fence
                 self._put_back(task, step)
@@ -128,25 +128,32 @@ class Waits:
         sent = IdempotencyOf(((CLIENT, event.client_token),) if event.again else (), self._table.now_us)
         store = self._store
         keyed = RecordsByKey(SIGNALS, (idempotency_record(event.task, event.event, event.key),), 0)
-        queries: list[Query] = [store.tasks([event.task]), sent, keyed]
+        queries: list[Query] = [store.tasks_query([event.task]), sent, keyed]
         if event.since is not None:
-            queries.append(store.under(APPROVALS, approval_key(event.tenant, prefix_of(event.task))))
-            queries.append(store.under(SIGNALS, signal_prefix(event.task, event.event), 1))
+            queries.append(store.prefix_query(APPROVALS, approval_key(event.tenant, prefix_of(event.task))))
+            queries.append(store.prefix_query(SIGNALS, signal_prefix(event.task, event.event), 1))
         store.ask(queries, partial(self._deliver, event))
 
-    def _holder(self, request: WatchStep) -> Task | None:
-        task = self._store.running(request.task, request.fence)
+    def _running_task(self, request: WatchStep) -> Task | None:
+        """Return the task of a request. If its attempt is over, reply None and return None."""
+        task = self._store.running_task(request.task, request.fence)
         if task is None:
             self._children.discard_upload(request)
             self._table.reply(request.token)
         return task
 
-    def _loaded(self, request: WatchStep, key: str, loaded: QueryResult, more: QueryResult | None = None) -> None:
-        task = self._holder(request)
+    def _step_loaded(
+        self, request: WatchStep, key: str, loaded: QueryResult, child_or_signals: QueryResult | None = None
+    ) -> None:
+        """Start a step if necessary. Then reply with it if it has ended, and otherwise hold the request.
+
+        `child_or_signals` is the answer to the second query of `watch`, if there was one.
+        """
+        task = self._running_task(request)
         wait = request.wait
         if task is None:
             return
-        durable = self._store.enrol(task)
+        durable = self._store.durable_of(task)
         step = self._store.step_in(loaded, task.id, key)
         if step is not None and step.stopped_fence == request.fence:
             # The function cancelled this wait while the request was being processed again.
@@ -155,14 +162,10 @@ class Waits:
         if not durable.has_waited:
             durable.has_waited = True
             self._table.touch(task)
-        if (
-            step is not None
-            and step.state != "cancelled"
-            and (step.state != "failed" or wait.name not in durable.retry)
-        ):
+        if step is not None and not _must_start_again(step, durable.retry, wait.name):
             self._children.discard_upload(request)
         else:
-            step = self._start(request, key, step, more)
+            step = self._start_step(request, key, step, child_or_signals)
             if step is None:
                 return
             # A function that makes progress is not the cause of the crashes that it has seen.
@@ -173,7 +176,11 @@ class Waits:
         if wait.name in durable.retry:
             durable.retry.remove(wait.name)
             self._table.touch(task)
-        if step.state == "waiting" and step.kind == wait.kind and self._ends(request, task, step, more):
+        if (
+            step.state == "waiting"
+            and step.kind == wait.kind
+            and self._end_if_due(request, task, step, child_or_signals)
+        ):
             step.ended_us = self._table.now_us
             self._store.put_step(task.id, key, step)
             self._watchers.answer(task.id, step)
@@ -182,8 +189,8 @@ class Waits:
         else:
             self._table.reply(request.token, step)
 
-    def _start(
-        self, request: WatchStep, key: str, before: StepRecord | None, more: QueryResult | None
+    def _start_step(
+        self, request: WatchStep, key: str, earlier_step: StepRecord | None, child_or_signals: QueryResult | None
     ) -> StepRecord | None:
         """Start a step and return its record.
 
@@ -195,29 +202,33 @@ class Waits:
         if wait.kind in {"sleep", "wait_for"}:
             step.wake_us = None if wait.seconds is None else now_us + wait_us(wait.seconds)
             return step
-        if before is not None and before.kind == wait.kind:
-            step.child = before.child
-            step.spend = before.spend
-            step.started_us = before.started_us
-        return step if self._start_child(request, key, step, more) else None
+        if earlier_step is not None and earlier_step.kind == wait.kind:
+            step.child = earlier_step.child
+            step.spend = earlier_step.spend
+            step.started_us = earlier_step.started_us
+        return step if self._start_child(request, key, step, child_or_signals) else None
 
-    def _start_child(self, request: WatchStep, key: str, step: StepRecord, more: QueryResult | None) -> bool:
-        if step.child and more is None:
+    def _start_child(
+        self, request: WatchStep, key: str, step: StepRecord, child_or_signals: QueryResult | None
+    ) -> bool:
+        """Start or replay the child of a step, and return True. Return False as `_start_step` returns None."""
+        if step.child and child_or_signals is None:
             self.watch(request, step.child)
             return False
         if step.kind == "call" and request.child is not None:
-            self._children.start_task(request, key, step, [] if more is None else more.outcomes)
-        elif step.child and more is not None and more.batches:
+            self._children.start_task(request, key, step, [] if child_or_signals is None else child_or_signals.outcomes)
+        elif step.child and child_or_signals is not None and child_or_signals.batches:
             self._children.discard_upload(request)
-            self._children.restart_batch(request, more.batches[0])
+            self._children.restart_batch(request, child_or_signals.batches[0])
         elif request.batch:
             return self._children.start_batch(request, key, step)
         else:
+            # This asks the function to upload the rows of its batch.
             self._table.reply(request.token, value=False)
             return False
         return True
 
-    def _ends(self, request: WatchStep, task: Task, step: StepRecord, signals: QueryResult | None) -> bool:
+    def _end_if_due(self, request: WatchStep, task: Task, step: StepRecord, signals: QueryResult | None) -> bool:
         """End a sleep or a wait for an event if it can end now, and return whether it did."""
         due = step.wake_us is not None and step.wake_us <= self._table.now_us
         if step.kind == "sleep" and due:
@@ -228,7 +239,7 @@ class Waits:
                 waited_s = ((step.wake_us or 0) - step.started_us) / 1e6
                 step.state = "failed"
                 step.error = StepError("TimeoutError", f"no event {event!r} within {waited_s:g} s")
-            self._list_wait(task, step.name, (event, step) if step.state == "waiting" else None)
+            self._update_approval(task, step.name, (event, step) if step.state == "waiting" else None)
         return step.state != "waiting"
 
     def _take_signal(self, task: Task, event: str, step: StepRecord, answer: QueryResult) -> bool:
@@ -245,12 +256,12 @@ class Waits:
                 step.hints = signal.hints
                 step.signal = TakenSignal(key, signal.at_us, signal.answers_one_wait)
                 self._store.put(SIGNALS, task.id, key, None)
-                self._store.enrol(task).signals -= 1
+                self._store.durable_of(task).signals -= 1
                 self._table.touch(task)
                 return True
         return False
 
-    def _list_wait(self, task: Task, name: str, waiting: tuple[str, StepRecord] | None) -> None:
+    def _update_approval(self, task: Task, name: str, waiting: tuple[str, StepRecord] | None) -> None:
         """Add a step to the stored list of waits for events, from which approvals are shown.
 
         `waiting` is the event's name and the step. If it is None, remove the step from the list.
@@ -268,43 +279,52 @@ class Waits:
     def _deliver(
         self, event: DeliverSignal, loaded: QueryResult, sent: QueryResult, keyed: QueryResult, *waiting: QueryResult
     ) -> None:
+        """Store an event for its task and acknowledge it, or reply with why it is refused.
+
+        `sent` has the row of its client token, and `keyed` the record of its idempotency key. If it answers one
+        particular wait, `waiting` has the task's approvals and its first stored event of that name.
+        """
         table = self._table
-        task = self._store.live(loaded, event.task)
+        task = self._store.unfinished_task(loaded, event.task)
         name = encode(event.task)
-        ended = loaded.outcomes[0].state if loaded.outcomes else table.ended_now.get(event.task)
+        final_state = loaded.outcomes[0].state if loaded.outcomes else table.ended_now.get(event.task)
         waits = [] if task is None else self._event_waits(task)
-        events = sorted({wait.subject for wait in waits})
+        awaited_events = sorted({wait.subject for wait in waits})
         key = idempotency_record(event.task, event.event, event.key)
         digest = blake2b(msgspec.json.encode(msgspec.json.decode(event.data), order="sorted"), digest_size=16).digest()
-        earlier = dict(self._store.records_in(keyed, SIGNALS, event.task, key)).get(key)
-        if earlier not in {None, digest}:
+        earlier_digest = dict(self._store.records_in(keyed, SIGNALS, event.task, key)).get(key)
+        if earlier_digest not in {None, digest}:
             reason = f"{event.key!r} was already used to send {event.event!r} to {name} with other data"
             table.reply(event.token, error=InvalidInput("idempotency_key", reason))
-        elif earlier or sent.keys or (event.again and any(row.key == event.client_token for row in table.commit.keys)):
-            table.reply(event.token, SignalReceipt(awaited=False, waits_for=events, repeated=True))
-        elif task is None and ended is None:
+        elif (
+            earlier_digest
+            or sent.keys
+            or (event.again and any(row.key == event.client_token for row in table.commit.keys))
+        ):
+            table.reply(event.token, SignalReceipt(awaited=False, waits_for=awaited_events, repeated=True))
+        elif task is None and final_state is None:
             table.reply(event.token, error=UnknownTask(name))
         elif task is None:
-            table.reply(event.token, error=NotPossible("signal", name, State(ended or 0).word, "it has ended"))
+            table.reply(event.token, error=NotPossible("signal", name, State(final_state or 0).word, "it has ended"))
         elif event.since is not None and not self._is_unanswered(event, *waiting):
             hint = f"it has no unanswered wait for {event.event!r} that began at {event.since.isoformat()}"
             table.reply(event.token, error=NotPossible("signal", name, State(task.state).word, hint))
-        elif self._store.enrol(task).signals >= MAX_SIGNALS:
+        elif self._store.durable_of(task).signals >= MAX_SIGNALS:
             hint = f"it has {MAX_SIGNALS} events that it has not waited for"
             table.reply(event.token, error=NotPossible("signal", name, State(task.state).word, hint))
         else:
             if event.key:
                 self._store.put(SIGNALS, task.id, key, digest)
-            if event.event not in events:
+            if event.event not in awaited_events:
                 # The list of steps shows a repeated or nested wait under a longer name than that of its event.
                 event.event = next((wait.subject for wait in waits if wait.name == event.event), event.event)
-            self._keep_signal(event, task, waits)
-            table.reply(event.token, SignalReceipt(event.event in events, events))
+            self._store_new_signal(event, task, waits)
+            table.reply(event.token, SignalReceipt(event.event in awaited_events, awaited_events))
 
     def _event_waits(self, task: Task) -> list[StepWait]:
         """Return the steps of a task that wait for events, whether it is suspended or not."""
         suspended = [] if task.body.durable is None else task.body.durable.waits
-        in_memory = (watcher.requests[0].wait for watcher in self._watchers.of(task.id).values())
+        in_memory = (watcher.request.wait for watcher in self._watchers.of(task.id).values())
         return [wait for wait in (*suspended, *in_memory) if wait.kind == "wait_for"]
 
     def _is_unanswered(self, event: DeliverSignal, waits: QueryResult, signals: QueryResult) -> bool:
@@ -323,10 +343,11 @@ class Waits:
             for wait in (msgspec.json.decode(value, type=WaitView) for _, value in listed)
         )
 
-    def _keep_signal(self, event: DeliverSignal, task: Task, waits: list[StepWait]) -> None:
+    def _store_new_signal(self, event: DeliverSignal, task: Task, waits: list[StepWait]) -> None:
+        """Store an event under a key that sorts by arrival, and remember its client token."""
         table = self._table
-        self._signals += 1
-        key = f"{signal_prefix(task.id, event.event)}{table.now_us:019d}.{table.epoch:012d}.{self._signals:012d}"
+        self._signals_stored += 1
+        key = f"{signal_prefix(task.id, event.event)}{table.now_us:019d}.{table.epoch:012d}.{self._signals_stored:012d}"
         signal = StoredSignal(table.now_us, event.data, event.sender, event.hints, event.since is not None)
         self._store_signal(task, key, event.event, signal, waits)
         if event.client_token:
@@ -337,11 +358,16 @@ class Waits:
     def _store_signal(self, task: Task, key: str, event: str, signal: StoredSignal, waits: list[StepWait]) -> None:
         """Store an event, and wake those of a task's `waits` that are for it."""
         self._store.put(SIGNALS, task.id, key, encode_signal(signal))
-        self._store.enrol(task).signals += 1
+        self._store.durable_of(task).signals += 1
         self._table.touch(task)
         for wait in waits:
             if wait.subject == event:
-                self._list_wait(task, wait.name, None)
+                self._update_approval(task, wait.name, None)
                 self._wake(task, f"event {event!r} has arrived")
                 for request in self._watchers.take(task.id, wait.name):
                     self.watch(request)
+
+
+def _must_start_again(step: StepRecord, retried_steps: list[str], name: str) -> bool:
+    """Return whether a stored step was cancelled, or has failed and is among those that a retry runs again."""
+    return step.state == "cancelled" or (step.state == "failed" and name in retried_steps)

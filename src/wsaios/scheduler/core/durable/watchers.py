@@ -18,6 +18,11 @@ class Watcher(msgspec.Struct):
     requests: list[WatchStep]
     wake_us: int | None
 
+    @property
+    def request(self) -> WatchStep:
+        """The original request."""
+        return self.requests[0]
+
 
 class Watchers:
     """Holds requests in memory only. When the core is rebuilt, their calls send them again."""
@@ -25,8 +30,9 @@ class Watchers:
     def __init__(self, table: TaskTable) -> None:
         self._table = table
         self._by_task: dict[int, dict[str, Watcher]] = {}
+        # A heap of (time, task id, step name). The entries of steps that have ended stay until it is compacted.
         self._timers: list[tuple[int, int, str]] = []
-        self._compact_at = _STALE_TIMERS
+        self._compaction_threshold = _STALE_TIMERS
 
     def of(self, task: int) -> dict[str, Watcher]:
         """Return the watchers of a task by the name of the step."""
@@ -36,14 +42,15 @@ class Watchers:
         """Hold a request until its step ends or `wake_us` comes."""
         name = request.wait.name
         request.child = None
-        self._by_task.setdefault(request.task, {}).setdefault(name, Watcher([], wake_us)).requests.append(request)
+        watcher = self._by_task.setdefault(request.task, {}).setdefault(name, Watcher([], wake_us))
+        watcher.requests.append(request)
         if wake_us is not None:
             heappush(self._timers, (wake_us, request.task, name))
             self._table.active.functions = True
-            if len(self._timers) > self._compact_at:
-                self._timers = [timer for timer in self._timers if timer[2] in self.of(timer[1])]
+            if len(self._timers) > self._compaction_threshold:
+                self._timers = [(at_us, task, step) for at_us, task, step in self._timers if step in self.of(task)]
                 heapify(self._timers)
-                self._compact_at = _STALE_TIMERS + 2 * len(self._timers)
+                self._compaction_threshold = _STALE_TIMERS + 2 * len(self._timers)
 
     def take(self, task: int, name: str) -> list[WatchStep]:
         """Remove and return the requests that wait for a step."""
