@@ -26,7 +26,7 @@ The `task` field of such a key holds the event's id.
 MAX_FILTER_STEPS: Final = 10_000_000
 """The most that a tenant's trigger filters may cost for one event, in expression cost units: about half a second."""
 _UNDELIVERED: Final = "event"
-"""Fact component for events accepted by an owner that cannot fire triggers. The next owner that can delivers them."""
+"""Fact component for events accepted by a leader that cannot fire triggers. The next leader that can delivers them."""
 
 
 class EventListener(Protocol):
@@ -62,6 +62,9 @@ class Events:
     An event is normally not stored. Instead, the commit that acknowledges it contains all the work that it starts.
     `listeners` receive each event in the same step as the triggers. While any listener is not ready, events wait and
     are not acknowledged.
+
+    A leader that cannot fire triggers (`fires=False`) stores its events for the next one. Such an event is `heard` if
+    the listeners have already received it.
     """
 
     def __init__(
@@ -76,17 +79,17 @@ class Events:
         self._table = table
         self._registry = registry
         self._firing = firing
-        self._fires = fires
+        self._can_fire = fires
         self.listeners = list(listeners)
         self._queue: deque[PendingEvent] = deque()
-        self._named: dict[str, PendingEvent] = {}
+        self._by_client_token: dict[str, PendingEvent] = {}
         self._delivered_tokens: list[str] = []
 
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
-        """Queue the stored events that a previous owner could not deliver."""
+        """Queue the stored events that a previous leader could not deliver."""
         stored = [msgspec.convert(value, EmittedEvent) for component, _, value in facts if component == _UNDELIVERED]
         for event in sorted(stored, key=lambda event: event.id):
-            if self._fires or not event.heard:
+            if self._can_fire or not event.heard:
                 self._queue.append(PendingEvent(event, None))
                 self._table.active.events = True
 
@@ -96,7 +99,7 @@ class Events:
             query = IdempotencyOf(((EMITTED, request.client_token),), self._table.now_us)
             self._table.ask(query, partial(self._resend_checked, request))
         else:
-            self._take(request)
+            self._accept(request)
 
     def deliver(self) -> None:
         """Deliver queued events in order, stopping at the first for which a listener is not ready."""
@@ -111,7 +114,7 @@ class Events:
     def settle(self) -> None:
         """Forget the client tokens of delivered events. From this commit on, a resend is recognized from the ledger."""
         for token in self._delivered_tokens:
-            self._named.pop(token, None)
+            self._by_client_token.pop(token, None)
         self._delivered_tokens.clear()
         self._table.active.events = bool(self._queue)
 
@@ -119,10 +122,10 @@ class Events:
         if answer.keys:
             self._table.reply(request.token, answer.keys[0].task)
         else:
-            self._take(request)
+            self._accept(request)
 
-    def _take(self, request: Emit) -> None:
-        pending = self._named.get(request.client_token)
+    def _accept(self, request: Emit) -> None:
+        pending = self._by_client_token.get(request.client_token)
         if pending is not None and pending.delivered:
             self._table.reply(request.token, pending.event.id)
         elif pending is not None:
@@ -136,20 +139,21 @@ class Events:
             table.active.events = True
             if request.client_token:
                 # A resend may be looked up in the ledger before this event's idempotency row is written.
-                self._named[request.client_token] = pending
+                self._by_client_token[request.client_token] = pending
             self.deliver()
 
     def _deliver(self, pending: PendingEvent) -> None:
+        """Give an event to the listeners and the triggers, and acknowledge it. Refuse a new one if any has no room."""
         table = self._table
         event = pending.event
         try:
-            matching = self._matching(event, may_refuse=not pending.stored) if self._fires else []
+            matching = self._matching_triggers(event, may_refuse=not pending.stored) if self._can_fire else []
             if not pending.stored:
                 self._firing.check_room(matching, event)
                 for listener in self.listeners:
                     listener.admit(event)
         except (NotPossible, InvalidInput, QuotaExceeded) as error:
-            self._named.pop(pending.client_token, None)
+            self._by_client_token.pop(pending.client_token, None)
             self._reply(pending, error)
             return
         if not event.heard:
@@ -161,16 +165,16 @@ class Events:
             until_us = table.now_us + CLIENT_WINDOW_US
             table.commit.keys.append(IdempotencyRow(EMITTED, pending.client_token, event.id, "", until_us))
             self._delivered_tokens.append(pending.client_token)
-        if self._fires:
+        if self._can_fire:
             self._fire(event, matching)
-        self._keep(pending)
+        self._update_stored_event(pending)
         self._reply(pending)
 
-    def _keep(self, pending: PendingEvent) -> None:
+    def _update_stored_event(self, pending: PendingEvent) -> None:
         """Store the event as a fact if triggers cannot fire here, and delete that fact once they have received it."""
         event = pending.event
         facts = self._table.commit.facts
-        if not self._fires:
+        if not self._can_fire:
             stored = msgspec.structs.replace(event, heard=event.heard or bool(self.listeners))
             facts.append((_UNDELIVERED, str(event.id), msgspec.to_builtins(stored)))
         elif pending.stored:
@@ -185,17 +189,20 @@ class Events:
             details = {"name": event.name, "id": encode(event.id, "event"), "data": event.data}
             self._firing.fire(trigger, Occurrence(event.at_us, f"{trigger.spec.name}!{event.id}", event=details))
 
-    def _matching(self, event: EmittedEvent, *, may_refuse: bool) -> list[RegisteredTrigger]:
+    def _matching_triggers(self, event: EmittedEvent, *, may_refuse: bool) -> list[RegisteredTrigger]:
+        """Return the tenant's triggers whose filters accept an event.
+
+        With `may_refuse`, raise `InvalidInput` if they take too long.
+        """
         matching = []
         tenant = event.tenant or DEFAULT_TENANT
-        until = self._registry.spent + MAX_FILTER_STEPS
+        cost_limit = self._registry.spent + MAX_FILTER_STEPS
         for trigger in self._registry.on_event(event.name):
             if trigger.status.since_us > event.at_us or (trigger.spec.owner or DEFAULT_TENANT) != tenant:
                 continue
-            if may_refuse and trigger.spec.owner and self._registry.spent > until:
+            if may_refuse and trigger.spec.owner and self._registry.spent > cost_limit:
                 raise InvalidInput("event", "the filters of its triggers take too long; filter in a handler instead")
-            if self._registry.passes(
-                trigger, {"event": {"name": event.name, "id": encode(event.id, "event"), "data": event.data}}
-            ):
+            details = {"name": event.name, "id": encode(event.id, "event"), "data": event.data}
+            if self._registry.passes(trigger, {"event": details}):
                 matching.append(trigger)
         return matching

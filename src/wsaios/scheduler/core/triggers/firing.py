@@ -23,13 +23,18 @@ from wsaios.scheduler.core.workflows.run_quotas import RETRY_US, NoRoom
 MAX_QUEUED_FIRINGS: Final = 1000
 MAX_QUEUED_BYTES: Final = 64 << 20
 """The maximum total size of the events in the queued firings of one tenant's triggers."""
-_FIRING_STEPS: Final = 2000
+_COST_PER_FIRING: Final = 2000
+"""What each firing of a tenant's trigger takes from that tenant's budget, in expression cost units."""
 _BATCH: Final = "batch"
 _RUN: Final = "run"
 
 
 class Firing:
-    """Fires triggers. The work that a trigger started last is `live` until its outcome is in the current commit."""
+    """Fires triggers. The work that a trigger started last is `live` until its outcome is in the current commit.
+
+    The `owner` of a trigger's spec is the tenant that declared it over the network. Only such triggers are subject to
+    quotas and budgets.
+    """
 
     def __init__(self, table: TaskTable, registry: TriggerRegistry, launcher: Launcher, control: TaskControl) -> None:
         self._table = table
@@ -37,13 +42,15 @@ class Firing:
         self._launcher = launcher
         self._control = control
         self._skips = Skips(table, registry, launcher.runs)
+        # By id, the unfinished work that triggers have started, with the name of its trigger.
         self._tasks: dict[int, str] = {}
         self._batches: dict[int, str] = {}
         self._runs: dict[int, str] = {}
+        # The effects of the commit under construction, and how many of their finished tasks and runs were processed.
         self._effects: object = None
         self._tasks_seen = self._runs_seen = 0
         self._last_position = 0
-        self._spent: Counter[str] = Counter()
+        self._cost_by_tenant: Counter[str] = Counter()
         self._postponed: dict[str, None] = {}
         self._tasks_needed: dict[str, int] = {}
         """The rows of each trigger's next firing, if they have been found not to fit into its tenant's quota yet."""
@@ -67,14 +74,14 @@ class Firing:
             for task_id in status.leaving:
                 self._tasks[task_id] = name
                 self._table.lineages.replaced.add(encode(task_id))
-                self._control.act(Act(None, "cancel", Scope("task", task_id), _replaced(name)))
-            # An owner that cannot fire triggers may have recorded a completion without starting the next firing.
-            self.next(trigger)
+                self._control.act(Act(None, "cancel", Scope("task", task_id), _replacement_reason(name)))
+            # A leader that cannot fire triggers may have recorded a completion without starting the next firing.
+            self.start_queued(trigger)
         unverified = tuple(sorted(self._tasks.keys() - self._table.tasks.keys()))
         if unverified:
-            # The owner that finished a task also updates its trigger, but verify that: a trigger that waits for a
+            # The leader that finished a task also updates its trigger, but verify that: a trigger that waits for a
             # finished task would wait forever.
-            self._table.ask(ById(unverified), partial(self._check, unverified))
+            self._table.ask(ById(unverified), partial(self._tasks_verified, unverified))
 
     def watch(self) -> None:
         """Track the completion of started work without firing anything."""
@@ -83,7 +90,7 @@ class Firing:
                 self._track(trigger)
             self._tasks.update(dict.fromkeys(trigger.status.leaving, trigger.spec.name))
 
-    def fire(self, trigger: RegisteredTrigger, moment: Occurrence) -> None:
+    def fire(self, trigger: RegisteredTrigger, occurrence: Occurrence) -> None:
         """Start the trigger's target, or queue or skip the firing according to the overlap policy."""
         status = trigger.status
         overlap = trigger.spec.overlap
@@ -97,22 +104,22 @@ class Firing:
             or (overlap == "queue" and status.live)
             or not self._launcher.ready(trigger.compiled.ready)
             or self._postpones(trigger)
-            or not self._start(trigger, moment)
+            or not self._start(trigger, occurrence)
         ):
-            self._wait(trigger, moment)
+            self._queue_firing(trigger, occurrence)
 
     def resume(self) -> bool:
         """Reset each tenant's budget for this core step, and retry the postponed firings if they are due.
 
         Return whether any of them started.
         """
-        self._spent.clear()
+        self._cost_by_tenant.clear()
         if self.retry_us is None or self._table.now_us < self.retry_us:
             return False
         names = self._postponed
         self._postponed = {}
         self.retry_us = None
-        started = [self.next(trigger) for trigger in map(self._registry.get, names) if trigger is not None]
+        started = [self.start_queued(trigger) for trigger in map(self._registry.get, names) if trigger is not None]
         return any(started)
 
     def _postpones(self, trigger: RegisteredTrigger) -> bool:
@@ -128,7 +135,7 @@ class Firing:
         tenant = trigger.spec.start.options.get("tenant") or owner
         tasks = self._tasks_needed.get(trigger.spec.name, 1)
         runs = int(isinstance(trigger.spec.start, StartWorkflow))
-        if self._spent[owner] < STEP_BUDGET and (quotas is None or quotas.has_room(tenant, tasks, runs)):
+        if self._cost_by_tenant[owner] < STEP_BUDGET and (quotas is None or quotas.has_room(tenant, tasks, runs)):
             return False
         self._postpone(trigger)
         return True
@@ -147,11 +154,13 @@ class Firing:
         if full := [trigger for trigger in active if len(trigger.waiting) >= MAX_QUEUED_FIRINGS]:
             hint = f"{MAX_QUEUED_FIRINGS} firings are already queued; emit again later, or pause or remove the trigger"
             raise NotPossible("deliver the event to", f"trigger {full[0].spec.name!r}", "full", hint)
-        if owned := [trigger.spec for trigger in active if trigger.spec.owner]:
-            queued_bytes = sum(other.waiting_bytes for other in self._registry if other.spec.owner == owned[0].owner)
-            if queued_bytes + len(owned) * len(msgspec.json.encode(event.data)) > MAX_QUEUED_BYTES:
+        if tenant_specs := [trigger.spec for trigger in active if trigger.spec.owner]:
+            queued_bytes = sum(
+                other.waiting_bytes for other in self._registry if other.spec.owner == tenant_specs[0].owner
+            )
+            if queued_bytes + len(tenant_specs) * len(msgspec.json.encode(event.data)) > MAX_QUEUED_BYTES:
                 hint = f"a tenant's triggers may hold {MAX_QUEUED_BYTES >> 20} MiB of events; emit less data, or later"
-                raise NotPossible("deliver the event to", f"trigger {owned[0].name!r}", "full", hint)
+                raise NotPossible("deliver the event to", f"trigger {tenant_specs[0].name!r}", "full", hint)
 
     def forget(self, trigger: RegisteredTrigger) -> None:
         """Stop tracking a removed trigger. The work that it started continues."""
@@ -174,36 +183,37 @@ class Firing:
         for end in closed:
             name = self._tasks.pop(end.outcome.id, None)
             if name is not None:
-                started = self._finished(name, end.outcome.id, encode(end.outcome.id)) or started
+                started = self._work_finished(name, end.outcome.id, encode(end.outcome.id)) or started
         if self._batches:
             for batch_id, name in list(self._batches.items()):
                 batch = self._table.batches.get(batch_id)
                 if batch is None or finished(batch):
                     del self._batches[batch_id]
-                    started = self._finished(name, batch_id, encode(batch_id, _BATCH)) or started
+                    started = self._work_finished(name, batch_id, encode(batch_id, _BATCH)) or started
         ended = effects.runs[self._runs_seen :] if self._runs else ()
         self._runs_seen = len(effects.runs)
         for run in ended:
             name = self._runs.pop(run.id, None)
             if name is not None:
-                started = self._finished(name, run.id, encode(run.id, _RUN)) or started
+                started = self._work_finished(name, run.id, encode(run.id, _RUN)) or started
         return started
 
-    def next(self, trigger: RegisteredTrigger) -> bool:
+    def start_queued(self, trigger: RegisteredTrigger) -> bool:
         """Start the trigger's queued firings, oldest first, while nothing blocks them. Return whether any started."""
         before = len(trigger.waiting)
-        while trigger.waiting and self._free(trigger) and self._start(trigger, trigger.waiting[0].moment):
+        while trigger.waiting and self._may_start_queued(trigger) and self._start(trigger, trigger.waiting[0].moment):
             self._registry.pop(trigger)
         return len(trigger.waiting) < before
 
-    def _free(self, trigger: RegisteredTrigger) -> bool:
+    def _may_start_queued(self, trigger: RegisteredTrigger) -> bool:
         """Return whether a queued firing of the trigger may start."""
         if trigger.status.paused or trigger.compiled is None or not self._launcher.ready(trigger.compiled.ready):
             return False
         may_overlap = not trigger.status.live or trigger.spec.overlap in {"allow", "cancel_running"}
         return may_overlap and not self._postpones(trigger)
 
-    def _finished(self, name: str, work_id: int, encoded_id: str) -> bool:
+    def _work_finished(self, name: str, work_id: int, encoded_id: str) -> bool:
+        """Note that work of the trigger `name` has finished. Return whether a queued firing started as a result."""
         trigger = self._registry.named(name)
         status = trigger.status
         self._registry.touch(trigger)
@@ -212,51 +222,51 @@ class Firing:
         if status.last == encoded_id:
             status.live = False
             self._skips.finished(status)
-        return self.next(trigger)
+        return self.start_queued(trigger)
 
-    def _wait(self, trigger: RegisteredTrigger, moment: Occurrence) -> None:
+    def _queue_firing(self, trigger: RegisteredTrigger, occurrence: Occurrence) -> None:
         # Never drop the firing of an event: by this point the event is acknowledged, or will be.
-        if len(trigger.waiting) >= MAX_QUEUED_FIRINGS and moment.event is None:
+        if len(trigger.waiting) >= MAX_QUEUED_FIRINGS and occurrence.event is None:
             self._skips.skipped(trigger)
             return
         self._last_position += 1
-        self._registry.push(trigger, PendingFiring(trigger.spec.name, self._last_position, moment))
+        self._registry.push(trigger, PendingFiring(trigger.spec.name, self._last_position, occurrence))
         self._skips.queued(trigger)
 
-    def _start(self, trigger: RegisteredTrigger, moment: Occurrence) -> bool:
+    def _start(self, trigger: RegisteredTrigger, occurrence: Occurrence) -> bool:
         """Start the target of one firing. Return False if it must wait for room in its tenant's quota."""
         assert trigger.compiled is not None
         name = trigger.spec.name
         budget = self._registry.budget(trigger)
         try:
-            started, fault = self._launcher.start(trigger.compiled.ready, moment, name, budget)
-        except NoRoom as lack:
-            self._tasks_needed[name] = lack.tasks
+            started, fault = self._launcher.start(trigger.compiled.ready, occurrence, name, budget)
+        except NoRoom as no_room:
+            self._tasks_needed[name] = no_room.tasks
             self._postpone(trigger)
             return False
         finally:
             if budget is not None:
-                self._spent[trigger.spec.owner] += _FIRING_STEPS + budget.spent
+                self._cost_by_tenant[trigger.spec.owner] += _COST_PER_FIRING + budget.spent
         self._tasks_needed.pop(name, None)
-        self._record(trigger, moment, started, fault)
+        self._record(trigger, occurrence, started, fault)
         return True
 
-    def _record(self, trigger: RegisteredTrigger, moment: Occurrence, started: str, fault: str) -> None:
+    def _record(self, trigger: RegisteredTrigger, occurrence: Occurrence, started: str, fault: str) -> None:
         """Update the trigger's status after a firing, and track the work that it started."""
         status = trigger.status
         if not started:
-            status.skipped = status.skipped + 1
+            status.skipped += 1
             status.fault = fault
             self._registry.touch(trigger)
             self._table.warn("a trigger has nothing to start", trigger=trigger.spec.name, reason=fault)
             return
         if status.live and trigger.spec.overlap == "cancel_running":
-            self._replace(trigger)
+            self._cancel_last_work(trigger)
         elif status.live:
             self._untrack(status.last)
         status.fired += 1
         status.last = started
-        status.last_us = moment.at_us
+        status.last_us = occurrence.at_us
         status.live = True
         self._skips.started(status)
         status.fault = fault
@@ -265,11 +275,12 @@ class Firing:
         if fault:
             self._table.warn("a trigger's target cannot run", trigger=trigger.spec.name, id=started, reason=fault)
 
-    def _check(self, unverified: tuple[int, ...], answer: QueryResult) -> None:
+    def _tasks_verified(self, unverified: tuple[int, ...], answer: QueryResult) -> None:
+        """Note the end of those of the recovered tasks that the ledger no longer has as unfinished."""
         unfinished = {task.id for task in self._table.adopt(answer.tasks)}
         for task_id in unverified:
             if task_id not in unfinished and (name := self._tasks.pop(task_id, None)) is not None:
-                self._finished(name, task_id, encode(task_id))
+                self._work_finished(name, task_id, encode(task_id))
 
     def _track(self, trigger: RegisteredTrigger) -> None:
         """Track the completion of the work that the trigger started last."""
@@ -289,10 +300,10 @@ class Firing:
             return self._runs, decode(last, _RUN)
         return (self._batches, decode(last, _BATCH)) if last.startswith(_BATCH) else (self._tasks, decode(last))
 
-    def _replace(self, trigger: RegisteredTrigger) -> None:
+    def _cancel_last_work(self, trigger: RegisteredTrigger) -> None:
         """Cancel the work that the trigger started last."""
         status = trigger.status
-        reason = _replaced(trigger.spec.name)
+        reason = _replacement_reason(trigger.spec.name)
         self._table.lineages.replaced.add(status.last)
         status.live = False
         if status.last.startswith(_RUN):
@@ -314,5 +325,5 @@ class Firing:
             status.leaving.append(task_id)
 
 
-def _replaced(name: str) -> str:
+def _replacement_reason(name: str) -> str:
     return f"replaced by a newer firing of trigger {name}"

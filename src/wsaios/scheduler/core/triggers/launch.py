@@ -43,11 +43,13 @@ class Launcher:
         self.runs = runs
         self.plans = plans
 
-    def ready(self, ready: PreparedTarget) -> bool:
+    def ready(self, target: PreparedTarget) -> bool:
         """Return whether the target can be started in this step."""
-        return not isinstance(ready.start, StartWorkflow) or self.plans.ready(ready.start.workflow)
+        return not isinstance(target.start, StartWorkflow) or self.plans.ready(target.start.workflow)
 
-    def start(self, ready: PreparedTarget, moment: Occurrence, name: str, budget: Budget | None) -> tuple[str, str]:
+    def start(
+        self, target: PreparedTarget, occurrence: Occurrence, trigger_name: str, budget: Budget | None
+    ) -> tuple[str, str]:
         """Start the target. Return its encoded id and an error message, which is empty on success.
 
         No caller is waiting for an error, so an invalid submission is stored as a failed task or run that gives the
@@ -56,57 +58,70 @@ class Launcher:
         Raises:
             NoRoom: the batch will fit once fewer of the tenant's tasks wait. Nothing was started.
         """
-        if isinstance(ready.start, StartWorkflow):
-            return self._run(ready, ready.start, moment, name, budget)
-        return self._submit(ready, ready.start, moment, name, budget)
+        if isinstance(target.start, StartWorkflow):
+            return self._start_run(target, target.start, occurrence, trigger_name, budget)
+        return self._submit_task_or_batch(target, target.start, occurrence, trigger_name, budget)
 
-    def _submit(
-        self, ready: PreparedTarget, start: StartTask | StartBatch, moment: Occurrence, name: str, budget: Budget | None
+    def _submit_task_or_batch(
+        self,
+        target: PreparedTarget,
+        start: StartTask | StartBatch,
+        occurrence: Occurrence,
+        trigger_name: str,
+        budget: Budget | None,
     ) -> tuple[str, str]:
         spec = self._table.executor.handlers.get(start.handler)
         now_us = self._table.now_us
         try:
             if isinstance(start, StartBatch):
-                draft = batch_of(ready, moment, name, self._table.executor.handlers.get, now_us, budget)
+                draft = batch_of(target, occurrence, trigger_name, self._table.executor.handlers.get, now_us, budget)
                 self._check_lane(draft.template)
-                self._count(budget, draft.batch.tenant, len(draft.rows), draft.size_bytes)
+                self._charge_tenant(budget, draft.batch.tenant, len(draft.rows), draft.size_bytes)
                 self._batches.accept(draft)
                 return encode(draft.batch.id, "batch"), ""
-            new = call_of(ready, moment, name, spec, now_us, budget)
+            new = call_of(target, occurrence, trigger_name, spec, now_us, budget)
             self._check_lane(new)
-            self._count(budget, new.tenant, 1, len(new.payload))
+            self._charge_tenant(budget, new.tenant, 1, len(new.payload))
         except (InvalidInput, ExpressionFailed, UnknownLane, QuotaExceeded) as error:
-            return self._record_rejected(start, error, name), str(error)
-        self._admission.submit(Submit(None, [new], client_token=f"trigger {moment.key}"))
+            return self._record_rejected(start, error, trigger_name), str(error)
+        self._admission.submit(Submit(None, [new], client_token=f"trigger {occurrence.key}"))
         task = self._table.tasks[new.id]
         if new.max_cost is not None:
             self._table.lineages.open_account(task, new.max_cost, needs_prices=True)
+        # Name the trigger in the first entry of the task's history.
         history = task.body.history
         state, at_us, fence, reason = history[0]
-        history[0] = (state, at_us, fence, "; ".join(filter(None, (_by(name), reason))))
+        history[0] = (state, at_us, fence, "; ".join(filter(None, (_started_by(trigger_name), reason))))
         return encode(new.id), ""
 
-    def _run(
-        self, ready: PreparedTarget, start: StartWorkflow, moment: Occurrence, name: str, budget: Budget | None
+    def _start_run(
+        self,
+        target: PreparedTarget,
+        start: StartWorkflow,
+        occurrence: Occurrence,
+        trigger_name: str,
+        budget: Budget | None,
     ) -> tuple[str, str]:
         try:
             compiled = self.plans.choose(start.workflow)
         except UnknownWorkflow as error:
             return "", str(error)
+        # If the input cannot be computed, this run without one is stored as failed.
         new = with_run_options(NewRun(compiled.plan, "{}"), start.options)
         try:
-            filled = run_of(ready, moment, name, compiled.plan, budget)
-            self._count(budget, filled.tenant, 0, len(filled.input), runs=1)
-            new = filled
+            with_input = run_of(target, occurrence, trigger_name, compiled.plan, budget)
+            self._charge_tenant(budget, with_input.tenant, 0, len(with_input.input), runs=1)
+            new = with_input
             new.unattended = bool(compiled.outage_steps)
-            run_id = self.runs.begin(check_run(new), f"trigger {moment.key}", compiled)
+            run_id = self.runs.begin(check_run(new), f"trigger {occurrence.key}", compiled)
             fault = ""
         except (InvalidInput, ExpressionFailed, MissingExtra, QuotaExceeded) as error:
             fault = str(error)
             run_id = self.runs.refuse(new, Failure(type(error).__name__, fault))
         return encode(run_id, "run"), fault
 
-    def _count(self, budget: Budget | None, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
+    def _charge_tenant(self, budget: Budget | None, tenant: str, tasks: int, size_bytes: int, runs: int = 0) -> None:
+        """Charge new work to the budget and the quotas of a tenant's trigger. Raises `NoRoom` or `QuotaExceeded`."""
         if budget is not None:
             budget.add(tasks * _VALUES_PER_TASK, size_bytes)
             try:
@@ -122,20 +137,21 @@ class Launcher:
         if new.lane and lanes and new.lane not in lanes:
             raise UnknownLane(new.lane, list(lanes))
 
-    def _record_rejected(self, what: StartTask | StartBatch, error: WsaiosError, name: str) -> str:
+    def _record_rejected(self, start: StartTask | StartBatch, error: WsaiosError, trigger_name: str) -> str:
+        """Store a failed task in place of a task or batch that was refused, and return its id."""
         table = self._table
         reason = str(error)
-        tenant = what.options.get("tenant") or DEFAULT_TENANT
-        new = NewTask(what.handler, b"{}", tenant=tenant, id=table.ids.one(table.now_us))
-        new.callback = what.options.get("callback") or ""
+        tenant = start.options.get("tenant") or DEFAULT_TENANT
+        new = NewTask(start.handler, b"{}", tenant=tenant, id=table.ids.one(table.now_us))
+        new.callback = start.options.get("callback") or ""
         task = make(table, new)
         task.state = int(State.PENDING)
-        task.body.reason = _by(name)
+        task.body.reason = _started_by(trigger_name)
         begin(task, table.now_us)
         table.add(task, Payload(task.id, new.codec, new.payload))
         table.close(task, State.FAILED, reason, failure=Failure(type(error).__name__, reason))
         return encode(new.id)
 
 
-def _by(name: str) -> str:
-    return f"started by trigger {name}"
+def _started_by(trigger_name: str) -> str:
+    return f"started by trigger {trigger_name}"

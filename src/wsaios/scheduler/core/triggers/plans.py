@@ -12,7 +12,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow
 
-_GONE: Final = "its definition is not in this ledger; publish it again"
+_NOT_IN_LEDGER: Final = "its definition is not in this ledger; publish it again"
 
 
 class PlanCache:
@@ -26,22 +26,22 @@ class PlanCache:
         self._table = table
         self._catalog = catalog
         self._rng = rng
-        self._names: frozenset[str] = frozenset()
+        self._wanted_names: frozenset[str] = frozenset()
         self._compiled_workflows: dict[str, CompiledWorkflow | str] = {}
-        self._asked: set[str] = set()
-        self._changed = changed
+        self._being_loaded: set[str] = set()
+        self._on_change = changed
         catalog.listeners.append(self._published)
 
     def want(self, names: Iterable[str]) -> None:
         """Cache the versions that new runs of these workflows can get. Fetch the missing ones, and drop all others."""
-        self._names = frozenset(names)
-        wanted = {version for name in self._names for version in self._catalog.shares(name)}
+        self._wanted_names = frozenset(names)
+        wanted = {version for name in self._wanted_names for version in self._catalog.shares(name)}
         self._compiled_workflows = {
             version: compiled for version, compiled in self._compiled_workflows.items() if version in wanted
         }
-        for version in sorted(wanted - self._compiled_workflows.keys() - self._asked):
-            self._asked.add(version)
-            self._table.ask(DefinitionOf(version), partial(self._found, version))
+        for version in sorted(wanted - self._compiled_workflows.keys() - self._being_loaded):
+            self._being_loaded.add(version)
+            self._table.ask(DefinitionOf(version), partial(self._definition_loaded, version))
 
     def ready(self, name: str) -> bool:
         """Return whether every routed version of a workflow is either loaded or known to be unavailable."""
@@ -66,32 +66,35 @@ class PlanCache:
         compiled: CompiledWorkflow | str | None = None
         if not shares:
             raise UnknownWorkflow(name)
-        left = self._rng.random() * sum(shares.values())
+        remaining = self._rng.random() * sum(shares.values())
         for version, share in shares.items():
-            left -= share
-            if left < 0:
+            remaining -= share
+            if remaining < 0:
                 compiled = self._compiled_workflows.get(version)
                 break
         if not isinstance(compiled, CompiledWorkflow):
-            raise UnknownWorkflow(name, compiled or _GONE)
+            raise UnknownWorkflow(name, compiled or _NOT_IN_LEDGER)
         return compiled
 
     def _published(self, name: str) -> None:
-        if name in self._names:
+        """Load the versions of a workflow that has changed, including those that could not be loaded before."""
+        if name in self._wanted_names:
             for version in self._catalog.shares(name):
                 if isinstance(self._compiled_workflows.get(version), str):
                     del self._compiled_workflows[version]
-            self.want(self._names)
-            self._changed()
+            self.want(self._wanted_names)
+            self._on_change()
 
-    def _found(self, version: str, answer: QueryResult) -> None:
-        self._asked.discard(version)
-        if any(version in self._catalog.shares(name) for name in self._names):
+    def _definition_loaded(self, version: str, answer: QueryResult) -> None:
+        self._being_loaded.discard(version)
+        if any(version in self._catalog.shares(name) for name in self._wanted_names):
             definitions = answer.definitions
-            self._compiled_workflows[version] = self._read(version, definitions[0].content) if definitions else _GONE
-            self._changed()
+            self._compiled_workflows[version] = (
+                self._compile(version, definitions[0].content) if definitions else _NOT_IN_LEDGER
+            )
+            self._on_change()
 
-    def _read(self, version: str, content: bytes) -> CompiledWorkflow | str:
+    def _compile(self, version: str, content: bytes) -> CompiledWorkflow | str:
         try:
             return CompiledWorkflow(plan_of(content))
         except Exception as error:  # noqa: BLE001  # a bad definition must not crash the scheduler

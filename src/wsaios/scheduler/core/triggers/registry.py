@@ -26,7 +26,8 @@ from wsaios.kernel.views import moment, moment_or_none
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 SPECS: Final = "trigger"
-_WAITING: Final = "trigger_waiting"
+"""The fact component of the triggers' declarations."""
+_QUEUED_FIRINGS: Final = "trigger_waiting"
 
 
 class RegisteredTrigger:
@@ -51,10 +52,10 @@ class RegisteredTrigger:
         self.waiting: deque[PendingFiring] = deque()
         self.waiting_bytes = 0
 
-    def count_bytes(self, waiting: PendingFiring, sign: int) -> None:
+    def count_bytes(self, firing: PendingFiring, sign: int) -> None:
         """Add the size of a queued firing to `waiting_bytes`, or subtract it."""
         if self.spec.owner:
-            self.waiting_bytes += sign * len(msgspec.json.encode(waiting.moment.event))
+            self.waiting_bytes += sign * len(msgspec.json.encode(firing.moment.event))
 
 
 class TriggerRegistry:
@@ -109,8 +110,8 @@ class TriggerRegistry:
 
     def on_change(self) -> list[tuple[RegisteredTrigger, str]]:
         """Return the compiled triggers that fire on state changes, each with its key pattern."""
-        working = [trigger for trigger in self._triggers.values() if trigger.compiled is not None]
-        return [(trigger, trigger.spec.when.key) for trigger in working if isinstance(trigger.spec.when, OnChange)]
+        compiled = [trigger for trigger in self._triggers.values() if trigger.compiled is not None]
+        return [(trigger, trigger.spec.when.key) for trigger in compiled if isinstance(trigger.spec.when, OnChange)]
 
     def passes(self, trigger: RegisteredTrigger, context: Mapping[str, JsonValue]) -> bool:
         """Return whether the trigger's `where` condition holds. An evaluation error is recorded and counts as false."""
@@ -141,7 +142,9 @@ class TriggerRegistry:
                     self._table.warn("a trigger cannot be read", trigger=name, reason=str(error))
         for trigger in sorted(stored, key=lambda trigger: (trigger.status.since_us, trigger.spec.name)):
             self._triggers[trigger.spec.name] = self._compile(trigger)
-        waiting = [msgspec.convert(value, PendingFiring) for component, _, value in facts if component == _WAITING]
+        waiting = [
+            msgspec.convert(value, PendingFiring) for component, _, value in facts if component == _QUEUED_FIRINGS
+        ]
         for firing in sorted(waiting, key=lambda firing: firing.place):
             if firing.trigger in self._triggers:
                 self._triggers[firing.trigger].waiting.append(firing)
@@ -161,7 +164,7 @@ class TriggerRegistry:
             trigger.waiting_bytes = existing.waiting_bytes
         self._triggers[spec.name] = self._compile(trigger)
         if existing is not None:
-            self._renew(existing, trigger)
+            self._adjust_to_new_schedule(existing, trigger)
         self._table.commit.facts.append((SPECS, spec.name, msgspec.to_builtins(spec)))
         self.touch(trigger)
         return trigger
@@ -171,25 +174,29 @@ class TriggerRegistry:
         trigger = self._triggers.pop(name)
         self._by_event = None
         self._dirty.pop(name, None)
-        gone = [(SPECS, name), (TRIGGER_STATES, name), *((_WAITING, firing.moment.key) for firing in trigger.waiting)]
-        self._table.commit.facts.extend((component, key, None) for component, key in gone)
+        fact_keys = [
+            (SPECS, name),
+            (TRIGGER_STATES, name),
+            *((_QUEUED_FIRINGS, firing.moment.key) for firing in trigger.waiting),
+        ]
+        self._table.commit.facts.extend((component, key, None) for component, key in fact_keys)
 
     def touch(self, trigger: RegisteredTrigger) -> None:
         """Mark the trigger's state to be written with the current commit."""
         self._dirty[trigger.spec.name] = None
 
-    def push(self, trigger: RegisteredTrigger, waiting: PendingFiring) -> None:
+    def push(self, trigger: RegisteredTrigger, firing: PendingFiring) -> None:
         """Queue a firing and store it."""
-        trigger.waiting.append(waiting)
-        trigger.count_bytes(waiting, 1)
-        self._table.commit.facts.append((_WAITING, waiting.moment.key, msgspec.to_builtins(waiting)))
+        trigger.waiting.append(firing)
+        trigger.count_bytes(firing, 1)
+        self._table.commit.facts.append((_QUEUED_FIRINGS, firing.moment.key, msgspec.to_builtins(firing)))
 
     def pop(self, trigger: RegisteredTrigger) -> PendingFiring:
         """Remove and return the trigger's oldest queued firing."""
-        waiting = trigger.waiting.popleft()
-        trigger.count_bytes(waiting, -1)
-        self._table.commit.facts.append((_WAITING, waiting.moment.key, None))
-        return waiting
+        firing = trigger.waiting.popleft()
+        trigger.count_bytes(firing, -1)
+        self._table.commit.facts.append((_QUEUED_FIRINGS, firing.moment.key, None))
+        return firing
 
     def write(self) -> None:
         """Add the state of every changed trigger to the commit."""
@@ -198,7 +205,7 @@ class TriggerRegistry:
             self._table.commit.facts.append((TRIGGER_STATES, name, status))
         self._dirty.clear()
 
-    def _renew(self, before: RegisteredTrigger, trigger: RegisteredTrigger) -> None:
+    def _adjust_to_new_schedule(self, before: RegisteredTrigger, trigger: RegisteredTrigger) -> None:
         """Adjust a trigger's state after its `when` has changed.
 
         The new schedule fires for past times only if a firing was already due under the old one. A trigger that changes
@@ -211,13 +218,16 @@ class TriggerRegistry:
             return
         if type(when) is not type(before.spec.when):
             status.since_us = now_us
-        old, new = (None if version.compiled is None else version.compiled.cron for version in (before, trigger))
-        if old is not None and new is not None:
-            status.through_us = through_after_edit(old, new, status.through_us, now_us)
+        old_cron, new_cron = (
+            None if version.compiled is None else version.compiled.cron for version in (before, trigger)
+        )
+        if old_cron is not None and new_cron is not None:
+            status.through_us = through_after_edit(old_cron, new_cron, status.through_us, now_us)
         else:
             status.through_us = first_through_us(when, now_us)
 
     def _compile(self, trigger: RegisteredTrigger) -> RegisteredTrigger:
+        """Compile a trigger's schedule and expressions, or set its `fault`. Return the same trigger."""
         self._by_event = None
         if self._parsers is None:
             return trigger

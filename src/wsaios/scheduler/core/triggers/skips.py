@@ -13,13 +13,17 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 from wsaios.scheduler.core.workflows.runs import Runs
 
-_LEAST_OVERDUE_US: Final = 60_000_000
+_MIN_OVERDUE_US: Final = 60_000_000
 _OVERDUE_FACTOR: Final = 2
 _WARNING_INTERVAL_US: Final = 3_600_000_000
 
 
 class Skips:
-    """Keeps each trigger's `Skipping` up to date. Work that simply takes longer than its schedule causes none."""
+    """Keeps each trigger's `Skipping`: the count of the firings that paused or overdue work has held up.
+
+    Work is *overdue* after its deadline, or after twice its usual time and at least a minute. Work that always takes
+    longer than the trigger's schedule therefore causes no warning.
+    """
 
     def __init__(self, table: TaskTable, registry: TriggerRegistry, runs: Runs) -> None:
         self._table = table
@@ -37,6 +41,7 @@ class Skips:
             self._check(trigger, queued=True)
 
     def _check(self, trigger: RegisteredTrigger, *, queued: bool) -> None:
+        """Find out whether the trigger's last work is paused or past its deadline, and count the firing accordingly."""
         status = trigger.status
         if not status.live:
             return
@@ -44,9 +49,9 @@ class Skips:
         if kind_of(work) == "run":
             run_id = decode(work, "run")
             paused = self._runs.can_continue(run_id) and not self._runs.is_running(run_id)
-            self._note(trigger, queued=queued, paused=paused)
+            self._count_firing(trigger, queued=queued, paused=paused)
         elif kind_of(work) == "batch":
-            self._note(trigger, queued=queued, paused=f"batch:{decode(work, 'batch')}" in self._table.paused)
+            self._count_firing(trigger, queued=queued, paused=f"batch:{decode(work, 'batch')}" in self._table.paused)
         elif (task := self._table.tasks.get(decode(work))) is not None:
             self._note_task(trigger, task, queued=queued)
         else:
@@ -55,15 +60,18 @@ class Skips:
     def started(self, status: TriggerState) -> None:
         """Note that a trigger has started new work."""
         status.started_us = self._table.now_us
-        self._end(status)
+        self._stop_skipping(status)
 
     def finished(self, status: TriggerState) -> None:
-        """Learn how long a trigger's work takes. Overdue work counts as its limit, so as not to hide the next case."""
+        """Learn how long a trigger's work usually takes.
+
+        The time of overdue work is capped, because it would otherwise hide the next case.
+        """
         elapsed_us = self._elapsed_us(status)
         was_paused = status.skipping is not None and status.skipping.cause == "paused"
         if not was_paused:
-            status.usual_us = min(elapsed_us, _limit_us(status)) if status.usual_us else elapsed_us
-        self._end(status)
+            status.usual_us = min(elapsed_us, _overdue_after_us(status)) if status.usual_us else elapsed_us
+        self._stop_skipping(status)
 
     def _task_loaded(self, name: str, work: str, answer: QueryResult, *, queued: bool) -> None:
         trigger = self._registry.get(name)
@@ -73,24 +81,26 @@ class Skips:
     def _note_task(self, trigger: RegisteredTrigger, task: Task, *, queued: bool) -> None:
         deadline_us = task.body.deadline_us
         late = deadline_us is not None and deadline_us < self._table.now_us
-        self._note(trigger, queued=queued, paused=task.state == State.PAUSED, late=late)
+        self._count_firing(trigger, queued=queued, paused=task.state == State.PAUSED, late=late)
 
-    def _note(self, trigger: RegisteredTrigger, *, queued: bool, paused: bool, late: bool = False) -> None:
+    def _count_firing(self, trigger: RegisteredTrigger, *, queued: bool, paused: bool, late: bool = False) -> None:
+        """Count a skipped or `queued` firing if the last work is paused or overdue, and warn at most once an hour."""
         status = trigger.status
         self._registry.touch(trigger)
-        if not (paused or late or self._elapsed_us(status) > _limit_us(status)):
-            self._end(status)
+        if not (paused or late or self._elapsed_us(status) > _overdue_after_us(status)):
+            self._stop_skipping(status)
             return
         cause: SkipCause = "paused" if paused else "overdue"
         if status.skipping is None or status.skipping.cause != cause or status.skipping.queued != queued:
-            self._end(status)
+            self._stop_skipping(status)
             status.skipping = Skipping(trigger.spec.name, status.last, cause, queued=queued)
         skipping = status.skipping
         skipping.firings += 1
         if not skipping.warned or self._table.now_us - skipping.warned_us >= _WARNING_INTERVAL_US:
             self._warn(skipping)
 
-    def _end(self, status: TriggerState) -> None:
+    def _stop_skipping(self, status: TriggerState) -> None:
+        """End a series of held-up firings, with a last warning if some have not been reported."""
         if status.skipping is not None and status.skipping.firings > status.skipping.warned:
             self._warn(status.skipping)
         status.skipping = None
@@ -104,6 +114,6 @@ class Skips:
         return self._table.now_us - (status.started_us or status.last_us or 0)
 
 
-def _limit_us(status: TriggerState) -> int:
+def _overdue_after_us(status: TriggerState) -> int:
     """Return the time after which a trigger's work is overdue."""
-    return max(_LEAST_OVERDUE_US, _OVERDUE_FACTOR * status.usual_us)
+    return max(_MIN_OVERDUE_US, _OVERDUE_FACTOR * status.usual_us)

@@ -36,7 +36,7 @@ Facts = Sequence[tuple[str, str, Any]]
 class TriggerManager:
     """Manages all triggers of a ledger.
 
-    An owner that cannot fire triggers can still declare and remove them, and records when their work finishes.
+    A leader that cannot fire triggers can still declare and remove them, and records when their work finishes.
     """
 
     def __init__(
@@ -56,22 +56,24 @@ class TriggerManager:
         languages = components.languages if components is not None else None
         self._table = table
         self._snapshot: Callable[[], Tree] = components.component_set.state.snapshot if components is not None else dict
-        self._fires = languages is not None
+        self._can_fire = languages is not None
         self._registry = TriggerRegistry(table, languages)
         self._plans = PlanCache(table, catalog, rng, self._workflows_changed)
         launcher = Launcher(table, admission, batches, runs, self._plans)
         self._firing = Firing(table, self._registry, launcher, control)
-        self.events = Events(table, self._registry, self._firing, listeners, fires=self._fires)
-        self._times: list[tuple[int, str]] = []
-        self._state: Tree | None = None
+        self.events = Events(table, self._registry, self._firing, listeners, fires=self._can_fire)
+        # A heap of (time, trigger name). See `_timer_is_current`.
+        self._timers: list[tuple[int, str]] = []
+        # The state as the triggers last saw it. None while no trigger fires on changes.
+        self._last_state: Tree | None = None
         self._needs_step = False
         self._application = ""
-        self._in_code: set[str] = set()
+        self._declared_in_code: set[str] = set()
 
     def set_application(self, name: str, declared: Iterable[TriggerSpec]) -> None:
-        """Take note that this owner is a copy of an application, whose code declares these triggers."""
+        """Note that this leader is a worker of an application, whose code declares these triggers."""
         self._application = name
-        self._in_code = {spec.name for spec in declared}
+        self._declared_in_code = {spec.name for spec in declared}
 
     def warn_of_undeclared(self) -> None:
         """Warn of each stored trigger that the application's code once declared, and no longer does."""
@@ -79,14 +81,14 @@ class TriggerManager:
             return
         for trigger in self._registry:
             name = trigger.spec.name
-            is_undeclared = trigger.status.application == self._application and name not in self._in_code
+            is_undeclared = trigger.status.application == self._application and name not in self._declared_in_code
             if is_undeclared and view(trigger).state != "done":
                 command = f"wsaios trigger remove {shlex.quote(name)}"
                 reason = f"it stays in the ledger; unless a newer copy declares it, remove it with `{command}`"
                 self._table.warn("the application no longer declares a trigger", trigger=name, reason=reason)
 
     def recover(self, facts: Facts, declared: Iterable[TriggerSpec] = ()) -> None:
-        """Load the stored triggers and, if this owner can fire them, resume them.
+        """Load the stored triggers and, if this leader can fire them, resume them.
 
         Stored triggers that differ from those in `declared` are updated before anything fires.
         """
@@ -95,10 +97,10 @@ class TriggerManager:
             if self._registry.get(spec.name) is not None:
                 self._registry.put(spec)
         self.events.recover(facts)
-        if not self._fires:
+        if not self._can_fire:
             return
         if self._registry.on_change():
-            self._state = tree_of((key, value["value"]) for component, key, value in facts if component == _STATE)
+            self._last_state = tree_of((key, value["value"]) for component, key, value in facts if component == _STATE)
         self._cache_workflows()
         self._firing.recover()
         for trigger in self._registry:
@@ -112,30 +114,30 @@ class TriggerManager:
 
     def put(self, event: PutTrigger) -> None:
         """Add or update a trigger, after processing the firings that were due under its previous schedule."""
-        self._due()
+        self._fire_due()
         spec = event.spec
         existing = self._registry.get(event.spec.name)
         if existing is not None and existing.spec.owner != spec.owner:
-            if _is_a_tenants(spec):
+            if _belongs_to_tenant(spec):
                 error = NotPossible("declare", f"the trigger {spec.name!r}", "the owner's", "choose another name")
                 self._table.reply(event.token, error=error)
                 return
-            if _is_a_tenants(existing.spec):
-                # Neither the tenant's pause nor its queued events carry over to the owner's trigger.
+            if _belongs_to_tenant(existing.spec):
+                # Neither the tenant's pause nor its queued events carry over to the operator's trigger.
                 self._firing.forget(existing)
                 self._registry.remove(spec.name)
         trigger = self._registry.put(spec)
-        application = self._application if spec.name in self._in_code else ""
+        application = self._application if spec.name in self._declared_in_code else ""
         if trigger.status.application != application:
             trigger.status.application = application
             self._registry.touch(trigger)
         self._table.active.triggers = True
-        if self._state is None and self._registry.on_change():
+        if self._last_state is None and self._registry.on_change():
             # Start from the current state, so that earlier writes do not count as changes.
-            self._state = self._snapshot()
+            self._last_state = self._snapshot()
         self._cache_workflows()
         self._schedule(trigger)
-        self._needs_step = self._firing.next(trigger) or self._needs_step
+        self._needs_step = self._firing.start_queued(trigger) or self._needs_step
         self._table.reply(event.token, view(trigger))
 
     def act(self, event: ActOnTrigger) -> None:
@@ -148,7 +150,7 @@ class TriggerManager:
         if event.verb == "fire":
             self._fire_now(event, trigger)
             return
-        self._due()
+        self._fire_due()
         if event.verb == "remove":
             self._firing.forget(trigger)
             self._registry.remove(event.name)
@@ -170,14 +172,14 @@ class TriggerManager:
         """Process finished work, then fire the triggers that match the changed `facts` or are due."""
         self._needs_step = self._firing.resume()
         if not len(self._registry):
-            self._state = None
-            self._times.clear()
+            self._last_state = None
+            self._timers.clear()
             self._table.active.triggers = self._firing.retry_us is not None
             return
         self._process_finished()
-        if self._fires:
-            self._changes(facts)
-            self._due()
+        if self._can_fire:
+            self._fire_on_changes(facts)
+            self._fire_due()
 
     def settle(self) -> None:
         """Process any remaining completions and add the triggers' state to the commit, just before it is closed."""
@@ -189,15 +191,18 @@ class TriggerManager:
         """Return when the triggers next need a core step, or None."""
         if self._needs_step:
             return self._table.now_us
-        times = self._times
+        times = self._timers
         while times and not self._timer_is_current(*times[0]):
             heappop(times)
         retry_us = self._firing.retry_us
-        return min(times[0][0], retry_us or times[0][0]) if times else retry_us
+        if not times:
+            return retry_us
+        due_us, _ = times[0]
+        return min(due_us, retry_us or due_us)
 
     def _cache_workflows(self) -> None:
         """Cache the workflows that the triggers start."""
-        starts = [trigger.spec.start for trigger in self._registry if self._fires]
+        starts = [trigger.spec.start for trigger in self._registry if self._can_fire]
         self._plans.want(start.workflow for start in starts if isinstance(start, StartWorkflow))
         self._update_faults()
 
@@ -211,7 +216,7 @@ class TriggerManager:
         """Start the queued firings that a newly loaded or rerouted workflow unblocks."""
         self._update_faults()
         for trigger in self._registry:
-            self._needs_step = self._firing.next(trigger) or self._needs_step
+            self._needs_step = self._firing.start_queued(trigger) or self._needs_step
 
     def _process_finished(self) -> None:
         while self._firing.process_finished():
@@ -236,19 +241,20 @@ class TriggerManager:
                 at_us = when.at_us
         trigger.due_us = at_us
         if at_us is not None:
-            heappush(self._times, (at_us, trigger.spec.name))
+            heappush(self._timers, (at_us, trigger.spec.name))
 
-    def _due(self) -> None:
+    def _fire_due(self) -> None:
         now_us = self._table.now_us
-        times = self._times
+        times = self._timers
         while times and times[0][0] <= now_us:
             at_us, name = heappop(times)
             trigger = self._registry.get(name)
             if trigger is not None and trigger.due_us == at_us:
-                self._decide(trigger)
+                self._fire_scheduled(trigger)
                 self._schedule(trigger)
 
-    def _decide(self, trigger: RegisteredTrigger) -> None:
+    def _fire_scheduled(self, trigger: RegisteredTrigger) -> None:
+        """Fire a trigger that is due. A cron trigger fires for as many missed times as its `catch_up` allows."""
         now_us = self._table.now_us
         when = trigger.spec.when
         status = trigger.status
@@ -272,7 +278,7 @@ class TriggerManager:
         status.paused = paused
         self._registry.touch(trigger)
         self._schedule(trigger)
-        self._needs_step = self._firing.next(trigger) or self._needs_step
+        self._needs_step = self._firing.start_queued(trigger) or self._needs_step
 
     def _fire_now(self, event: ActOnTrigger, trigger: RegisteredTrigger) -> None:
         if trigger.compiled is None or trigger.status.paused:
@@ -286,14 +292,15 @@ class TriggerManager:
         self._firing.fire(trigger, Occurrence(table.now_us, f"{event.name}!{firing_id}"))
         table.reply(event.token, view(trigger))
 
-    def _changes(self, facts: Facts) -> None:
-        if self._state is None:
+    def _fire_on_changes(self, facts: Facts) -> None:
+        """Apply the changed `facts` to the last state, and fire the triggers whose keys have changed."""
+        if self._last_state is None:
             return
-        old = new = self._state
+        old = new = self._last_state
         for component, key, value in facts:
             if component == _STATE and key != LAST_DELETION:
                 new = placed(new, key, None if value is None else value["value"], gone=value is None)
-        self._state = new
+        self._last_state = new
         if old is new:
             return
         for trigger, pattern in self._registry.on_change():
@@ -306,5 +313,5 @@ class TriggerManager:
                     self._firing.fire(trigger, Occurrence(self._table.now_us, key, change=details))
 
 
-def _is_a_tenants(spec: TriggerSpec) -> bool:
+def _belongs_to_tenant(spec: TriggerSpec) -> bool:
     return bool(spec.owner) and spec.name.startswith(f"{spec.owner}:")

@@ -13,6 +13,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 WORKFLOW: Final = "workflow"
 """Fact component that maps a workflow name to its `Published` record. The ledger keeps those names' definitions."""
 ALL: Final = 100
+"""The percentage that stands for all new runs."""
 
 
 class Catalog:
@@ -24,7 +25,7 @@ class Catalog:
 
     def __init__(self, table: TaskTable, facts: Sequence[tuple[str, str, Any]]) -> None:
         self._table = table
-        self._names = {
+        self._workflows = {
             key: msgspec.convert(value, Published, strict=False)
             for component, key, value in facts
             if component == WORKFLOW
@@ -33,58 +34,59 @@ class Catalog:
 
     def shares(self, name: str) -> dict[str, int]:
         """Return the percentage of new runs that each version gets. Empty if the name was never published."""
-        known = self._names.get(name)
-        if known is None:
+        workflow = self._workflows.get(name)
+        if workflow is None:
             return {}
-        routed = {known.numbered(number): share for number, share in known.route.items()}
-        return {published.version: share for published, share in routed.items() if published is not None}
+        routed = {workflow.numbered(number): share for number, share in workflow.route.items()}
+        return {entry.version: share for entry, share in routed.items() if entry is not None}
 
     def route_of(self, name: str) -> dict[int, int]:
         """Return the percentage of new runs by version number. Empty if the name was never published."""
-        return self._names[name].route if name in self._names else {}
+        return self._workflows[name].route if name in self._workflows else {}
 
     def publish(self, event: Publish) -> None:
         """Publish a definition, by default for all new runs. One that was published before keeps its number."""
         table = self._table
         stored = event.definition
         stored.created_us = table.now_us
+        # A name with a colon looks like a tenant's. If the operator has published it first, no tenant may take it.
         reserved = ":" in stored.name and not event.by_tenant
-        known = self._names.setdefault(stored.name, Published(stored.name, reserved=reserved))
-        if known.reserved and event.by_tenant:
+        workflow = self._workflows.setdefault(stored.name, Published(stored.name, reserved=reserved))
+        if workflow.reserved and event.by_tenant:
             error = NotPossible("publish", f"the workflow {stored.name!r}", "the owner's", "choose another name")
             table.reply(event.token, error=error)
             return
-        existing = next((published for published in known.versions if published.version == stored.version), None)
-        number = existing.number if existing is not None else len(known.versions) + 1
+        existing = next((entry for entry in workflow.versions if entry.version == stored.version), None)
+        number = existing.number if existing is not None else len(workflow.versions) + 1
         if existing is None:
-            made = PublishedVersion(number, stored.version, event.note, event.who, table.now_us)
-            known.versions = [*known.versions, made]
-        if event.routed or not known.route:
-            known.route = {number: ALL}
+            new_version = PublishedVersion(number, stored.version, event.note, event.who, table.now_us)
+            workflow.versions = [*workflow.versions, new_version]
+        if event.routed or not workflow.route:
+            workflow.route = {number: ALL}
         table.commit.definitions.append(stored)
-        self._store(known)
+        self._store(workflow)
         table.reply(event.token, number)
 
     def route(self, event: Route) -> None:
         """Split new runs between versions by percentage."""
-        known = self._names.get(event.name)
-        if known is None:
+        workflow = self._workflows.get(event.name)
+        if workflow is None:
             self._table.reply(event.token, error=UnknownWorkflow(event.name))
             return
-        missing = [number for number in event.shares if known.numbered(number) is None]
+        missing = [number for number in event.shares if workflow.numbered(number) is None]
         if missing:
-            available = ", ".join(f"v{published.number}" for published in known.versions)
+            available = ", ".join(f"v{entry.number}" for entry in workflow.versions)
             reason = f"it has no version {missing[0]}; available versions: {available}"
             self._table.reply(event.token, error=UnknownWorkflow(event.name, reason))
         elif sum(event.shares.values()) != ALL or min(event.shares.values()) < 0:
             reason = f"must be non-negative percentages that add up to 100; the total is {sum(event.shares.values())}"
             self._table.reply(event.token, error=InvalidInput("route", reason))
         else:
-            known.route = {number: share for number, share in event.shares.items() if share}
-            self._store(known)
-            self._table.reply(event.token, msgspec.structs.replace(known))
+            workflow.route = {number: share for number, share in event.shares.items() if share}
+            self._store(workflow)
+            self._table.reply(event.token, msgspec.structs.replace(workflow))
 
-    def _store(self, known: Published) -> None:
-        self._table.commit.facts.append((WORKFLOW, known.name, msgspec.to_builtins(known, str_keys=True)))
+    def _store(self, workflow: Published) -> None:
+        self._table.commit.facts.append((WORKFLOW, workflow.name, msgspec.to_builtins(workflow, str_keys=True)))
         for listener in self.listeners:
-            listener(known.name)
+            listener(workflow.name)

@@ -11,6 +11,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 STEP_BUDGET: Final = 200_000
 """Budget per core step for filters, and again for starting workflow steps, in expression cost units: about 10 ms."""
 Pause = Query | None
+"""What a search yields: a query for the ledger, or None at a point where it may be interrupted."""
 Search = Generator[Pause, QueryResult, None]
 
 
@@ -24,7 +25,8 @@ class EventMatcher:
     def __init__(self, table: TaskTable) -> None:
         self._table = table
         self._queues: dict[int, deque[Search]] = {}
-        self._turns: deque[int] = deque()
+        self._runnable_queues: deque[int] = deque()
+        # By queue, the ledger's answer that its first search has yet to receive.
         self._answers: dict[int, QueryResult] = {}
         self._budget = STEP_BUDGET
         self.suspended = False
@@ -33,10 +35,10 @@ class EventMatcher:
     def add(self, queue: int, search: Search) -> None:
         """Append a search to a queue. If it is the first, run it now as far as the budget allows."""
         self._table.active.workflows = True
-        waiting = self._queues.setdefault(queue, deque())
-        waiting.append(search)
-        if len(waiting) == 1:
-            self._turns.append(queue)
+        searches = self._queues.setdefault(queue, deque())
+        searches.append(search)
+        if len(searches) == 1:
+            self._runnable_queues.append(queue)
             self._run_queues()
 
     def busy(self, queue: int) -> bool:
@@ -49,25 +51,25 @@ class EventMatcher:
 
     def more(self) -> bool:
         """Return whether a search could continue immediately."""
-        return bool(self._turns) and not self.suspended
+        return bool(self._runnable_queues) and not self.suspended
 
-    def spent(self, steps: int) -> None:
+    def spent(self, cost: int) -> None:
         """Charge expression cost units to the current core step's budget."""
-        self._budget -= steps
+        self._budget -= cost
 
     def run(self) -> None:
         """Reset the budget for a new core step and continue the searches."""
         self._budget = STEP_BUDGET
-        if self._turns:
+        if self._runnable_queues:
             self._run_queues()
 
     def _run_queues(self) -> None:
-        while self._turns and self._budget > 0:
-            queue = self._turns.popleft()
-            if self._advance(queue, self._queues[queue]):
-                self._turns.append(queue)
+        while self._runnable_queues and self._budget > 0:
+            queue = self._runnable_queues.popleft()
+            if self._run_queue(queue, self._queues[queue]):
+                self._runnable_queues.append(queue)
 
-    def _advance(self, queue: int, searches: deque[Search]) -> bool:
+    def _run_queue(self, queue: int, searches: deque[Search]) -> bool:
         """Run a queue's searches in order. Return True if it ran out of budget and needs another turn."""
         answer = self._answers.pop(queue, None)
         while self._budget > 0:
@@ -87,4 +89,4 @@ class EventMatcher:
 
     def _answered(self, queue: int, answer: QueryResult) -> None:
         self._answers[queue] = answer
-        self._turns.append(queue)
+        self._runnable_queues.append(queue)

@@ -28,8 +28,9 @@ from wsaios.scheduler.core.workflows.live_run import LiveRun
 from wsaios.scheduler.core.workflows.step_templates import StepRefused
 from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
 
-_MAX_PER_STEP: Final = 1000
+_MAX_TIMEOUTS_PER_STEP: Final = 1000
 EARLY_EVENTS: Final = 1000
+"""The most events that one run may buffer. `EARLY_BYTES` limits their total size."""
 EARLY_BYTES: Final = 4 << 20
 SIGNALLED: Final = "\0signal"
 """The placeholder tenant under which the client tokens of signals are stored as idempotency keys.
@@ -52,7 +53,11 @@ StepRef = tuple[int, int]
 
 
 class EventWaits:
-    """Delivers events to waiting steps. An event sent to a run before a step waits for it is buffered with the run."""
+    """Delivers events to waiting steps. An event sent to a run before a step waits for it is buffered with the run.
+
+    A *signal* is an event that a client sends directly to one run, or to all runs. The methods that return a `Search`
+    or another generator are run by the `EventMatcher`, a part in each core step.
+    """
 
     def __init__(
         self, table: TaskTable, steps: Steps, live_runs: dict[int, LiveRun], absent: Callable[[Signal], None]
@@ -61,15 +66,19 @@ class EventWaits:
         self._table = table
         self._steps = steps
         self._live_runs = live_runs
-        self._absent = absent
-        self._by_event: dict[str, dict[StepRef, int]] = {}
-        self._until: dict[StepRef, int] = {}
-        self._times: list[tuple[int, int, int]] = []
-        self._deferred: list[tuple[int, int, int]] = []
-        self._arrived_us: deque[int] = deque()
+        self._on_unloaded_run = absent
+        # By event name, the steps that wait for it, and since when.
+        self._waiting_since: dict[str, dict[StepRef, int]] = {}
+        self._timeouts_us: dict[StepRef, int] = {}
+        # A heap of (timeout, run id, step number). See `_timer_is_current`.
+        self._timers: list[tuple[int, int, int]] = []
+        self._postponed_timers: list[tuple[int, int, int]] = []
+        # When each event for all runs arrived that is still being matched.
+        self._broadcast_arrivals_us: deque[int] = deque()
         self.matcher = EventMatcher(table)
-        self._replies: dict[str, int] = {}
-        self._filter_steps = 0
+        # By client token, the number of recipients of each signal in the commit under construction.
+        self._recent_replies: dict[str, int] = {}
+        self._filter_cost = 0
 
     def add(self, live_run: LiveRun, step_index: int, since_us: int | None = None) -> None:
         """Register a step as waiting since `since_us` (default: now), and schedule its timeout."""
@@ -77,10 +86,10 @@ class EventWaits:
         assert wait_for is not None  # only steps with wait_for are added
         ref = (live_run.run.id, step_index)
         since_us = self._table.now_us if since_us is None else since_us
-        self._by_event.setdefault(wait_for.event, {})[ref] = since_us
+        self._waiting_since.setdefault(wait_for.event, {})[ref] = since_us
         if wait_for.timeout_s is not None:
-            self._until[ref] = until_us = since_us + int(wait_for.timeout_s * 1e6)
-            heappush(self._times, (until_us, *ref))
+            self._timeouts_us[ref] = until_us = since_us + int(wait_for.timeout_s * 1e6)
+            heappush(self._timers, (until_us, *ref))
 
     def begin(self, live_run: LiveRun, step_index: int) -> None:
         """Start a step's wait, and deliver the first matching buffered event to it."""
@@ -89,32 +98,32 @@ class EventWaits:
 
     def check_buffer(self, live_run: LiveRun, step_index: int) -> None:
         """Deliver to a waiting step the first buffered event that its filter accepts."""
-        if live_run.early or self.matcher.busy(live_run.run.id):
+        if live_run.buffered_events or self.matcher.busy(live_run.run.id):
             self.matcher.add(live_run.run.id, self._check_buffer(live_run, step_index))
 
     def _check_buffer(self, live_run: LiveRun, step_index: int) -> Search:
         ref = (live_run.run.id, step_index)
         step = live_run.plan.steps[step_index]
         fetched: dict[int, bytes] = {}
-        for item, early in list(live_run.early.items()):
-            if not _meant_for(early.event, early.step, step):
+        for item, buffered_event in list(live_run.buffered_events.items()):
+            if not _meant_for(buffered_event.event, buffered_event.step, step):
                 continue
-            takes = yield from self._chosen([ref], msgspec.json.decode(early.data), fetched)
-            if self._waiting(ref) is not live_run:
+            accepting = yield from self._accepting_steps([ref], msgspec.json.decode(buffered_event.data), fetched)
+            if self._run_if_waiting(ref) is not live_run:
                 return
-            if takes:
-                del live_run.early[item]
+            if accepting:
+                del live_run.buffered_events[item]
                 self._steps.delete_row((live_run.run.id, EARLY, item))
-                self._deliver(live_run, step_index, early.data)
+                self._deliver(live_run, step_index, buffered_event.data)
                 return
 
     def next_us(self) -> int | None:
         """Return when the next wait times out, or None."""
-        if len(self._times) > 2 * len(self._until) + _MAX_PER_STEP:
-            self._times = sorted((until_us, *ref) for ref, until_us in self._until.items())
-        while self._times and not self._timer_is_current(*self._times[0]):
-            heappop(self._times)
-        return self._times[0][0] if self._times else None
+        if len(self._timers) > 2 * len(self._timeouts_us) + _MAX_TIMEOUTS_PER_STEP:
+            self._timers = sorted((until_us, *ref) for ref, until_us in self._timeouts_us.items())
+        while self._timers and not self._timer_is_current(*self._timers[0]):
+            heappop(self._timers)
+        return self._timers[0][0] if self._timers else None
 
     def run(self) -> None:
         """Fail the steps whose wait has timed out.
@@ -122,23 +131,23 @@ class EventWaits:
         A timeout is postponed while an event that may have arrived in time is still being matched.
         """
         table = self._table
-        deferred = self._deferred
-        self._deferred = []
-        for timeout in deferred:
-            heappush(self._times, timeout)
-        for _ in range(_MAX_PER_STEP):
-            due = self.next_us()
-            if due is None or due > table.now_us:
+        postponed = self._postponed_timers
+        self._postponed_timers = []
+        for timeout in postponed:
+            heappush(self._timers, timeout)
+        for _ in range(_MAX_TIMEOUTS_PER_STEP):
+            due_us = self.next_us()
+            if due_us is None or due_us > table.now_us:
                 return
-            timeout = heappop(self._times)
+            timeout = heappop(self._timers)
             _, run, step_index = timeout
-            if self.matcher.busy(run) or (self._arrived_us and due > self._arrived_us[0]):
-                self._deferred.append(timeout)
+            if self.matcher.busy(run) or (self._broadcast_arrivals_us and due_us > self._broadcast_arrivals_us[0]):
+                self._postponed_timers.append(timeout)
                 continue
             live_run = self._live_runs[run]
             wait_for = live_run.plan.steps[step_index].wait_for
             assert wait_for is not None  # the step is waiting
-            self._leave(live_run, step_index)
+            self._remove_wait(live_run, step_index)
             why = f"no event {wait_for.event!r} came within {wait_for.timeout_s:g} s"
             self._steps.write_row(live_run, step_index, StepState.FAILED, failure=Failure("TimedOut", why))
             self._steps.finish_step(live_run, step_index, StepState.FAILED, why)
@@ -153,22 +162,22 @@ class EventWaits:
         if event.run:
             self.matcher.add(event.run, self._signal(event, now_us))
         else:
-            self._for_all(self._signal(event, now_us), now_us)
+            self._queue_for_all_runs(self._signal(event, now_us), now_us)
 
     def _signal(self, event: Signal, arrived_us: int) -> Search:
         if event.again:
             # Check for a duplicate only now, because the original may have been queued ahead of this one.
             answer = yield IdempotencyOf(((SIGNALLED, event.client_token),), self._table.now_us)
-            took = answer.keys[0].task if answer.keys else self._replies.get(event.client_token)
-            if took is not None:
-                self._table.reply(event.token, took)
+            recipient_count = answer.keys[0].task if answer.keys else self._recent_replies.get(event.client_token)
+            if recipient_count is not None:
+                self._table.reply(event.token, recipient_count)
                 return
         if event.run and event.run not in self._live_runs:
-            self._absent(event)
+            self._on_unloaded_run(event)
             return
         data = msgspec.json.decode(event.data)
         if not event.run:
-            waiting = [ref for ref in self._by_event.get(event.event, ()) if self._in_time(ref, arrived_us)]
+            waiting = [ref for ref in self._waiting_since.get(event.event, ()) if self._in_time(ref, arrived_us)]
             recipients = yield from self._recipients(waiting, data, event.tenant)
             try:
                 self.admit(recipients, event.data, event.tenant)
@@ -181,7 +190,8 @@ class EventWaits:
         yield from self._signal_run(event, data, arrived_us)
 
     def _signal_run(self, event: Signal, data: Any, arrived_us: int) -> Search:
-        refs = self._addressed(event, arrived_us)
+        """Deliver a signal to the first step of its run that accepts it. If none does, buffer it."""
+        refs = self._addressed_steps(event, arrived_us)
         if refs is not None and len(event.data) > _FREE_BYTES:
             try:
                 self._steps.quotas.take(self._live_runs[event.run].run, 0, len(event.data))
@@ -190,17 +200,18 @@ class EventWaits:
                 return
         for ref in refs or ():
             try:
-                takes = yield from self._chosen([ref], data, {}, strict=True)
+                accepting = yield from self._accepting_steps([ref], data, {}, strict=True)
             except (StepRefused, ExpressionFailed) as error:
                 self._table.reply(event.token, error=InvalidInput("event", f"the step's filter failed: {error}"))
                 return
-            live_run = self._waiting(ref)
-            if takes and live_run is not None:
-                self._deliver(live_run, ref[1], event.data)
+            live_run = self._run_if_waiting(ref)
+            if accepting and live_run is not None:
+                _, step_index = ref
+                self._deliver(live_run, step_index, event.data)
                 self._acknowledge(event, 1)
                 return
         if event.run not in self._live_runs:
-            self._absent(event)
+            self._on_unloaded_run(event)
         elif refs is not None:
             self._buffer(event, self._live_runs[event.run], refs)
 
@@ -225,29 +236,29 @@ class EventWaits:
 
     def find_recipients(self, event: EmittedEvent, deliver: Callable[[list[StepRef] | None], None]) -> None:
         """Call `deliver` with the steps that were waiting when the event was emitted and whose filters accept it."""
-        self._for_all(self._find_recipients(event, deliver), event.at_us)
+        self._queue_for_all_runs(self._find_recipients(event, deliver), event.at_us)
 
     def _find_recipients(self, event: EmittedEvent, deliver: Callable[[list[StepRef] | None], None]) -> Search:
-        waiting = self._by_event.get(event.name, {})
+        waiting = self._waiting_since.get(event.name, {})
         refs = [ref for ref, since_us in waiting.items() if since_us <= event.at_us and self._in_time(ref, event.at_us)]
         deliver((yield from self._recipients(refs, event.data, event.tenant)))
 
-    def _for_all(self, search: Search, arrived_us: int) -> None:
+    def _queue_for_all_runs(self, search: Search, arrived_us: int) -> None:
         """Queue a search over all runs. Until it completes, waits that expire after `arrived_us` do not time out."""
 
         def search_all() -> Search:
             yield from search
-            self._arrived_us.popleft()
+            self._broadcast_arrivals_us.popleft()
 
-        self._arrived_us.append(arrived_us)
+        self._broadcast_arrivals_us.append(arrived_us)
         self.matcher.add(0, search_all())
 
     def deliver(self, refs: Iterable[StepRef], data: str) -> None:
         """Deliver an event to those of the steps that are still waiting."""
-        for ref in refs:
-            live_run = self._waiting(ref)
+        for run_id, step_index in refs:
+            live_run = self._run_if_waiting((run_id, step_index))
             if live_run is not None:
-                self._deliver(live_run, ref[1], data)
+                self._deliver(live_run, step_index, data)
 
     def _recipients(
         self, refs: Sequence[StepRef], data: Any, tenant: str
@@ -256,23 +267,25 @@ class EventWaits:
 
         Return None if a tenant's filters take too long, because all later events wait for this search.
         """
-        until = self._filter_steps + MAX_FILTER_STEPS
+        cost_limit = self._filter_cost + MAX_FILTER_STEPS
         if tenant:
             refs = [
-                ref for ref in refs if (live_run := self._waiting(ref)) is not None and live_run.run.tenant == tenant
+                ref
+                for ref in refs
+                if (live_run := self._run_if_waiting(ref)) is not None and live_run.run.tenant == tenant
             ]
         recipients: list[StepRef] = []
         for first in range(0, len(refs), _CHUNK):
-            if tenant and self._table.quotas is not None and self._filter_steps > until:
+            if tenant and self._table.quotas is not None and self._filter_cost > cost_limit:
                 return None
-            recipients += yield from self._chosen(refs[first : first + _CHUNK], data, {})
+            recipients += yield from self._accepting_steps(refs[first : first + _CHUNK], data, {})
         return recipients
 
     def settle(self) -> None:
         """Forget the cached replies to signals. From this commit on, a resend is recognized from the ledger."""
-        self._replies.clear()
+        self._recent_replies.clear()
 
-    def _chosen(
+    def _accepting_steps(
         self, refs: Sequence[StepRef], data: Any, fetched: dict[int, bytes], *, strict: bool = False
     ) -> Generator[Pause, QueryResult, list[StepRef]]:
         """Return the steps of one chunk whose filters accept the event. Fetched task results are added to `fetched`.
@@ -282,91 +295,94 @@ class EventWaits:
         Raises:
             StepRefused, ExpressionFailed: `strict` is set and a filter cannot be evaluated.
         """
-        takes: list[StepRef] = []
+        accepting: list[StepRef] = []
         while refs:
-            wanting: list[StepRef] = []
+            awaiting_results: list[StepRef] = []
             missing: list[int] = []
             for ref in refs:
-                if self._waiting(ref) is None:
+                if self._run_if_waiting(ref) is None:
                     continue
                 try:
-                    asked = self._accepts(ref, data, fetched)
+                    verdict = self._accepts(ref, data, fetched)
                 except (StepRefused, ExpressionFailed) as error:
                     if strict:
                         raise
-                    live_run = self._live_runs[ref[0]]
-                    step = f"{live_run.id_of(ref[1])!r} of {live_run.name}"
+                    run_id, step_index = ref
+                    live_run = self._live_runs[run_id]
+                    step = f"{live_run.id_of(step_index)!r} of {live_run.name}"
                     self._table.warn("a step's filter failed on an event", step=step, reason=str(error))
-                    asked = False
-                if isinstance(asked, list):
-                    wanting.append(ref)
-                    missing += asked
-                elif asked:
-                    takes.append(ref)
+                    verdict = False
+                if isinstance(verdict, list):
+                    awaiting_results.append(ref)
+                    missing += verdict
+                elif verdict:
+                    accepting.append(ref)
                 yield None
             if missing:
                 answer = yield ResultsOf(tuple(sorted(set(missing))))
                 fetched.update(dict.fromkeys(missing, b"null"))
                 fetched.update((payload.id, payload.data) for payload in answer.results)
-            refs = wanting
-        return takes
+            refs = awaiting_results
+        return accepting
 
     def _buffer(self, event: Signal, live_run: LiveRun, refused: list[StepRef]) -> None:
         """Buffer an event that no step accepts now, if a step of its run may accept it later. Otherwise reject it."""
         hint = ""
-        now = {step_index for _, step_index in refused}
+        buffer = live_run.buffered_events
+        refusing_steps = {step_index for _, step_index in refused}
         # A step that started waiting in the meantime checks the buffer when its own search runs.
-        if now.issuperset(self._among(live_run, event, StepState.PENDING, StepState.WAITING)):
+        if refusing_steps.issuperset(self._steps_in_state(live_run, event, StepState.PENDING, StepState.WAITING)):
             hint = "the step's filter rejects the event"
-        elif len(live_run.early) >= EARLY_EVENTS:
-            hint = f"its buffer is full at {len(live_run.early):,} events; send more after its steps consume some"
-        elif (
-            len(event.data.encode()) + sum(len(buffered.data.encode()) for buffered in live_run.early.values())
-            > EARLY_BYTES
-        ):
+        elif len(buffer) >= EARLY_EVENTS:
+            hint = f"its buffer is full at {len(buffer):,} events; send more after its steps consume some"
+        elif len(event.data.encode()) + sum(len(buffered.data.encode()) for buffered in buffer.values()) > EARLY_BYTES:
             hint = f"it can buffer at most {EARLY_BYTES >> 20} MiB of events; send this one when the step is waiting"
         if hint:
             state = RunState(live_run.run.state).word
             self._table.reply(event.token, error=NotPossible("signal", live_run.name, state, hint))
             return
-        item = next(reversed(live_run.early), -1) + 1
-        early = live_run.early[item] = BufferedEvent(event.event, event.step, event.data)
-        self._steps.write_row(live_run, EARLY, StepState.EVENT_RECEIVED, item, data=msgspec.json.encode(early).decode())
+        item = next(reversed(buffer), -1) + 1
+        buffered_event = buffer[item] = BufferedEvent(event.event, event.step, event.data)
+        self._steps.write_row(
+            live_run, EARLY, StepState.EVENT_RECEIVED, item, data=msgspec.json.encode(buffered_event).decode()
+        )
         self._acknowledge(event, 0)
 
-    def _acknowledge(self, event: Signal, took: int) -> None:
+    def _acknowledge(self, event: Signal, recipient_count: int) -> None:
         table = self._table
         token = event.client_token
         if token:
-            self._replies[token] = took
-            table.commit.keys.append(IdempotencyRow(SIGNALLED, token, took, "", table.now_us + CLIENT_WINDOW_US))
-        table.reply(event.token, took)
+            self._recent_replies[token] = recipient_count
+            table.commit.keys.append(
+                IdempotencyRow(SIGNALLED, token, recipient_count, "", table.now_us + CLIENT_WINDOW_US)
+            )
+        table.reply(event.token, recipient_count)
 
-    def _addressed(self, event: Signal, arrived_us: int) -> list[StepRef] | None:
+    def _addressed_steps(self, event: Signal, arrived_us: int) -> list[StepRef] | None:
         """Return the run's steps that wait for a signal, longest wait first.
 
         If no step will ever wait for it, reply with an error and return None.
         """
         live_run = self._live_runs[event.run]
         if event.step and event.step not in live_run.plan.index:
-            known = ", ".join(step.id for step in live_run.plan.steps if step.wait_for is not None) or "none"
-            reason = f"{live_run.name} has no step {event.step!r}; steps that wait for events: {known}"
+            step_ids = ", ".join(step.id for step in live_run.plan.steps if step.wait_for is not None) or "none"
+            reason = f"{live_run.name} has no step {event.step!r}; steps that wait for events: {step_ids}"
             self._table.reply(event.token, error=InvalidInput("step", reason))
             return None
-        waiting = [(event.run, step_index) for step_index in self._among(live_run, event, StepState.WAITING)]
-        now = [ref for ref in waiting if self._in_time(ref, arrived_us)]
-        if not now and not self._among(live_run, event, StepState.PENDING):
+        waiting = [(event.run, step_index) for step_index in self._steps_in_state(live_run, event, StepState.WAITING)]
+        in_time = [ref for ref in waiting if self._in_time(ref, arrived_us)]
+        if not in_time and not self._steps_in_state(live_run, event, StepState.PENDING):
             what = f"step {event.step!r}" if event.step else f"event {event.event!r}"
-            hint = f"it will not wait for {what}; {_awaited(live_run)}"
+            hint = f"it will not wait for {what}; {_describe_waits(live_run)}"
             if waiting:
                 hint = f"the wait for {what} has timed out"
             state = RunState(live_run.run.state).word
             self._table.reply(event.token, error=NotPossible("signal", live_run.name, state, hint))
             return None
-        since = self._by_event.get(event.event, {})
-        return sorted(now, key=lambda ref: since.get(ref, 0))
+        since = self._waiting_since.get(event.event, {})
+        return sorted(in_time, key=lambda ref: since.get(ref, 0))
 
-    def _among(self, live_run: LiveRun, event: Signal, *among: StepState) -> list[int]:
+    def _steps_in_state(self, live_run: LiveRun, event: Signal, *wanted_states: StepState) -> list[int]:
         """Return the steps that a signal addresses and that are in one of these states. A stopping run has none."""
         if live_run.stopping:
             return []
@@ -376,18 +392,20 @@ class EventWaits:
         return [
             step_index
             for step_index in numbers
-            if states[step_index] in among and steps[step_index].wait_for is not None
+            if states[step_index] in wanted_states and steps[step_index].wait_for is not None
         ]
 
     def _in_time(self, ref: StepRef, arrived_us: int) -> bool:
         """Return whether an event arrived before the step's timeout, which may have passed while no scheduler ran."""
-        return arrived_us <= self._until.get(ref, arrived_us)
+        return arrived_us <= self._timeouts_us.get(ref, arrived_us)
 
     def _timer_is_current(self, until_us: int, run: int, step_index: int) -> bool:
         """Return whether a timer entry is current. The step may have moved on, or be waiting again after a retry."""
-        return self._until.get((run, step_index)) == until_us and self._waiting((run, step_index)) is not None
+        return (
+            self._timeouts_us.get((run, step_index)) == until_us and self._run_if_waiting((run, step_index)) is not None
+        )
 
-    def _waiting(self, ref: Any) -> LiveRun | None:
+    def _run_if_waiting(self, ref: Any) -> LiveRun | None:
         """Return the step's run if the step is waiting, otherwise None."""
         run, step_index = ref
         live_run = self._live_runs.get(run)
@@ -395,13 +413,14 @@ class EventWaits:
 
     def _accepts(self, ref: StepRef, data: Any, fetched: FetchedResults) -> bool | list[int]:
         """Return whether a step's filter accepts an event, or the ids of the task results to fetch first."""
-        live_run = self._live_runs[ref[0]]
+        run_id, step_index = ref
+        live_run = self._live_runs[run_id]
         steps = self._steps
         try:
-            prepared = live_run.compiled.prepared(ref[1], steps.language)
+            prepared = live_run.compiled.prepared(step_index, steps.language)
         except (InvalidExpression, MissingExtra) as error:
             raise StepRefused(str(error)) from error
-        before = steps.spent
+        spent_before = steps.spent
         try:
             context, missing = steps.read(live_run, prepared.filter_reads, fetched)
             if missing:
@@ -409,12 +428,13 @@ class EventWaits:
             context["event"] = prepared.event_context(data)
             return prepared.takes(context)
         finally:
-            self.matcher.spent(_FILTER_COST + steps.spent - before)
-            self._filter_steps += steps.spent - before
+            self.matcher.spent(_FILTER_COST + steps.spent - spent_before)
+            self._filter_cost += steps.spent - spent_before
 
     def _deliver(self, live_run: LiveRun, step_index: int, data: str) -> None:
+        """End a step's wait. A step with a handler goes on to call it, and any other has the event as its result."""
         step = live_run.plan.steps[step_index]
-        self._leave(live_run, step_index)
+        self._remove_wait(live_run, step_index)
         if handler_of(step):
             live_run.states[step_index] = StepState.EVENT_RECEIVED
             live_run.events[step_index] = data
@@ -426,21 +446,21 @@ class EventWaits:
             self._steps.write_row(live_run, step_index, StepState.SUCCEEDED, data=data)
             self._steps.finish_step(live_run, step_index, StepState.SUCCEEDED)
 
-    def _leave(self, live_run: LiveRun, step_index: int) -> None:
+    def _remove_wait(self, live_run: LiveRun, step_index: int) -> None:
         wait_for = live_run.plan.steps[step_index].wait_for
         if wait_for is not None:
-            self._until.pop((live_run.run.id, step_index), None)
-            waiting = self._by_event.get(wait_for.event)
+            self._timeouts_us.pop((live_run.run.id, step_index), None)
+            waiting = self._waiting_since.get(wait_for.event)
             if waiting is not None:
                 waiting.pop((live_run.run.id, step_index), None)
                 if not waiting:
-                    del self._by_event[wait_for.event]
+                    del self._waiting_since[wait_for.event]
 
     def forget(self, live_run: LiveRun) -> None:
         """Remove all waits of a finished run."""
         for step_index, step in enumerate(live_run.plan.steps):
             if step.wait_for is not None:
-                self._leave(live_run, step_index)
+                self._remove_wait(live_run, step_index)
 
 
 def _meant_for(event: str, name: str, step: Step) -> bool:
@@ -448,10 +468,10 @@ def _meant_for(event: str, name: str, step: Step) -> bool:
     return step.wait_for is not None and (step.id == name if name else step.wait_for.event == event)
 
 
-def _awaited(live_run: LiveRun) -> str:
+def _describe_waits(live_run: LiveRun) -> str:
     """Describe, for an error message, the events that a run waits for now or will wait for."""
-    open_ = () if live_run.stopping else (StepState.WAITING, StepState.PENDING)
-    steps = [step for step_index, step in enumerate(live_run.plan.steps) if live_run.states[step_index] in open_]
+    open_states = () if live_run.stopping else (StepState.WAITING, StepState.PENDING)
+    steps = [step for step_index, step in enumerate(live_run.plan.steps) if live_run.states[step_index] in open_states]
     names = [f"{step.wait_for.event!r} (step {step.id!r})" for step in steps if step.wait_for is not None]
     more = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
     return f"it waits for {', '.join(names[:_MAX_LISTED]) or 'no event'}{more}"

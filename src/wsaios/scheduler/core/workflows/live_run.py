@@ -19,6 +19,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure
 
 ENDED: Final = int(StepState.SUCCEEDED)
+"""The step states from this one on are final."""
 AS_ENDED: Final = {
     int(State.SUCCEEDED): StepState.SUCCEEDED,
     int(State.FAILED): StepState.FAILED,
@@ -27,7 +28,7 @@ AS_ENDED: Final = {
     int(State.CANCELLED): StepState.CANCELLED,
 }
 """The step state that corresponds to each terminal task state."""
-_READ_AS: Final = {
+_STATE_IN_EXPRESSIONS: Final = {
     int(StepState.SUCCEEDED): "succeeded",
     int(StepState.FAILED): "failed",
     int(StepState.CANCELLED): "failed",
@@ -42,36 +43,40 @@ class ResultCache:
     """A cache of the most recent small task results, bounded in bytes. Other results are read from the ledger."""
 
     def __init__(self, size_bytes: int = _CACHE_BYTES) -> None:
-        self._room = size_bytes
-        self._kept: OrderedDict[int, bytes] = OrderedDict()
+        self._free_bytes = size_bytes
+        self._results: OrderedDict[int, bytes] = OrderedDict()
 
     def keep(self, task: int, result: bytes) -> None:
         """Cache a result if it is small, evicting the oldest entries to make room."""
         if len(result) > _MAX_RESULT_BYTES:
             return
-        self._kept[task] = result
-        self._room -= len(result) + _ENTRY_OVERHEAD_BYTES
-        while self._room < 0:
-            _, evicted = self._kept.popitem(last=False)
-            self._room += len(evicted) + _ENTRY_OVERHEAD_BYTES
+        self._results[task] = result
+        self._free_bytes -= len(result) + _ENTRY_OVERHEAD_BYTES
+        while self._free_bytes < 0:
+            _, evicted = self._results.popitem(last=False)
+            self._free_bytes += len(evicted) + _ENTRY_OVERHEAD_BYTES
 
     def get(self, task: int) -> bytes | None:
         """Return a task's cached result, or None."""
-        return self._kept.get(task)
+        return self._results.get(task)
 
     def drop(self, tasks: Iterator[int]) -> None:
         """Evict the results of these tasks."""
         for task in tasks:
-            evicted = self._kept.pop(task, None)
+            evicted = self._results.pop(task, None)
             if evicted is not None:
-                self._room += len(evicted) + _ENTRY_OVERHEAD_BYTES
+                self._free_bytes += len(evicted) + _ENTRY_OVERHEAD_BYTES
 
 
 _ENTRY_OVERHEAD_BYTES: Final = 200
 
 
 class CompiledWorkflow:
-    """The data shared by all runs of one workflow version: its plan and its lazily compiled steps."""
+    """The data shared by all runs of one workflow version: its plan and its lazily compiled steps.
+
+    Attributes:
+        users: The number of unfinished runs of this version.
+    """
 
     def __init__(self, plan: WorkflowPlan) -> None:
         self.plan = plan
@@ -83,7 +88,7 @@ class CompiledWorkflow:
 
     @cached_property
     def stdout_uses(self) -> list[list[DirectUse]]:
-        """For each step, its places that get all of a command's standard output."""
+        """For each step, the arguments that are exactly the standard output of a command."""
         return [list(direct_uses(step)) for step in self.plan.steps]
 
     @cached_property
@@ -98,7 +103,10 @@ class CompiledWorkflow:
 
     @cached_property
     def required_stdouts(self) -> frozenset[str]:
-        """The ids of the steps for which the run fails if the standard output of any element is cut."""
+        """The ids of the commands whose output must never be cut, because the run would then fail.
+
+        That is so if another command reads it for each element, and the definition never looks at `truncated`.
+        """
         if b"truncated" in self.plan.content:
             return frozenset()
         commands = (step for step in self.plan.steps if step.command and step.on_failure == "fail")
@@ -124,7 +132,7 @@ class CompiledWorkflow:
             prepared = self._prepared[step_index] = PreparedStep(self.plan.steps[step_index], language)
         return prepared
 
-    def plain(self, step_index: int) -> bool:
+    def is_constant(self, step_index: int) -> bool:
         """Return whether a step needs no evaluation, which is true of most steps in large workflows."""
         step = self.plan.steps[step_index]
         if (
@@ -153,6 +161,8 @@ class FanOut:
         tasks: By item, the id of its task. An item that has failed or was skipped has no entry.
         live: The same, for only the unfinished tasks.
         queued: Whether the step is already queued to start more items.
+        event: The JSON of the event that the step has received, or None.
+        context: What the expressions of all items share, once the results that they read are loaded.
     """
 
     __slots__ = (
@@ -198,7 +208,7 @@ class LiveRun:
         tasks: The task id of each step without `foreach`.
         data: The JSON results of steps that have no task.
         events: The events delivered to waiting steps.
-        early: The events that arrived before any step waited for them.
+        buffered_events: The events that arrived before any step waited for them.
         earlier_children: By `child_key`, the child runs that did not succeed before a retry, newest first.
         children_started: A hash of the name and input of each child run that a command's run has started.
         warned: Each step, or the output, with a command about whose cut output it has warned.
@@ -220,7 +230,7 @@ class LiveRun:
         self.fan_outs: dict[int, FanOut] = {}
         self.data: dict[int, str] = {}
         self.events: dict[int, str] = {}
-        self.early: dict[int, BufferedEvent] = {}
+        self.buffered_events: dict[int, BufferedEvent] = {}
         self.earlier_children: dict[str, list[int]] = {}
         self.children_started: set[int] = set()
         self.warned: set[tuple[str, str]] = set()
@@ -256,14 +266,14 @@ class LiveRun:
         """Return the context for expressions: `input`, `run` and the given `steps`."""
         if self._context is None:
             run = self.run
-            about = {"id": self.name, "workflow": run.name, "version": run.version, "tenant": run.tenant}
-            self._context = {"input": msgspec.json.decode(run.input), "run": about}
+            run_fields = {"id": self.name, "workflow": run.name, "version": run.version, "tenant": run.tenant}
+            self._context = {"input": msgspec.json.decode(run.input), "run": run_fields}
         return {**self._context, "steps": steps}
 
     def live_tasks(self) -> list[int]:
         """Return the sorted ids of the run's unfinished tasks."""
-        alone = [task for step_index, task in self.tasks.items() if self.states[step_index] == StepState.TASK]
-        return sorted([*alone, *(task for fan_out in self.fan_outs.values() for task in fan_out.live.values())])
+        single_tasks = [task for step_index, task in self.tasks.items() if self.states[step_index] == StepState.TASK]
+        return sorted([*single_tasks, *(task for fan_out in self.fan_outs.values() for task in fan_out.live.values())])
 
     def all_tasks(self) -> Iterator[int]:
         """Yield the ids of the run's tasks, except those of failed items."""
@@ -272,19 +282,23 @@ class LiveRun:
             yield from fan_out.tasks.values()
 
     def lacks_input(self, step_index: int, prepared: PreparedStep, context: dict[str, Any]) -> bool:
-        """Return whether a step or item would ask a model about the null in place of a failed or skipped element."""
+        """Return whether a model step or item must be skipped, because it would read a failed or skipped element.
+
+        Such an element of another `foreach` step has null as its result. If both steps have lists of the same length,
+        they are *aligned*, and only the element with the same index matters.
+        """
         if prepared.step.model is None:
             return False
         missing = set()
         aligned = set()
-        own = self.fan_outs.get(step_index)
+        own_fan_out = self.fan_outs.get(step_index)
         for name in prepared.reads:
-            other = self.fan_outs.get(self.plan.index[name])
-            if other is None or not (other.failed_items or other.skipped_items):
+            read_fan_out = self.fan_outs.get(self.plan.index[name])
+            if read_fan_out is None or not (read_fan_out.failed_items or read_fan_out.skipped_items):
                 continue
-            if own is None or len(own.items) != len(other.items):
+            if own_fan_out is None or len(own_fan_out.items) != len(read_fan_out.items):
                 missing.add(name)
-            elif context["index"] not in other.tasks:
+            elif context["index"] not in read_fan_out.tasks:
                 aligned.add(name)
         return bool(missing or aligned) and prepared.needs_missing(context, missing | aligned, aligned=aligned)
 
@@ -320,5 +334,5 @@ class LiveRun:
             elif state == StepState.SUCCEEDED:
                 encoded = self.data.get(step_index)
                 value = result(self.tasks[step_index]) if encoded is None else msgspec.json.decode(encoded)
-            steps[name] = {"result": value, "state": _READ_AS.get(state, "pending")}
+            steps[name] = {"result": value, "state": _STATE_IN_EXPRESSIONS.get(state, "pending")}
         return steps, missing

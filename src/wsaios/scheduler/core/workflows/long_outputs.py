@@ -1,4 +1,8 @@
-"""Pass on the standard output of a command when it is longer than the end that expressions see."""
+"""Pass on the standard output of a command step when it is long.
+
+Expressions see only the last `KEPT_BYTES` of an output. But an argument that is exactly a command's ``stdout`` gets the
+whole output, up to a limit. That limit is higher for the ``stdin`` of another command than for a function.
+"""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -25,6 +29,8 @@ _USE_A_FILE: Final = "let the command write a file, and pass on its path"
 
 
 class _WholeOutput(NamedTuple):
+    """A long output. If it `is_only_for_stdin`, it exceeds the limit for the argument of a function."""
+
     text: str
     is_only_for_stdin: bool
 
@@ -45,26 +51,26 @@ def result_bytes(live_run: LiveRun, step_index: int) -> int:
 def stdin_bytes(live_run: LiveRun, reads: frozenset[str]) -> int:
     """Return how much of these steps' results is kept only for a `stdin`, and does not count towards `READ_BYTES`.
 
-    Elements that have no share of a common limit count in full, because nothing else bounds their total.
+    The outputs in `required_stdouts` always count in full, because nothing else bounds the total of their elements.
     """
     total = 0
     for name in reads - live_run.compiled.required_stdouts:
         step_index = live_run.plan.index[name]
         if live_run.plan.steps[step_index].command:
             fan_out = live_run.fan_outs.get(step_index)
-            results = 1 if fan_out is None else len(fan_out.items)
-            total += max(0, live_run.sizes.get(step_index, 0) - results * FUNCTION_BYTES)
+            result_count = 1 if fan_out is None else len(fan_out.items)
+            total += max(0, live_run.sizes.get(step_index, 0) - result_count * FUNCTION_BYTES)
     return total
 
 
 def cut_outputs(live_run: LiveRun, context: dict[str, Any]) -> None:
     """Leave only the end of each command's output in a new context, and list the long ones under `LONG_OUTPUTS`."""
     plan = live_run.plan
-    for name, seen in context["steps"].items():
+    for name, step_value in context["steps"].items():
         step = plan.steps[plan.index[name]]
-        if not step.command or step.then or seen["result"] is None:
+        if not step.command or step.then or step_value["result"] is None:
             continue
-        results = dict(enumerate(seen["result"])) if step.foreach else {WHOLE: seen["result"]}
+        results = dict(enumerate(step_value["result"])) if step.foreach else {WHOLE: step_value["result"]}
         for item, result in results.items():
             if result is None or not result["truncated"]:
                 continue
@@ -120,6 +126,7 @@ class LongOutputs:
         step = prepared.step
         for command in context.get(LONG_OUTPUTS, ()):
             direct = Counter(use.source for use in live_run.compiled.stdout_uses[step_index])
+            # The expressions that read this command's result, apart from those that get its whole output.
             sources = Counter(sources_reading(command, prepared.expressions, step.foreach)) - direct
             if prepared.batch is None and "stdout" not in step.foreach:
                 # What matters is how the elements are used. In a batch, their fields are also columns.
@@ -159,6 +166,7 @@ def _reads_truncated(live_run: LiveRun, command: str, language: Expressions) -> 
 
 
 def _put(arguments: Any, path: ArgumentPath, text: str) -> None:
+    """Set the nested argument at `path`."""
     for key in path[:-1]:
         arguments = arguments[key]
     arguments[path[-1]] = text

@@ -1,4 +1,8 @@
-"""Rebuilding a workflow run from its stored rows."""
+"""Rebuilding a workflow run from its stored rows.
+
+A run has one row for each step and each `foreach` item that has begun. A row's `number` is the index of its step in the
+plan. Two numbers above all indexes, `EARLY` and `EARLIER_CHILDREN`, mark the rows that belong to no step.
+"""
 
 from collections import deque
 from collections.abc import Iterable
@@ -22,14 +26,14 @@ def state_of(row: StepRow) -> StepState:
 
 def restore(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]:
     """Restore a new `LiveRun` from its rows, in O(V + E). Return (step number, since µs) for each waiting step."""
-    items: list[StepRow] = []
+    item_rows: list[StepRow] = []
     waiting: list[tuple[int, int]] = []
     for row in rows:
         if row.number >= EARLIER_CHILDREN:
-            _restore_other(live_run, row)
+            _restore_special_row(live_run, row)
             continue
         if row.item != WHOLE:
-            items.append(row)
+            item_rows.append(row)
             continue
         step_index = row.number
         state = state_of(row)
@@ -50,20 +54,21 @@ def restore(live_run: LiveRun, rows: Iterable[StepRow]) -> list[tuple[int, int]]
         elif state == StepState.SUCCEEDED:
             live_run.data[step_index] = row.data or "null"
             live_run.sizes[step_index] = len(row.data or "")
-    _restore_items(live_run, items)
-    _count(live_run)
+    _restore_items(live_run, item_rows)
+    _restore_counters(live_run)
     return waiting
 
 
-def _restore_other(live_run: LiveRun, row: StepRow) -> None:
+def _restore_special_row(live_run: LiveRun, row: StepRow) -> None:
     """Restore a row that belongs to no step."""
     if row.number == EARLY:
-        live_run.early[row.item] = msgspec.json.decode(row.data or "", type=BufferedEvent)
+        live_run.buffered_events[row.item] = msgspec.json.decode(row.data or "", type=BufferedEvent)
     else:
         live_run.earlier_children = msgspec.json.decode(row.data or "")
 
 
 def _restore_items(live_run: LiveRun, rows: list[StepRow]) -> None:
+    """Restore the progress of the `foreach` steps from the rows of their items."""
     begun: dict[int, set[int]] = {}
     for row in rows:
         fan_out = live_run.fan_outs.get(row.number)
@@ -90,7 +95,7 @@ def _restore_items(live_run: LiveRun, rows: list[StepRow]) -> None:
             live_run.states[step_index] = StepState.FAILED if fan_out.failed_items else StepState.SUCCEEDED
 
 
-def _count(live_run: LiveRun) -> None:
+def _restore_counters(live_run: LiveRun) -> None:
     """Recompute the dependency counters and the run's failure from the states of its steps."""
     steps = live_run.plan.steps
     for step_index, state in enumerate(live_run.states):

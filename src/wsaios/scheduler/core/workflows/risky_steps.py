@@ -25,7 +25,10 @@ def update_risky_tasks(steps: Steps, control: TaskControl, live_run: LiveRun) ->
 
 def _update(steps: Steps, control: TaskControl, live_run: LiveRun, task: Task) -> None:
     # A paused run is updated when it is resumed.
-    if live_run.paused or task.body.step is None or not live_run.plan.steps[task.body.step[1]].risky:
+    if live_run.paused or task.body.step is None:
+        return
+    _, step_index, _ = task.body.step
+    if not live_run.plan.steps[step_index].risky:
         return
     if task.state == State.PAUSED:
         if not steps.risky_held and (task.body.reason or "").startswith(HELD):

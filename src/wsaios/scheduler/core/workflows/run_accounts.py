@@ -28,10 +28,13 @@ from wsaios.scheduler.core.state.working_set import over
 
 
 class RunAccounts:
-    """Holds the terms of the unfinished runs, in `by_run`. Most runs have none, and then none are stored.
+    """Holds the `Terms` of the unfinished runs: a run's cap, its lineage and the options of its command.
+
+    Most runs have none of these, and then nothing is stored.
 
     Attributes:
         stopped: The account at whose cap each paused run waits.
+        by_run: The terms, by run id.
     """
 
     def __init__(self, table: TaskTable) -> None:
@@ -72,7 +75,9 @@ class RunAccounts:
         self.store(run)
 
     def note_retry(self, run: int) -> None:
-        """Let a run that is retried call models again, and the spared work below it too."""
+        """Clear the mark of a spared run that is retried, and of the spared work below it, so that they may call
+        models.
+        """
         terms = self.by_run.get(run)
         if terms is not None and (terms.started_work or terms.lineage.spared_from):
             self._table.lineages.new_marks[encode(run, "run")] = ""
@@ -82,11 +87,12 @@ class RunAccounts:
 
         def on_loaded(answer: QueryResult) -> None:
             terms = statement_of(answer.records).terms
-            early = self.by_run.pop(run, None)
+            noted_before_load = self.by_run.pop(run, None)
             if terms is not None:
                 self.by_run[run] = terms
-                self.stopped.update({run: terms.stopped_by} if terms.stopped_by else {})
-            if early is not None and early.started_work:
+                if terms.stopped_by:
+                    self.stopped[run] = terms.stopped_by
+            if noted_before_load is not None and noted_before_load.started_work:
                 self.note_started_work(run)
 
         self._table.ask(RecordsByKey(ACCOUNTS, (terms_key(encode(run, "run")),), 0), on_loaded)
@@ -102,22 +108,24 @@ class RunAccounts:
         if stored is None or not stored.takes_cap:
             self._table.reply(event.token, error=InvalidInput("max_cost", f"{name} was started without one"))
             return
-        held = self.by_run.get(event.run)
-        terms = stored if held is None or not held.takes_cap else held
+        in_memory = self.by_run.get(event.run)
+        terms = stored if in_memory is None or not in_memory.takes_cap else in_memory
         terms.max_cost = event.max_cost
         self._table.commit.records.append(storing_terms(name, terms))
         changed(name)
         self._table.reply(event.token)
 
     def lineage_of_steps(self, run: int) -> Lineage | None:
-        """Return the lineage of a run's tasks, or None if it is only the run."""
+        """Return the lineage of a run's tasks. Return None if it would name only the run, which their `step` does
+        anyway.
+        """
         terms = self.by_run.get(run)
         if terms is None or not (terms.takes_cap or terms.lineage.above):
             return None
         return terms.lineage.below(encode(run, "run"), capped=terms.takes_cap)
 
     def stopped_batches(self) -> dict[int, tuple[str, str]]:
-        """Return, for each run that waits for the batch of a step which has paused by itself, that batch and why."""
+        """Return the runs that wait for a step's batch which has stopped, each with the batch's name and the reason."""
         reasons: dict[int, tuple[str, str]] = {}
         for key in sorted(key for key in self._table.paused if key.startswith("batch:")):
             batch = self._table.batches.get(int(key.removeprefix("batch:")))

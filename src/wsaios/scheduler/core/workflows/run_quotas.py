@@ -13,6 +13,7 @@ RETRY_US: Final = 50_000
 """How long work waits before the core asks again whether its tenant has room."""
 _RELEASED_AT_ONCE: Final = 256
 ReadyStep = tuple[LiveRun, int, dict[int, bytes] | None]
+"""A step that could start: its run, its index, and the task results that have been fetched for it."""
 
 
 class NoRoom(Exception):
@@ -24,11 +25,15 @@ class NoRoom(Exception):
 
 
 class RunQuotas:
-    """Charges the tasks and data that runs create to their tenants' quotas, and holds the steps that exceed them."""
+    """Charges the tasks and data that runs create to their tenants' quotas, and holds the steps that exceed them.
+
+    Attributes:
+        retry_us: When the held steps should try again; None if there are none.
+    """
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
-        self._held: dict[str, deque[ReadyStep]] = {}
+        self._held_by_tenant: dict[str, deque[ReadyStep]] = {}
         self.retry_us: int | None = None
 
     def applies_to(self, run: Run) -> bool:
@@ -58,7 +63,8 @@ class RunQuotas:
 
     def hold(self, step: ReadyStep) -> None:
         """Keep a step until its tenant has room."""
-        self._held.setdefault(step[0].run.tenant, deque()).append(step)
+        live_run, _, _ = step
+        self._held_by_tenant.setdefault(live_run.run.tenant, deque()).append(step)
         self.retry_us = self.retry_us or self._table.now_us + RETRY_US
 
     def release(self) -> list[ReadyStep]:
@@ -67,12 +73,17 @@ class RunQuotas:
         if self.retry_us is None or table.now_us < self.retry_us:
             return []
         released: list[ReadyStep] = []
-        for tenant, held in list(self._held.items()):
-            while held and (held[0][0].is_finishing or held[0][0].stopping):
+        for tenant, held in list(self._held_by_tenant.items()):
+            while held and _run_is_ending(held[0]):
                 held.popleft()
             if table.quotas is None or table.quotas.has_room(tenant):
                 released += (held.popleft() for _ in range(min(len(held), _RELEASED_AT_ONCE)))
             if not held:
-                del self._held[tenant]
-        self.retry_us = table.now_us + RETRY_US if self._held else None
+                del self._held_by_tenant[tenant]
+        self.retry_us = table.now_us + RETRY_US if self._held_by_tenant else None
         return released
+
+
+def _run_is_ending(step: ReadyStep) -> bool:
+    live_run, _, _ = step
+    return live_run.is_finishing or live_run.stopping

@@ -54,7 +54,7 @@ from wsaios.scheduler.core.workflows.steps import FetchedResults, Steps
 _FREE_OUTPUT_BYTES: Final = 64 << 10
 """An output up to this size is stored even if the tenant's quota is used up, since the work for it is done."""
 _LOADS_PER_STEP: Final = 32
-_ALL: Final = 1 << 40
+_ALL_ROWS: Final = 1 << 40
 _EVENT_RECEIVED: Final = int(StepState.EVENT_RECEIVED)
 
 
@@ -64,31 +64,35 @@ class Runs:
     def __init__(
         self, table: TaskTable, admission: Admission, batches: Batches, control: TaskControl, *, serves: bool
     ) -> None:
-        """Create the manager. With `serves=False` it only accepts runs, and the next owner executes them.
+        """Create the manager. With `serves=False` it only accepts runs, and the next leader executes them.
 
         `event_listener` receives emitted events for waiting steps, and `matcher` evaluates their filters. `some_held`
         is true while some recovered runs are paused or stopping and may not have applied that to their tasks.
         """
         self._table = table
         self._control = control
-        self._serves = serves
+        self._executes_runs = serves
         self._live_runs: dict[int, LiveRun] = {}
         self._compiled_workflows: dict[str, CompiledWorkflow] = {}
         self._steps = Steps(table, admission, batches, control, finished=self._finish, begin_wait=self._begin_wait)
-        self._waits = EventWaits(table, self._steps, self._live_runs, self._absent)
+        self._waits = EventWaits(table, self._steps, self._live_runs, self._look_up_run)
         self.matcher = self._waits.matcher
-        self.event_listener = RunEventListener(self._waits, lambda: bool(self._deferred))
-        self._touched = self._steps.changed_runs
+        self.event_listener = RunEventListener(self._waits, lambda: bool(self._deferred_requests))
+        self._changed_runs = self._steps.changed_runs
         self.accounts = self._steps.accounts
-        self._definitions: dict[str, StoredDefinition] = {}
-        self._loading: deque[Run] = deque()
+        self._new_definitions: dict[str, StoredDefinition] = {}
+        self._to_load: deque[Run] = deque()
+        # The previous leader's runs that are not in `_live_runs` yet, or cannot be read.
         self._recovered: dict[int, Run] = {}
         self._repeats = RepeatedRuns(table, self.can_continue)
         self.some_held = False
-        self._deferred: dict[int, list[Act | Signal]] = {}
-        self._parked: dict[int, str] = {}
+        # For each run that is being loaded, the requests that wait for that.
+        self._deferred_requests: dict[int, list[Act | Signal]] = {}
+        # For each run that cannot be read, the reason.
+        self._unreadable: dict[int, str] = {}
         self._deferred_signals: list[Signal] = []
-        self._keys: dict[Pair, IdempotencyRow] = {}
+        self._known_keys: dict[Pair, IdempotencyRow] = {}
+        # The effects of the commit under construction, and how many of their outcomes have been applied.
         self._effects: object = None
         self._outcomes_seen = 0
 
@@ -97,27 +101,30 @@ class Runs:
         self._steps.language = language
 
     def recover(self, runs: Sequence[Run]) -> None:
-        """Queue the previous owner's unfinished runs for loading, a few per step."""
+        """Queue the previous leader's unfinished runs for loading, a few per step."""
         self._table.active.workflows |= bool(runs)
-        self._loading.extend(runs)
+        self._to_load.extend(runs)
         self._recovered = {run.id: run for run in runs}
-        if self._serves:
+        if self._executes_runs:
             self._repeats.recover(runs)
         self.some_held = any(run.stopping or run.state == RunState.PAUSED for run in runs)
-        self._deferred.update((run.id, []) for run in runs)
+        self._deferred_requests.update((run.id, []) for run in runs)
 
     def start(self, event: StartRun) -> None:
         """Start a run, unless its idempotency key or client token already identifies one."""
         new = event.run
-        pairs = [(RUN + new.tenant, new.idempotency_key)] if new.idempotency_key else []
-        sent = [(CLIENT, event.client_token)] if event.client_token else []
+        idempotency_keys = [(RUN + new.tenant, new.idempotency_key)] if new.idempotency_key else []
+        client_tokens = [(CLIENT, event.client_token)] if event.client_token else []
         if new.child_of:
             self._table.ask(RunsById((new.child_of,)), partial(self._start_child, event))
-        elif pairs or (sent and event.again):
-            asked = (*pairs, *sent)
-            self._table.ask(IdempotencyOf(asked, self._table.now_us), partial(self._keys_found, event, pairs, sent))
+        elif idempotency_keys or (client_tokens and event.again):
+            asked = (*idempotency_keys, *client_tokens)
+            self._table.ask(
+                IdempotencyOf(asked, self._table.now_us),
+                partial(self._keys_found, event, idempotency_keys, client_tokens),
+            )
         else:
-            self._begin(event, pairs, sent)
+            self._begin(event, idempotency_keys, client_tokens)
 
     def begin(self, new: NewRun, client_token: str, compiled: CompiledWorkflow) -> int:
         """Start a run of an already stored version from inside the core, as triggers do, and return its id."""
@@ -128,7 +135,7 @@ class Runs:
 
     def refuse(self, new: NewRun, failure: Failure) -> int:
         """Record a run that cannot start as failed, and return its id."""
-        run_id = self._next()
+        run_id = self._new_run_id()
         run = self._new_run(new, run_id)
         self._close(run, RunState.FAILED, failure)
         return run_id
@@ -148,7 +155,7 @@ class Runs:
     @property
     def loading(self) -> bool:
         """Whether some unfinished runs have yet to be loaded."""
-        return bool(self._deferred)
+        return bool(self._deferred_requests)
 
     def lineages(self) -> list[tuple[Run, Lineage]]:
         """Return the loaded runs that other work has started, each with its lineage."""
@@ -179,20 +186,20 @@ class Runs:
 
     def stopped(self) -> list[tuple[int, str]]:
         """Return each loaded run that has paused at a cap, with the account."""
-        loaded = (stop for stop in self.accounts.stopped.items() if stop[0] in self._live_runs)
-        return [stop for stop in loaded if not self.accounts.waits_for_batch(stop[0])]
+        loaded = ((run_id, account) for run_id, account in self.accounts.stopped.items() if run_id in self._live_runs)
+        return [(run_id, account) for run_id, account in loaded if not self.accounts.waits_for_batch(run_id)]
 
     def end_stop(self, run_id: int) -> None:
         """Resume a run that has paused at a cap."""
         self.accounts.set_stop(run_id)
         self._pause_or_resume(Act(None, "resume", Scope("run", run_id)), self._live_runs[run_id])
 
-    def _follow_batches(self) -> None:
+    def _pause_for_stopped_batches(self) -> None:
         """Keep each run paused for as long as the batch of one of its steps has stopped, for example at its cap."""
         waiting = self.accounts.stopped_batches()
         for run_id, account in list(self.accounts.stopped.items()):
-            same = run_id in waiting and waiting[run_id][0] == account
-            if run_id in self._live_runs and self.accounts.waits_for_batch(run_id) and not same:
+            batch_name, _ = waiting.get(run_id, (None, ""))
+            if run_id in self._live_runs and self.accounts.waits_for_batch(run_id) and batch_name != account:
                 self.end_stop(run_id)
         for run_id, (account, reason) in waiting.items():
             self.stop_at_cap(run_id, account, reason)
@@ -203,6 +210,7 @@ class Runs:
             self.accounts.note_started_work(run_id, loaded=run_id in self._live_runs)
 
     def _cancel_started_work(self, run: Run) -> None:
+        """Have the work cancelled that the steps of a run have started, or may have started."""
         terms = self.accounts.by_run.get(run.id)
         if run.id not in self._live_runs or (terms is not None and terms.started_work):
             self._table.lineages.cancelled[encode(run.id, "run")] = run.created_us
@@ -212,13 +220,14 @@ class Runs:
         run = self._recovered.get(run_id)
         live_run = self._live_runs.get(run_id)
         if run is not None:
-            if run_id in self._parked and run.state != RunState.CANCELLING:
+            if run_id in self._unreadable and run.state != RunState.CANCELLING:
                 self._table.ask(
-                    StepsOf(run_id, -1, -1, _ALL), lambda answer: self._cancel_unreadable(run, answer.steps, reason)
+                    StepsOf(run_id, -1, -1, _ALL_ROWS),
+                    lambda answer: self._cancel_unreadable(run, answer.steps, reason),
                 )
             run.state = int(RunState.CANCELLING)
             self._cancel_started_work(run)
-            self._touched[run_id] = run
+            self._changed_runs[run_id] = run
         elif live_run is not None and live_run.run.state != RunState.CANCELLING:
             self._cancel(Act(None, "cancel", Scope("run", run_id), reason), live_run)
 
@@ -226,15 +235,19 @@ class Runs:
         """Cancel, pause, resume or retry a run."""
         run_id = event.scope.number
         live_run = self._live_runs.get(run_id)
-        if not self._serves:
+        if not self._executes_runs:
             self._table.reply(event.token, error=NoOwner("this ledger", f"to {event.verb} a run"))
-        elif run_id in self._deferred:
-            self._deferred[run_id].append(event)
-        elif event.verb == "cancel" and run_id in self._parked and self._recovered[run_id].state != RunState.CANCELLING:
+        elif run_id in self._deferred_requests:
+            self._deferred_requests[run_id].append(event)
+        elif (
+            event.verb == "cancel"
+            and run_id in self._unreadable
+            and self._recovered[run_id].state != RunState.CANCELLING
+        ):
             self.end(run_id, event.reason)
             self._table.reply(event.token, int(RunState.CANCELLING))
         elif live_run is None:
-            self._absent(event)
+            self._look_up_run(event)
         elif event.verb == "replay":
             self._refuse(event, live_run.run, "it has not ended")
         elif event.verb == "cancel":
@@ -258,9 +271,9 @@ class Runs:
 
     def signal(self, event: Signal) -> None:
         """Deliver a signal, or defer it until the runs that it may concern are loaded."""
-        if event.run in self._deferred:
-            self._deferred[event.run].append(event)
-        elif not event.run and self._deferred:
+        if event.run in self._deferred_requests:
+            self._deferred_requests[event.run].append(event)
+        elif not event.run and self._deferred_requests:
             # A run that waits for it may not be loaded yet.
             self._deferred_signals.append(event)
         else:
@@ -268,13 +281,13 @@ class Runs:
 
     def run(self) -> None:
         """Load recovered runs, process finished tasks and timeouts, and start the steps that are ready."""
-        self._keys.clear()
-        if not self._serves:
+        self._known_keys.clear()
+        if not self._executes_runs:
             return
         table = self._table
-        if self._loading:
+        if self._to_load:
             self._load()
-        if self._deferred_signals and not self._deferred:
+        if self._deferred_signals and not self._deferred_requests:
             deferred = self._deferred_signals
             self._deferred_signals = []
             for event in deferred:
@@ -292,35 +305,38 @@ class Runs:
         ):
             self._outcomes_seen = len(table.effects.closed)
             return
-        if not self._deferred:
+        if not self._deferred_requests:
             # Apply timeouts only after loading, so that events which arrived in time are delivered first.
             self._waits.run()
         self._apply_outcomes()
         if table.paused or self.accounts.stopped:
-            self._follow_batches()
+            self._pause_for_stopped_batches()
         self._steps.run()
         # A step that failed to start may have cancelled other tasks.
         self._apply_outcomes()
 
     def _apply_outcomes(self) -> None:
+        """Record the outcomes of the steps' tasks that have finished since the last call."""
         closed = self._table.effects.closed
         while self._outcomes_seen < len(closed):
             end = closed[self._outcomes_seen]
             self._outcomes_seen += 1
-            step = end.outcome.body.step
-            live_run = self._live_runs.get(step[0]) if step is not None else None
-            if live_run is not None and step is not None:
-                end.step = live_run.id_of(step[1])
+            if end.outcome.body.step is None:
+                continue
+            run_id, step_index, _ = end.outcome.body.step
+            if (live_run := self._live_runs.get(run_id)) is not None:
+                end.step = live_run.id_of(step_index)
                 self._steps.record_outcome(live_run, end.outcome, end.result)
-            if step is not None and end.handler == WORKFLOW_HANDLER:
-                self.end(end.outcome.id, f"its step in {encode(step[0], 'run')} has ended")
+            if end.handler == WORKFLOW_HANDLER:
+                # A child run has the id of the task that waits for it.
+                self.end(end.outcome.id, f"its step in {encode(run_id, 'run')} has ended")
 
     def _update_requeued(self) -> None:
         """Cancel or pause requeued tasks, and tasks at a new stage, if their run is now stopping or paused."""
         requeued = self._table.requeued_steps
         self._table.requeued_steps = []
         for task in requeued:
-            run_id = task.body.step[0] if task.body.step is not None else 0
+            run_id, _, _ = task.body.step or (0, 0, 0)
             live_run = self._live_runs.get(run_id)
             run = self._recovered.get(run_id) if live_run is None else live_run.run
             if run is None or task.id in self._table.ended_now:
@@ -332,7 +348,7 @@ class Runs:
 
     def next_us(self) -> int | None:
         """Return when the runs next need a core step if no event arrives, or None."""
-        if self._steps.has_queued() or self._loading or self.matcher.more():
+        if self._steps.has_queued() or self._to_load or self.matcher.more():
             return self._table.now_us
         times = (self._waits.next_us(), self._steps.quotas.retry_us)
         return min((time_us for time_us in times if time_us is not None), default=None)
@@ -342,12 +358,12 @@ class Runs:
         commit = self._table.commit
         rows = self._steps.rows
         self._waits.settle()
-        if self._definitions:
-            commit.definitions.extend(self._definitions.values())
-            self._definitions = {}
-        if self._touched:
-            commit.runs.extend(self._touched.values())
-            self._touched.clear()
+        if self._new_definitions:
+            commit.definitions.extend(self._new_definitions.values())
+            self._new_definitions = {}
+        if self._changed_runs:
+            commit.runs.extend(self._changed_runs.values())
+            self._changed_runs.clear()
         if self._steps.deleted_rows:
             commit.steps_gone.extend(self._steps.deleted_rows)
             self._steps.deleted_rows = []
@@ -358,7 +374,9 @@ class Runs:
 
     def _has_work(self) -> bool:
         """Return whether a later core step has anything to do for runs, even if no event concerns them."""
-        runs = self._live_runs or self._recovered or self._deferred or self._deferred_signals or self._keys
+        runs = (
+            self._live_runs or self._recovered or self._deferred_requests or self._deferred_signals or self._known_keys
+        )
         return bool(runs or self._steps.has_queued() or self._steps.quotas.retry_us) or not self.matcher.idle()
 
     def _start_child(self, event: StartRun, answer: QueryResult) -> None:
@@ -376,67 +394,79 @@ class Runs:
         else:
             event.run.lineage = self._table.lineages.below(task)
             event.run.command = self._command_for_child(task, event.run)
-            event.run.unattended = self._passes_on_waiting(task)
+            event.run.unattended = self._child_is_unattended(task)
             self._begin(event, [], [])
 
-    def _passes_on_waiting(self, task: Task) -> bool:
+    def _child_is_unattended(self, task: Task) -> bool:
         """Return whether the child run of this step's task waits out short outages."""
-        step = task.body.step
-        if step is None or (parent := self._live_runs.get(step[0])) is None:
+        if task.body.step is None:
             return False
-        return self.accounts.is_unattended(parent.run.id) and step[1] in parent.compiled.outage_steps
+        run_id, step_index, _ = task.body.step
+        parent = self._live_runs.get(run_id)
+        return parent is not None and self.accounts.is_unattended(run_id) and step_index in parent.compiled.outage_steps
 
     def _command_for_child(self, task: Task, child: NewRun) -> CommandOptions | None:
         """Return the options that a child run inherits. Equal children must not all take the same earlier answers."""
         if task.body.step is None:
             return None
-        parent = self._live_runs.get(task.body.step[0])
+        run_id, step_index, _ = task.body.step
+        parent = self._live_runs.get(run_id)
         command = None if parent is None else self.accounts.command_of(parent.run.id)
         if parent is None or command is None:
             return None
-        asked = hash((child.plan.name, child.input))
-        reuses = () if asked in parent.children_started else command.reuses
-        parent.children_started.add(asked)
-        withheld = withheld_runs(parent.plan.definition, parent.plan.steps[task.body.step[1]], command)
+        child_hash = hash((child.plan.name, child.input))
+        reuses = () if child_hash in parent.children_started else command.reuses
+        parent.children_started.add(child_hash)
+        withheld = withheld_runs(parent.plan.definition, parent.plan.steps[step_index], command)
         return CommandOptions(reuses, command.fresh, only_foreach=withheld)
 
-    def _keys_found(self, event: StartRun, pairs: list[Pair], sent: list[Pair], answer: QueryResult) -> None:
+    def _keys_found(
+        self, event: StartRun, idempotency_keys: list[Pair], client_tokens: list[Pair], answer: QueryResult
+    ) -> None:
+        """Reply with the run that has the request's client token or idempotency key, or else start a new one."""
         self._table.active.workflows = True
         for row in answer.keys:
-            self._keys.setdefault((row.tenant, row.key), row)
-        again = next((self._keys[pair] for pair in sent if pair in self._keys), None)
-        known = next((self._keys[pair] for pair in pairs if pair in self._keys), None)
-        if again is not None:
-            self._table.reply(event.token, again.task)
-        elif known is None:
-            self._begin(event, pairs, sent)
-        elif known.digest != event.run.digest:
-            error = IdempotencyConflict(event.run.idempotency_key, encode(known.task, "run"))
+            self._known_keys.setdefault((row.tenant, row.key), row)
+        resent = next((self._known_keys[pair] for pair in client_tokens if pair in self._known_keys), None)
+        with_same_key = next((self._known_keys[pair] for pair in idempotency_keys if pair in self._known_keys), None)
+        if resent is not None:
+            self._table.reply(event.token, resent.task)
+        elif with_same_key is None:
+            self._begin(event, idempotency_keys, client_tokens)
+        elif with_same_key.digest != event.run.digest:
+            error = IdempotencyConflict(event.run.idempotency_key, encode(with_same_key.task, "run"))
             self._table.reply(event.token, error=error)
         else:
-            self._table.reply(event.token, known.task)
+            self._table.reply(event.token, with_same_key.task)
 
-    def _begin(self, event: StartRun, pairs: list[Pair], sent: list[Pair]) -> None:
+    def _begin(self, event: StartRun, idempotency_keys: list[Pair], client_tokens: list[Pair]) -> None:
         table = self._table
         plan = event.run.plan
         self._repeats.check(event.run)
         compiled = self._compiled_workflows.get(plan.version)
         if compiled is None:
-            self._definitions[plan.version] = StoredDefinition(plan.version, plan.name, table.now_us, plan.content)
-        table.reply(event.token, self._create(event.run, pairs, sent, compiled or CompiledWorkflow(plan)))
+            self._new_definitions[plan.version] = StoredDefinition(plan.version, plan.name, table.now_us, plan.content)
+        table.reply(
+            event.token, self._create(event.run, idempotency_keys, client_tokens, compiled or CompiledWorkflow(plan))
+        )
 
-    def _create(self, new: NewRun, pairs: list[Pair], sent: list[Pair], compiled: CompiledWorkflow) -> int:
+    def _create(
+        self, new: NewRun, idempotency_keys: list[Pair], client_tokens: list[Pair], compiled: CompiledWorkflow
+    ) -> int:
         table = self._table
-        run_id = new.child_of or self._next()
+        run_id = new.child_of or self._new_run_id()
         table.active.workflows = True
         run = self._new_run(new, run_id)
-        rows = [IdempotencyRow(*pair, run_id, new.digest, table.now_us + _WINDOW_US) for pair in pairs]
-        rows += [IdempotencyRow(*pair, run_id, "", table.now_us + CLIENT_WINDOW_US) for pair in sent]
+        rows = [
+            IdempotencyRow(*pair, run_id, new.digest, table.now_us + _IDEMPOTENCY_WINDOW_US)
+            for pair in idempotency_keys
+        ]
+        rows += [IdempotencyRow(*pair, run_id, "", table.now_us + CLIENT_WINDOW_US) for pair in client_tokens]
         for row in rows:
-            self._keys[row.tenant, row.key] = row
+            self._known_keys[row.tenant, row.key] = row
         table.commit.keys.extend(rows)
-        self._touched[run_id] = run
-        if self._serves:
+        self._changed_runs[run_id] = run
+        if self._executes_runs:
             kept = [replace(row, run=run_id) for row in new.rows]
             self._steps.rows.update((row.key, row) for row in kept)
             self._open(run, compiled, kept)
@@ -444,7 +474,7 @@ class Runs:
             self._steps.rows.update((row.key, row) for row in waiting_at_once(run, compiled.plan))
         return run_id
 
-    def _next(self) -> int:
+    def _new_run_id(self) -> int:
         run_id = self._table.ids.one(self._table.now_us)
         self._table.id_high = max(self._table.id_high, run_id)
         return run_id
@@ -465,6 +495,10 @@ class Runs:
         self._activate(live_run, restore(live_run, rows) if rows else [])
 
     def _activate(self, live_run: LiveRun, waiting: list[tuple[int, int]]) -> None:
+        """Continue a run that has been built from its rows.
+
+        `waiting` has its waiting steps, as `restore` returns them.
+        """
         run = live_run.run
         compiled = live_run.compiled
         self._live_runs[run.id] = live_run
@@ -481,8 +515,10 @@ class Runs:
             for step_index in ready_again(live_run):
                 self._steps.offer(live_run, step_index)
             # A crash may have come between the commit of a pause or resume and the commit that applies it to the tasks.
-            switch = self._pause if live_run.paused else self._resume
-            self._steps.for_each_task(live_run.live_tasks(), partial(switch, reason=_pause_reason(live_run.run)))
+            pause_or_resume = self._pause if live_run.paused else self._resume
+            self._steps.for_each_task(
+                live_run.live_tasks(), partial(pause_or_resume, reason=_pause_reason(live_run.run))
+            )
             update_risky_tasks(self._steps, self._control, live_run)
             for step_index, _ in waiting:
                 self._waits.check_buffer(live_run, step_index)
@@ -490,8 +526,8 @@ class Runs:
 
     def _load(self) -> None:
         """Query the next few recovered runs."""
-        for _ in range(min(_LOADS_PER_STEP, len(self._loading))):
-            run = self._loading.popleft()
+        for _ in range(min(_LOADS_PER_STEP, len(self._to_load))):
+            run = self._to_load.popleft()
             self._fetch(run, partial(self._loaded, run))
 
     def _fetch(self, run: Run, then: Any) -> None:
@@ -506,7 +542,7 @@ class Runs:
             compiled_workflows.get(version) or "its definition is not in the ledger"
         )
 
-        def defined(answer: QueryResult) -> None:
+        def definition_found(answer: QueryResult) -> None:
             nonlocal compiled_or_flaw
             if version not in compiled_workflows and answer.definitions:
                 try:
@@ -518,32 +554,32 @@ class Runs:
             then(compiled_workflows.get(version) or compiled_or_flaw, answer.steps)
 
         if version not in compiled_workflows:
-            self._table.ask(DefinitionOf(version), defined)
+            self._table.ask(DefinitionOf(version), definition_found)
         self._steps.traces.load(run.id)
         self.accounts.load(run.id)
-        self._table.ask(StepsOf(run.id, -1, -1, _ALL), steps_found)
+        self._table.ask(StepsOf(run.id, -1, -1, _ALL_ROWS), steps_found)
 
     def _loaded(self, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
         if isinstance(compiled, str):
-            self._park(run, rows, compiled)
+            self._set_aside_unreadable(run, rows, compiled)
         else:
             try:
                 self._open(run, compiled, rows)
             except Exception as error:  # noqa: BLE001  # the other runs must continue
-                self._park(run, rows, f"its steps cannot be read: {type(error).__name__}: {error}")
+                self._set_aside_unreadable(run, rows, f"its steps cannot be read: {type(error).__name__}: {error}")
             else:
                 del self._recovered[run.id]
                 self.some_held = self.some_held and bool(self._recovered)
-        for event in self._deferred.pop(run.id, ()):
+        for event in self._deferred_requests.pop(run.id, ()):
             self._handle(event)
 
-    def _park(self, run: Run, rows: list[StepRow], why: str) -> None:
-        """Leave an unreadable run unchanged until it is cancelled or a later owner can read it."""
+    def _set_aside_unreadable(self, run: Run, rows: list[StepRow], why: str) -> None:
+        """Leave an unreadable run unchanged until it is cancelled or a later leader can read it."""
         live_run = self._live_runs.get(run.id)
         if live_run is not None:
             live_run.is_finishing = True
             self._forget(live_run)
-        self._parked[run.id] = why
+        self._unreadable[run.id] = why
         if run.state == RunState.CANCELLING:
             self._cancel_unreadable(run, rows, "")
         else:
@@ -558,7 +594,7 @@ class Runs:
             for row in rows:
                 if row.state == StepState.WAITING:
                     self._steps.rows[row.key] = replace(row, state=int(StepState.CANCELLED))
-            del self._recovered[run.id], self._parked[run.id]
+            del self._recovered[run.id], self._unreadable[run.id]
             self._close(run, RunState.CANCELLED, None)
 
         self._table.ask(ById(tuple(row.task for row in rows if row.task and not row.ended)), tasks_found)
@@ -569,7 +605,8 @@ class Runs:
         else:
             self.signal(event)
 
-    def _absent(self, event: Act | Signal) -> None:
+    def _look_up_run(self, event: Act | Signal) -> None:
+        """Query a run that a request names and that is not in memory."""
         self._table.ask(
             RunsById((event.scope.number if isinstance(event, Act) else event.run,)),
             partial(self._run_looked_up, event),
@@ -578,27 +615,28 @@ class Runs:
     def _run_looked_up(self, event: Act | Signal, answer: QueryResult) -> None:
         """Continue a request for a run that was not in memory, using the ledger's answer."""
         run_id = event.scope.number if isinstance(event, Act) else event.run
-        if run_id in self._live_runs or run_id in self._deferred:
+        if run_id in self._live_runs or run_id in self._deferred_requests:
             self._handle(event)
         elif not answer.runs:
             self._table.reply(event.token, error=UnknownRun(encode(run_id, "run")))
         elif isinstance(event, Act) and event.verb == "replay" and RunState(answer.runs[0].state).ended:
             self._table.active.workflows = True
-            self._deferred[run_id] = []
+            self._deferred_requests[run_id] = []
             self._fetch(answer.runs[0], partial(self._retry, event, answer.runs[0]))
         else:
-            self._refuse(event, answer.runs[0], self._parked.get(run_id, "it has ended"))
+            self._refuse(event, answer.runs[0], self._unreadable.get(run_id, "it has ended"))
 
     def _retry(self, event: Act, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
-        deferred = self._deferred.pop(run.id, [])
+        """Start a finished run again, with the rows of the steps that it need not repeat."""
+        deferred = self._deferred_requests.pop(run.id, [])
         try:
             kept, after = self._plan_retry(event, run, compiled, rows)
-            alive = replace(
+            retried = replace(
                 run, state=int(RunState.RUNNING), ended_us=0, tries=run.tries + 1, failure=None, output=None
             )
-            alive.version = after.plan.version
-            alive.input = after.input
-            live_run = LiveRun(alive, self._compiled_workflows.get(alive.version) or CompiledWorkflow(after.plan))
+            retried.version = after.plan.version
+            retried.input = after.input
+            live_run = LiveRun(retried, self._compiled_workflows.get(retried.version) or CompiledWorkflow(after.plan))
             waiting = restore(live_run, kept)
         except WsaiosError as error:
             self._table.reply(event.token, error=error)
@@ -608,13 +646,14 @@ class Runs:
         else:
             stored = {row.key: row for row in rows}
             self._steps.rows.update((row.key, row) for row in kept if stored.pop(row.key, None) != row)
+            # What is left in `stored` is not kept.
             self._steps.deleted_rows += stored
-            self._touched[run.id] = alive
+            self._changed_runs[run.id] = retried
             self.accounts.note_retry(run.id)
             if event.scope.name:
                 # A retry from a named step asks for new answers.
                 self.accounts.stop_reusing(run.id)
-            self._table.reply(event.token, alive.state)
+            self._table.reply(event.token, retried.state)
             self._activate(live_run, waiting)
         for request in deferred:
             self._handle(request)
@@ -632,20 +671,20 @@ class Runs:
         before = NewRun(compiled.plan, run.input)
         succeeded = run.state == RunState.SUCCEEDED
         after = event.latest or before
-        start = self._start_of(event, run, after.plan)
+        start = self._first_step_of_retry(event, run, after.plan)
         kept = rows_to_keep(
             before, rows, after, self._steps.language, tolerated=start is None and succeeded, start=start
         )
-        ran = {row.key for row in rows if row.number != EARLIER_CHILDREN}
+        stored_keys = {row.key for row in rows if row.number != EARLIER_CHILDREN}
         if (
             succeeded
             and after.plan.version == run.version
-            and ran <= {row.key for row in kept if row.state != _EVENT_RECEIVED}
+            and stored_keys <= {row.key for row in kept if row.state != _EVENT_RECEIVED}
         ):
             raise NotPossible("retry", name, word, "name a step to begin from")
         return kept, after
 
-    def _start_of(self, event: Act, run: Run, plan: WorkflowPlan) -> int | None:
+    def _first_step_of_retry(self, event: Act, run: Run, plan: WorkflowPlan) -> int | None:
         name = event.scope.name
         if not name:
             return None
@@ -702,7 +741,7 @@ class Runs:
 
     def _set_state(self, live_run: LiveRun, state: RunState) -> None:
         live_run.run.state = int(state)
-        self._touched[live_run.run.id] = live_run.run
+        self._changed_runs[live_run.run.id] = live_run.run
 
     def _finish(self, live_run: LiveRun, fetched: FetchedResults = None) -> None:
         """Record the outcome of a run that has no work left."""
@@ -717,6 +756,7 @@ class Runs:
             self._compute_output(live_run, fetched)
 
     def _compute_output(self, live_run: LiveRun, fetched: FetchedResults) -> None:
+        """Evaluate a run's `output`, once the results that it reads are loaded, and finish the run."""
         try:
             output = live_run.compiled.output(self._steps.language)
             context, missing = self._steps.read(live_run, output.reads, fetched)
@@ -749,7 +789,7 @@ class Runs:
         live_run.is_finishing = True
         if state == RunState.SUCCEEDED:
             # A failed or cancelled run keeps its buffered events, because it may be retried.
-            for item in live_run.early:
+            for item in live_run.buffered_events:
                 self._steps.delete_row((live_run.run.id, EARLY, item))
         self._close(live_run.run, state, failure)
         self._forget(live_run)
@@ -759,7 +799,7 @@ class Runs:
         run.ended_us = max(1, self._table.now_us)
         run.failure = failure
         self._table.active.workflows = True
-        self._touched[run.id] = run
+        self._changed_runs[run.id] = run
         self._table.effects.runs.append(run)
         self._steps.traces.end(run.id)
         self.accounts.end(run.id)
@@ -782,4 +822,4 @@ def _pause_reason(run: Run) -> str:
     return f"{encode(run.id, 'run')} is paused"
 
 
-_WINDOW_US: Final = int(IDEMPOTENCY_WINDOW_S * 1_000_000)
+_IDEMPOTENCY_WINDOW_US: Final = int(IDEMPOTENCY_WINDOW_S * 1_000_000)

@@ -1,7 +1,7 @@
 """Which answers the model steps of a run may reuse.
 
-The index of answers knows only the rows of batches. So a model step that has no options of a batch runs as one all
-the same, if it is to reuse answers, or if a corrected command may later want its own.
+Only the rows of batches are in the index of answers. A model step therefore runs as a batch if it may reuse answers, or
+if a later run of a corrected ``workflow run`` command may reuse its answers.
 """
 
 from itertools import islice
@@ -39,14 +39,17 @@ def set_reuse(draft: Draft, definition: Definition, step: Step, command: Command
     elif command is not None and command.reuses and step.reuse is None and not reuse:
         withheld = withheld_runs(definition, step, command)
         if runs := tuple(run for run in command.reuses if run not in withheld):
-            meta[SOURCES] = msgspec.to_builtins(Sources(runs, _siblings(definition, step)))
+            meta[SOURCES] = msgspec.to_builtins(Sources(runs, _sibling_batches(definition, step)))
             reuse = True
     if reuse != draft.definition.reuse:
         put_definition(meta, replace(draft.definition, reuse=reuse))
 
 
 def withheld_runs(definition: Definition, step: Step, command: CommandOptions) -> tuple[str, ...]:
-    """Return those of the command's earlier runs that pass on no answers to this step."""
+    """Return those of the command's earlier runs that pass on no answers to this step.
+
+    The runs in `command.only_foreach` pass on answers only to `foreach` steps and to the steps that those depend on.
+    """
     if not command.only_foreach or step.id in _foreach_and_dependencies(definition):
         return ()
     return command.only_foreach
@@ -55,16 +58,19 @@ def withheld_runs(definition: Definition, step: Step, command: CommandOptions) -
 def _foreach_and_dependencies(definition: Definition) -> set[str]:
     """Return the ids of the `foreach` steps, and of all steps on which one of them depends."""
     parents = {step.id: step.depends_on for step in definition.steps}
-    waiting = [step.id for step in definition.steps if step.foreach]
+    to_visit = [step.id for step in definition.steps if step.foreach]
     reached: set[str] = set()
-    while waiting:
-        if (step_id := waiting.pop()) not in reached:
+    while to_visit:
+        if (step_id := to_visit.pop()) not in reached:
             reached.add(step_id)
-            waiting += parents[step_id]
+            to_visit += parents[step_id]
     return reached
 
 
-def _siblings(definition: Definition, step: Step) -> tuple[str, ...]:
-    """Return the batch names of the other steps of this model. Two that ask the same want two answers."""
+def _sibling_batches(definition: Definition, step: Step) -> tuple[str, ...]:
+    """Return the batch names of the other steps with the same model.
+
+    A step does not reuse their answers, because two steps that ask the same question want two answers.
+    """
     others = (other for other in definition.steps if other is not step and handler_of(other) == handler_of(step))
     return tuple(batch_name(definition.name, other) for other in islice(others, _MAX_SIBLINGS))

@@ -45,7 +45,7 @@ _MAX_PER_STEP: Final = 4096
 """Maximum number of workflow steps and items started per core step. Expensive expressions lower the number."""
 _BYTES_PER_UNIT: Final = 8
 """Bytes of results and arguments that count as one expression cost unit."""
-_TASK_UNITS: Final = 4000
+_COST_PER_TASK: Final = 4000
 """The cost that is charged to the core step's budget for each task that a tenant's run creates.
 
 This limits the tasks per core step, so that a large `foreach` delays other tenants only briefly.
@@ -121,8 +121,10 @@ class Steps:
         self.deleted_rows: list[tuple[int, int, int]] = []
         self.changed_runs: dict[int, Run] = {}
         self._ready: deque[tuple[LiveRun, int, FetchedResults]] = deque()
+        # Each step that waits for results: its run, its index, the ids of the missing results, and those it has.
         self._awaiting_results: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
         self._bytes_moved = 0
+        # The value of `spent` at which this core step starts no more workflow steps.
         self._budget_end = 0
 
     @property
@@ -298,8 +300,9 @@ class Steps:
             self.cache.keep(outcome.id, result)
 
     def _item_finished(self, live_run: LiveRun, step_index: int, fan_out: FanOut, outcome: Outcome) -> None:
+        """Act on the end of an item: fail the run if required, and finish the step or start more of its items."""
         if outcome.state != _SUCCEEDED and live_run.plan.steps[step_index].on_failure == "fail":
-            item = outcome.body.step[2] if outcome.body.step else 0
+            _, _, item = outcome.body.step or (0, 0, 0)
             why = str(outcome.failure or outcome.body.reason or "")
             self._fail_run(live_run, step_index, AS_ENDED[outcome.state], f"item {item}: {why}")
         if fan_out.finished_items == len(fan_out.items):
@@ -314,22 +317,22 @@ class Steps:
         readers: list[tuple[LiveRun, int, list[int], FetchedResults]] = []
         tasks: dict[int, None] = {}
         bytes_left = 2 * READ_BYTES
-        for live_run, step_index, missing, before in self._awaiting_results:
+        for live_run, step_index, missing, fetched_earlier in self._awaiting_results:
             reads = live_run.compiled.prepared(step_index, self.language).reads
             bytes_left -= live_run.size_of(reads)
             if readers and bytes_left < 0:
-                self._ready.append((live_run, step_index, before))
+                self._ready.append((live_run, step_index, fetched_earlier))
             else:
-                readers.append((live_run, step_index, missing, before))
+                readers.append((live_run, step_index, missing, fetched_earlier))
                 tasks.update(dict.fromkeys(missing))
         self._awaiting_results = []
 
         def on_loaded(answer: QueryResult) -> None:
             fetched = {payload.id: payload.data for payload in answer.results}
-            for live_run, step_index, missing, before in readers:
+            for live_run, step_index, missing, fetched_earlier in readers:
                 # Keep the results fetched earlier, which the cache may not hold.
                 own_results = {task: fetched.get(task, b"null") for task in missing}
-                self._ready.appendleft((live_run, step_index, {**(before or {}), **own_results}))
+                self._ready.appendleft((live_run, step_index, {**(fetched_earlier or {}), **own_results}))
 
         self._table.ask(ResultsOf(tuple(sorted(tasks))), on_loaded)
 
@@ -342,7 +345,7 @@ class Steps:
             compiled = live_run.compiled
             # A step without expressions has the same arguments in every run, so they are encoded once.
             payload = compiled.payloads.get(step_index)
-            if payload is None and compiled.plain(step_index):
+            if payload is None and compiled.is_constant(step_index):
                 step = live_run.plan.steps[step_index]
                 payload = compiled.payloads[step_index] = self._encode_arguments(step, step.args)
             if payload is not None:
@@ -409,7 +412,7 @@ class Steps:
         return True
 
     def _store_items(self, live_run: LiveRun, step_index: int, prepared: PreparedStep, items: list[Any]) -> FanOut:
-        """Store the list of a `foreach` step, so that a later owner continues with the same items."""
+        """Store the list of a `foreach` step, so that a later leader continues with the same items."""
         most = MAX_ITEMS if prepared.batch is None else MAX_BATCH_ITEMS
         if len(items) > most:
             raise StepRefused(f"foreach: the list has {len(items):,} elements, but the limit is {most:,}")
@@ -448,9 +451,9 @@ class Steps:
         if fan_out.draft is None and (prepared.batch is not None or self._templates.is_indexed(live_run, step)):
             fan_out.draft = self._draft(live_run, step_index, prepared.batch, shared)
         shared.setdefault(SHARED_VALUES, {})
-        begun = 0
-        most = step.max_parallel or len(fan_out.items)
-        while fan_out.todo and begun < room and len(fan_out.live) < most and self.spent < self._budget_end:
+        started = 0
+        max_parallel = step.max_parallel or len(fan_out.items)
+        while fan_out.todo and started < room and len(fan_out.live) < max_parallel and self.spent < self._budget_end:
             if prepared.batch is None and fan_out.draft is not None and _is_full(fan_out.draft):
                 # A step without options of a batch has no limit on its size, so it goes on in another batch.
                 self._start_batch(live_run, step_index, fan_out, fan_out.draft)
@@ -463,7 +466,7 @@ class Steps:
                 fan_out.todo.appendleft(item)
                 fan_out.queued = True
                 self.quotas.hold((live_run, step_index, None))
-                return begun + 1
+                return started + 1
             except (StepRefused, QuotaExceeded) as refused:
                 self._refuse_item(
                     live_run,
@@ -472,15 +475,15 @@ class Steps:
                     item,
                     f"{self._error_prefix(live_run, step_index)}item {item}, {refused}",
                 )
-            begun += 1
+            started += 1
             if live_run.stopping:
                 break
-        if fan_out.todo and len(fan_out.live) < most and not live_run.stopping:
+        if fan_out.todo and len(fan_out.live) < max_parallel and not live_run.stopping:
             fan_out.queued = True
             self._ready.append((live_run, step_index, None))
         elif fan_out.draft is not None and fan_out.drafted and not live_run.stopping:
             self._start_batch(live_run, step_index, fan_out, fan_out.draft)
-        return begun + 1
+        return started + 1
 
     def _start_step_or_item(
         self, live_run: LiveRun, step_index: int, item: int, prepared: PreparedStep, context: dict[str, Any]
@@ -529,7 +532,7 @@ class Steps:
     ) -> bytes:
         """Return the encoded arguments of the task of a step or an item."""
         step = prepared.step
-        arguments = _evaluate(_field(step), partial(prepared.arguments, context, self.budget(live_run.run)))
+        arguments = _evaluate(_arguments_field(step), partial(prepared.arguments, context, self.budget(live_run.run)))
         if step.workflow and (earlier := live_run.earlier_children.get(child_key(step, item))):
             arguments["earlier"] = earlier
         if step.command and (size_bytes := result_bytes(live_run, step_index)):
@@ -580,6 +583,7 @@ class Steps:
     def _accept_batch(
         self, live_run: LiveRun, step_index: int, items: list[int], draft: Draft, event_json: str | None
     ) -> None:
+        """Accept a batch whose rows are the tasks of these items, in order."""
         rows = self._batches.accept(draft)
         for item, row in zip(items, rows, strict=True):
             row.body = replace(row.body, step=(live_run.run.id, step_index, item), history=list(row.body.history))
@@ -598,6 +602,10 @@ class Steps:
         self.finish_if_done(live_run)
 
     def _encode_arguments(self, step: Step, arguments: dict[str, Any], *, is_call: bool = True) -> bytes:
+        """Encode a step's arguments. With `is_call=False` they are a row's columns, whose names are not checked.
+
+        Raises `StepRefused` if they do not fit the handler, cannot be encoded or are too large.
+        """
         spec = self._table.executor.handlers.get(handler_of(step))
         try:
             if spec is not None and is_call:
@@ -605,13 +613,13 @@ class Steps:
             payload = _encode(arguments)
             self._bytes_moved += len(payload)
         except InvalidInput as error:
-            raise StepRefused(f"{_field(step)}: {error.reason}") from error
+            raise StepRefused(f"{_arguments_field(step)}: {error.reason}") from error
         except (OverflowError, TypeError, ValueError, RecursionError) as error:
-            raise StepRefused(f"{_field(step)}: {error}") from error
+            raise StepRefused(f"{_arguments_field(step)}: {error}") from error
         if len(payload) > ARGUMENT_BYTES:
             most = f"the limit is {ARGUMENT_BYTES >> 20} MiB"
             raise StepRefused(
-                f"{_field(step)}: {len(payload):,} bytes, but {most}; pass a reference to the data instead"
+                f"{_arguments_field(step)}: {len(payload):,} bytes, but {most}; pass a reference to the data instead"
             )
         return payload
 
@@ -624,7 +632,7 @@ class Steps:
         step = live_run.plan.steps[step_index]
         if self.quotas.applies_to(run):
             self.quotas.take(run, 1, len(payload))
-            self._bytes_moved += _TASK_UNITS * _BYTES_PER_UNIT
+            self._bytes_moved += _COST_PER_TASK * _BYTES_PER_UNIT
         new = self._templates.task(live_run, step_index, payload)
         task = self._admission.accept(new, live_run.plan.depth[step_index], (run.id, step_index, item))
         if step.risky and self.risky_held:
@@ -632,6 +640,7 @@ class Steps:
         self._note_task(live_run, step_index, item, task, event_json)
 
     def _note_task(self, live_run: LiveRun, step_index: int, item: int, task: int, event_json: str | None) -> None:
+        """Record the task of a step or an item, in the run and in its step row."""
         live_run.unfinished_tasks += 1
         if item == WHOLE:
             live_run.tasks[step_index] = task
@@ -654,7 +663,8 @@ def _is_full(draft: Draft) -> bool:
     return len(draft.rows) >= MAX_BATCH_ITEMS or draft.size_bytes > MAX_BYTES - ARGUMENT_BYTES
 
 
-def _field(step: Step) -> str:
+def _arguments_field(step: Step) -> str:
+    """Return the field of a step's definition that its arguments come from, for an error message."""
     if step.http is not None:
         return "http"
     return "command" if step.command else "args"

@@ -295,10 +295,10 @@ def test_a_step_that_waits_again_has_its_whole_time_again() -> None:
 
 
 def test_steps_that_went_on_leave_no_times_behind(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(waiting, "_MAX_PER_STEP", 5)
+    monkeypatch.setattr(waiting, "_MAX_TIMEOUTS_PER_STEP", 5)
     alarm = Alarm()
     alarm.start(timed("other", 50))
     for _ in range(20):
         alarm.start(timed("go", 60))
         alarm.emit("go", 1)
-    assert len(alarm.core.runs._waits._times) < 10  # noqa: SLF001  # nothing else says what is in memory
+    assert len(alarm.core.runs._waits._timers) < 10  # noqa: SLF001  # nothing else says what is in memory

@@ -150,6 +150,6 @@ def test_events_that_waited_leave_nothing_behind_and_are_known_by_their_tokens()
         # In the step that tells it, it is asked for as well.
         alarm.step(Emit("again", "e", {}, f"token {number}", again=True))
         assert alarm.replies[number] == alarm.replies.pop("again")
-        assert events._named == {}  # noqa: SLF001  # nothing else says what is left over in memory
+        assert events._by_client_token == {}  # noqa: SLF001  # nothing else says what is left over in memory
         assert alarm.emit("e", {}, f"token {number}", again=True) == alarm.replies[number]
     assert len(alarm.started()) == len(listener.heard) == 3
