@@ -1,4 +1,8 @@
-"""Read the cheap model's answer and its score from a result, and compare the answers of the two models."""
+"""Read the cheap model's answer and its score from a result, and compare the answers of the two models.
+
+Two texts agree even if they differ in case or in surrounding space. So that a batch's results are uniform, a cascade
+keeps *spellings*: for each such text, the way in which the expensive model writes it.
+"""
 
 from math import fsum, isfinite
 from typing import Any, Final, NamedTuple
@@ -45,13 +49,13 @@ def answers_agree(cheap: str, result: bytes, *, has_schema: bool) -> bool:
 
     Without a schema, texts are compared after trimming and case folding. Anything else is compared as JSON values.
     """
-    first = _decoded(cheap.encode())
-    second = _decoded(result)
-    if _is_message(second) and not second.get("tool_calls"):
-        second = second["content"]
-    if not has_schema and isinstance(first, str) and isinstance(second, str):
-        return _folded(first) == _folded(second)
-    return _is_same_json(first, second)
+    cheap_answer = _decoded(cheap.encode())
+    expensive_answer = _decoded(result)
+    if _is_message(expensive_answer) and not expensive_answer.get("tool_calls"):
+        expensive_answer = expensive_answer["content"]
+    if not has_schema and isinstance(cheap_answer, str) and isinstance(expensive_answer, str):
+        return _folded(cheap_answer) == _folded(expensive_answer)
+    return _is_same_json(cheap_answer, expensive_answer)
 
 
 def label_in(result: bytes) -> str:
@@ -110,6 +114,7 @@ def _decoded(result: bytes) -> Any:
 
 
 def _is_message(value: Any) -> bool:
+    """Return whether a result is a whole chat message, and not only its content."""
     is_answer = isinstance(value, dict) and value.get("role") == "assistant" and "content" in value
     return is_answer and ("logprobs" in value or "tool_calls" in value)
 

@@ -15,7 +15,7 @@ from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.reuse import FoundRow
 from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task, kind_of
 from wsaios.scheduler.core.cascade.answers import label_in
-from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Steps
+from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, ProcedureSteps
 from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -24,11 +24,15 @@ from wsaios.scheduler.core.state.working_set import over
 _NO_ANSWER: Final = QueryResult()
 
 
-class _Run(msgspec.Struct):
-    """A procedure in progress. It waits until `condition` is true or, if that is None, for the answer to a query."""
+class _RunningProcedure(msgspec.Struct):
+    """A procedure in progress. It waits until `condition` is true or, if that is None, for the answer to a query.
+
+    Attributes:
+        failure: Set if the batch has stopped, so that the procedure only fails its held rows.
+    """
 
     batch: Batch
-    steps: Steps
+    steps: ProcedureSteps
     failure: Failure | None
     condition: Condition | None = None
 
@@ -47,8 +51,8 @@ class Cascades:
         self._table = table
         self._cycle = cycle
         self._is_sweeping = is_sweeping
-        self._runs: dict[int, _Run] = {}
-        self._starting: dict[int, set[int]] = {}
+        self._procedures: dict[int, _RunningProcedure] = {}
+        self._starting_shards: dict[int, set[int]] = {}
         self.rows = CascadeRows(table)
 
     def recover(self) -> None:
@@ -58,14 +62,14 @@ class Cascades:
     def holds(self, shard: Shard) -> bool:
         """Return whether a shard's rows must not start, because their cascade has yet to put them on hold.
 
-        If so, the shard is remembered, and the next `run` puts its ready rows on hold.
+        If so, the shard is remembered, and the next `running` puts its ready rows on hold.
         """
         batch = self._table.batches.get(shard.batch)
         if batch is None or DEFINITION not in batch.meta or not batch.meta[DEFINITION].get("cheap_model"):
             return False
         if self._cascade_of(batch).phase != "starting" or shard.handler != batch.handler:
             return False
-        self._starting.setdefault(batch.id, set()).add(shard.id)
+        self._starting_shards.setdefault(batch.id, set()).add(shard.id)
         self.rows.active.add(batch.id)
         return True
 
@@ -84,9 +88,9 @@ class Cascades:
     def holds_looked_up(self, batch: Batch, task: Task, looked_up: FoundRow) -> bool:
         """Hold a row that has been looked up, if it takes part in a new cascade. Return whether it is held.
 
-        A row with an answer keeps the role that it had in an earlier cascade, and reuses the answer when it is
-        released. So the rows of the earlier sample are not trained on, and are drawn again at no cost. Other answered
-        rows take part only if a classifier is to learn from them.
+        A row for which the look-up has found an answer keeps the training role that it had in an earlier cascade, and
+        reuses the answer when it is released. So the rows of the earlier sample are not trained on, and are drawn again
+        at no cost. A row with a training role takes part only if the cheap model is an embedding model.
         """
         if not looked_up.cascade_key or task.body.cascade is not None or self._cascade_of(batch).phase != "starting":
             return False
@@ -104,7 +108,7 @@ class Cascades:
         batch = self._table.batches.get(event.fit.batch)
         if not event.error:
             event.fit.predictions = event.predictions
-        elif batch is not None and self._runs.pop(batch.id, None) is not None:
+        elif batch is not None and self._procedures.pop(batch.id, None) is not None:
             self._cycle.stops.stop(batch, Stop("cheap_model", event.error))
 
     def run(self) -> None:
@@ -115,8 +119,8 @@ class Cascades:
             cascade = None if batch is None or over(batch) else cascade_of(batch.meta)
             if batch is None or cascade is None or (cascade.phase == "decided" and not cascade.held):
                 rows.active.discard(batch_id)
-                self._runs.pop(batch_id, None)
-                self._starting.pop(batch_id, None)
+                self._procedures.pop(batch_id, None)
+                self._starting_shards.pop(batch_id, None)
             else:
                 self._continue(batch, cascade)
         rows.changed.clear()
@@ -131,77 +135,80 @@ class Cascades:
         return cascade
 
     def _continue(self, batch: Batch, cascade: Cascade) -> None:
-        run = self._runs.get(batch.id)
-        if run is not None and not self._is_current(run):
-            del self._runs[batch.id]
-            run = None
-        if run is None and self._may_run(batch):
-            run = self._begin(batch, cascade)
-        if run is not None and run.condition is not None and run.condition():
-            self._advance(run, _NO_ANSWER)
+        """Advance a batch's procedure if what it waits for has happened. If it has no valid one, start another."""
+        running = self._procedures.get(batch.id)
+        if running is not None and not self._is_current(running):
+            del self._procedures[batch.id]
+            running = None
+        if running is None and self._may_run(batch):
+            running = self._begin(batch, cascade)
+        if running is not None and running.condition is not None and running.condition():
+            self._advance(running, _NO_ANSWER)
 
-    def _begin(self, batch: Batch, cascade: Cascade) -> _Run | None:
+    def _begin(self, batch: Batch, cascade: Cascade) -> _RunningProcedure | None:
+        """Start a procedure. Return None if some rows have yet to be put on hold."""
         procedure = Procedure(self._table, self.rows, self._cycle.stops, batch, cascade)
         failure = self._cycle.stops.failing.get(batch.id)
         if cascade.phase == "starting":
             self._hold_rows(batch)
             if procedure.is_idle():
-                self._open(batch, cascade)
+                self._begin_pilot(batch, cascade)
             elif failure is None:
                 return None
         steps = procedure.steps() if failure is None else procedure.fail(failure)
-        run = self._runs[batch.id] = _Run(batch, steps, failure)
-        self._advance(run, None)
-        return run
+        running = self._procedures[batch.id] = _RunningProcedure(batch, steps, failure)
+        self._advance(running, None)
+        return running
 
     def _hold_rows(self, batch: Batch) -> None:
         """Hold the ready rows in memory that no look-up has held. Their windows then load the next ones."""
         table = self._table
-        for window in map(table.executor.windows.get, sorted(self._starting.get(batch.id, ()))):
+        for window in map(table.executor.windows.get, sorted(self._starting_shards.get(batch.id, ()))):
             if window is not None and window.parked not in {Parked.NO_HANDLER, Parked.NO_LANE}:
                 while self._cycle.looked_up_rows(window) and (tasks := window.take(1, table.now_us)):
                     self.rows.hold(tasks[0], CascadeRow())
                 window.parked = Parked.CASCADE_STARTING
                 table.executor.touch(window)
 
-    def _open(self, batch: Batch, cascade: Cascade) -> None:
+    def _begin_pilot(self, batch: Batch, cascade: Cascade) -> None:
         """Enter the pilot phase and unpark the batch's windows, so that rows can start when they are released."""
         cascade.phase = "pilot"
         self._table.touch_batch(batch)
-        self._starting.pop(batch.id, None)
+        self._starting_shards.pop(batch.id, None)
         for window in list(self._table.executor.windows.values()):
             if window.shard.batch == batch.id and window.parked is Parked.CASCADE_STARTING:
                 self._table.executor.unpark(window)
 
-    def _advance(self, run: _Run, answer: QueryResult | None) -> None:
+    def _advance(self, running: _RunningProcedure, answer: QueryResult | None) -> None:
         """Run a procedure until it needs the ledger or has to wait. The first call has no `answer`."""
         try:
-            step = next(run.steps) if answer is None else run.steps.send(answer)
+            step = next(running.steps) if answer is None else running.steps.send(answer)
             while not isinstance(step, ById) and step():
-                step = run.steps.send(_NO_ANSWER)
+                step = running.steps.send(_NO_ANSWER)
         except StopIteration:
-            del self._runs[run.batch.id]
-            run.condition = None
+            del self._procedures[running.batch.id]
+            running.condition = None
             return
         if isinstance(step, ById):
-            run.condition = None
-            self._table.ask(step, partial(self._answered, run))
+            running.condition = None
+            self._table.ask(step, partial(self._answered, running))
         else:
-            run.condition = step
+            running.condition = step
 
-    def _answered(self, run: _Run, answer: QueryResult) -> None:
-        if self._runs.get(run.batch.id) is not run:
+    def _answered(self, running: _RunningProcedure, answer: QueryResult) -> None:
+        if self._procedures.get(running.batch.id) is not running:
             return
-        if self._is_current(run):
-            self._advance(run, answer)
+        if self._is_current(running):
+            self._advance(running, answer)
         else:
-            del self._runs[run.batch.id]
+            del self._procedures[running.batch.id]
 
-    def _is_current(self, run: _Run) -> bool:
-        batch = run.batch
+    def _is_current(self, running: _RunningProcedure) -> bool:
+        """Return whether a procedure may go on: no row was replayed, and its batch has not paused or stopped since."""
+        batch = running.batch
         if self._table.batches.get(batch.id) is not batch or batch.id in self.rows.changed:
             return False
-        return self._may_run(batch) and self._cycle.stops.failing.get(batch.id) == run.failure
+        return self._may_run(batch) and self._cycle.stops.failing.get(batch.id) == running.failure
 
     def _may_run(self, batch: Batch) -> bool:
         paused = self._table.paused

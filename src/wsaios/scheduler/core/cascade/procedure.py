@@ -2,6 +2,9 @@
 
 Each step reads what it needs from the ledger, and skips what has been done. So a new `Procedure` continues where an
 earlier one was interrupted, and draws the same rows.
+
+`cascade/__init__.py` describes the phases. A row is *held* while it may call neither model. A row's *rank* is its place
+in the order of the cheap answers' scores, 0 for the most confident.
 """
 
 from collections import Counter
@@ -20,7 +23,7 @@ from wsaios.kernel.ids import IdRange, walk
 from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.stage import queues
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Failure, Task
+from wsaios.kernel.task import Batch, Failure, Outcome, Task
 from wsaios.scheduler.core.cascade.answers import label_in
 from wsaios.scheduler.core.cascade.recall import recall_targets
 from wsaios.scheduler.core.cascade.rows import CascadeRows
@@ -32,17 +35,23 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 PROBE_ROWS: Final = 5
 """The cheap model is first tried on this many rows. If it fails all of them, or gives no logprobs, the batch stops."""
 _CHUNK_ROWS: Final = 1000
-_SAMPLED: Final = "it is in the sample that both models answer"
-_CONFIRMS: Final = "the cheap model has given it a label whose recall is promised"
-_TRAINS: Final = "a classifier learns from its answer"
+_SAMPLE_REASON: Final = "it is in the sample that both models answer"
+_RECALL_REASON: Final = "the cheap model has given it a label whose recall is promised"
+_TRAINING_REASON: Final = "a classifier learns from its answer"
 _TOO_SMALL: Final = "the batch is too small for it to pay for itself"
 Condition = Callable[[], bool]
-Steps = Generator[ById | Condition, QueryResult, None]
+ProcedureSteps = Generator[ById | Condition, QueryResult, None]
 """A generator that yields either a ledger query, and is then sent its answer, or a condition to wait for."""
 
 
 class _Ranked(NamedTuple):
-    """A row with a cheap answer. `doubt` is the negative score, and `key` is its place in the sample's order."""
+    """A row with a cheap answer. Sorting puts the most confident first.
+
+    Attributes:
+        doubt: The negative score.
+        key: Its place in the sample's random order.
+        label: The cheap model's label. It is set only if there is a target for recall.
+    """
 
     doubt: float
     id: int
@@ -70,7 +79,7 @@ class Procedure:
         self._definition = definition = definition_of(batch.meta)
         self._recalls = recall_targets(definition.recall, definition.confidence)
 
-    def steps(self) -> Steps:
+    def steps(self) -> ProcedureSteps:
         """Run the steps that are left."""
         cascade = self._cascade
         if cascade.phase == "pilot":
@@ -79,7 +88,7 @@ class Procedure:
             cascade.abandoned = yield from self._learn()
             self._enter("decided" if cascade.abandoned else "scoring")
         if cascade.phase in {"scoring", "sampling"}:
-            yield from self._ask_cheap(self._all())
+            yield from self._ask_cheap(self._all_rows())
             if cascade.learns and cascade.phase == "scoring":
                 yield from self._classify()
             self._enter("sampling")
@@ -87,7 +96,7 @@ class Procedure:
         if cascade.phase == "decided":
             yield from self._distribute()
 
-    def fail(self, failure: Failure) -> Steps:
+    def fail(self, failure: Failure) -> ProcedureSteps:
         """Fail the held rows, because the batch has stopped."""
 
         def fail(task: Task, _: CascadeRow) -> None:
@@ -95,8 +104,9 @@ class Procedure:
                 self._table.close(task, State.FAILED, str(failure), failure=failure)
 
         held = self._cascade.held
-        yield from self._change(self._all(), fail)
-        yield lambda: self._cascade.held != held  # or else only paused rows are left
+        yield from self._change_held(self._all_rows(), fail)
+        # If the count has not changed, only paused rows are left. Wait, instead of passing over them again.
+        yield lambda: self._cascade.held != held
 
     def is_idle(self) -> bool:
         """Return whether no row is queued for either model or running on it.
@@ -107,30 +117,37 @@ class Procedure:
         at_later_stages = sum(queue.rows for queue in queues(batch.meta))
         return sum(batch.ended.values()) + at_later_stages + self._cascade.held >= batch.rows
 
-    def _pilot(self) -> Steps:
+    def _pilot(self) -> ProcedureSteps:
+        """Try the cheap model on a few rows, and decide which phase follows."""
         seed = self._cascade.seed
-        keys = list[tuple[int, int, bool]]()
+        order_keys = dict[int, int]()
+        answered = set[int]()
         pilot_rows = dict[int, CascadeRow]()
-        yield from self._read(
-            self._all(), lambda task_id, row: keys.append((sample_key(seed, row.key or task_id), task_id, row.answered))
-        )
-        if keys and all(answered for _, _, answered in keys):
+
+        def note(task_id: int, row: CascadeRow) -> None:
+            order_keys[task_id] = sample_key(seed, row.key or task_id)
+            if row.answered:
+                answered.add(task_id)
+
+        yield from self._read(self._all_rows(), note)
+        row_count = len(order_keys)
+        if row_count and len(answered) == row_count:
             self._enter("decided")
             return
-        pilot = [task_id for _, task_id, _ in nsmallest(pilot_size(len(keys)), keys)]
+        pilot = nsmallest(pilot_size(row_count), order_keys, key=lambda task_id: (order_keys[task_id], task_id))
         yield from self._ask_cheap(pilot[:PROBE_ROWS])
         yield from self._read(pilot[:PROBE_ROWS], pilot_rows.__setitem__)
         if pilot_rows and all(row.error for row in pilot_rows.values()):
-            yield from self._refuse(pilot_rows)
+            yield from self._stop_for_cheap_model(pilot_rows)
             return
         if self._cascade.learns:
             self._enter("learning")
             return
         yield from self._ask_cheap(pilot)
         yield from self._ask_expensive(pilot, pilot_rows)
-        self._judge_pilot([row for row in pilot_rows.values() if row.asked], len(keys) - len(pilot))
+        self._judge_pilot([row for row in pilot_rows.values() if row.asked], row_count - len(pilot))
 
-    def _refuse(self, probed: dict[int, CascadeRow]) -> Steps:
+    def _stop_for_cheap_model(self, probed: dict[int, CascadeRow]) -> ProcedureSteps:
         """Stop the batch because the cheap model failed on the first rows. A resume asks it for those rows again."""
 
         def forget(task: Task, row: CascadeRow) -> None:
@@ -140,26 +157,29 @@ class Procedure:
             self._table.touch(task)
 
         error = next(iter(probed.values())).error
-        yield from self._change(probed, forget)
+        yield from self._change_held(probed, forget)
         self._stops.stop(self._batch, Stop("cheap_model", f"{self._definition.cheap_model}: {error}"))
 
     def _judge_pilot(self, pilot: list[CascadeRow], remaining: int) -> None:
+        """Go on to scoring if the cheap model is likely to pay off on the `remaining` rows. Otherwise abandon it."""
         cascade = self._cascade
         definition = self._definition
         compared = sorted((row for row in pilot if row.agrees is not None), key=lambda row: -(row.score or 0.0))
-        ranked = [*(row.agrees for row in compared), *(None for row in pilot if row.score is None)]
-        expensive = cascade.expensive_nanocost(sum(row.tokens for row in pilot))
-        price_ratio = sum(row.nanocost for row in pilot) / expensive if expensive else 0.0
+        agreements = [*(row.agrees for row in compared), *(None for row in pilot if row.score is None)]
+        expensive_nanocost = cascade.expensive_nanocost(sum(row.tokens for row in pilot))
+        price_ratio = sum(row.nanocost for row in pilot) / expensive_nanocost if expensive_nanocost else 0.0
         cheap = definition.cheap_handler or ""
         if definition.provider_batch and why_no_batch_api(cheap, self._table.executor.handlers.get(cheap)):
             # After the sample, only the expensive model gets the batch price.
             price_ratio *= 2
-        if pays_off(ranked, remaining, definition.agreement, definition.confidence, price_ratio):
+        if pays_off(agreements, remaining, definition.agreement, definition.confidence, price_ratio):
             self._enter("scoring")
             return
         if price_ratio >= 1:
             cascade.abandoned = "it is not cheaper"
-        elif not pays_off([True] * len(ranked), remaining, definition.agreement, definition.confidence, price_ratio):
+        elif not pays_off(
+            [True] * len(agreements), remaining, definition.agreement, definition.confidence, price_ratio
+        ):
             cascade.abandoned = _TOO_SMALL
         elif not compared:
             cascade.abandoned = "no row got a usable answer from both models"
@@ -173,34 +193,36 @@ class Procedure:
         definition = self._definition
         roles, order, answered = yield from self._survey()
         reused = [task_id for task_id in order if roles[task_id] == "reused"]
-        fresh = [task_id for task_id in order if roles[task_id] != "reused"]
+        trainable = [task_id for task_id in order if roles[task_id] != "reused"]
         targets = definition.agreement, definition.confidence, definition.provider_batch
-        training = Training(len(fresh), len(definition.labels or ()), *targets, self._recalls)
+        training = Training(len(trainable), len(definition.labels or ()), *targets, self._recalls)
 
         # The rows without an answer must pay for the training and the sample, unless an earlier batch has done so.
         has_sample = any(not roles[task_id] for task_id in answered)
-        unanswered = len(set(fresh) - answered)
+        unanswered = len(set(trainable) - answered)
         if not has_sample and training._replace(rows=unanswered).is_too_small:
             return "too few rows lack an answer for it to pay for itself" if answered else _TOO_SMALL
         # An empty fit shows that the library works, before the expensive model is called.
         yield from self._fit({}, [], [])
 
-        drawn = fresh[: training.random_rows]
-        trained_before = [task_id for task_id in fresh[len(drawn) :] if roles[task_id]]
-        yield from self._ask_cheap([*drawn, *trained_before, *reused[:MAX_REUSED_ROWS]])
+        random_rows = trainable[: training.random_rows]
+        trained_before = [task_id for task_id in trainable[len(random_rows) :] if roles[task_id]]
+        yield from self._ask_cheap([*random_rows, *trained_before, *reused[:MAX_REUSED_ROWS]])
         yield from self._train_on(reused, "reused")
-        yield from self._train_on([*drawn, *trained_before], "random")
+        yield from self._train_on([*random_rows, *trained_before], "random")
 
         # Check the price before the pool is paid for, assuming a classifier that always agrees.
-        expensive = cascade.expensive_nanocost(cascade.asked)
-        if expensive and not training.pays([True] * len(drawn), cascade.cheap_nanocost / expensive):
+        expensive_nanocost = cascade.expensive_nanocost(cascade.asked)
+        if expensive_nanocost and not training.pays(
+            [True] * len(random_rows), cascade.cheap_nanocost / expensive_nanocost
+        ):
             return "it is not cheap enough"
-        pool = fresh[:POOL_ROWS]
+        pool = trainable[:POOL_ROWS]
         yield from self._ask_cheap(pool)
-        return (yield from self._train_in_rounds(training, drawn, [*pool, *reused[:MAX_REUSED_ROWS]]))
+        return (yield from self._train_in_rounds(training, random_rows, [*pool, *reused[:MAX_REUSED_ROWS]]))
 
     def _survey(self) -> Generator[ById | Condition, QueryResult, _Survey]:
-        """Read what all rows bring to the training."""
+        """Read each row's training role, and whether it already has an answer."""
         roles = dict[int, TrainingRole]()
         keys = dict[int, int]()
         answered = set[int]()
@@ -211,7 +233,7 @@ class Procedure:
             if row.answered:
                 answered.add(task_id)
 
-        yield from self._read(self._all(), note)
+        yield from self._read(self._all_rows(), note)
         return _Survey(roles, training_order(self._cascade.seed, keys), answered)
 
     def _train_in_rounds(
@@ -251,31 +273,31 @@ class Procedure:
         def ask(task: Task, row: CascadeRow) -> None:
             row.training = row.training or role
             asked.append(task.id)
-            self._rows.ask_expensive(task, row, _TRAINS)
+            self._rows.ask_expensive(task, row, _TRAINING_REASON)
 
-        yield from self._change(ids, ask)
+        yield from self._change_held(ids, ask)
         yield self.is_idle
         return len(asked)
 
-    def _classify(self) -> Steps:
+    def _classify(self) -> ProcedureSteps:
         """Store the classifier's answer and score in each row that it was not trained on and that has none yet."""
         labels = dict[int, str]()
-        others = list[int]()
+        unscored = list[int]()
 
         def note(task_id: int, row: CascadeRow) -> None:
             if row.label:
                 labels[task_id] = row.label
             elif not row.training and row.score is None:
-                others.append(task_id)
+                unscored.append(task_id)
 
         def store(task: Task, row: CascadeRow) -> None:
             label, row.score, _ = predictions[task.id]
             row.answer = msgspec.json.encode(label).decode()
             self._table.touch(task)
 
-        yield from self._read(self._all(), note)
-        predictions = yield from self._fit(labels, others, [])
-        yield from self._change(predictions, store)
+        yield from self._read(self._all_rows(), note)
+        predictions = yield from self._fit(labels, unscored, [])
+        yield from self._change_held(predictions, store)
 
     def _fit(
         self, labels: dict[int, str], rows: list[int], checked: list[int], sought: Sequence[str] = ()
@@ -286,54 +308,56 @@ class Procedure:
         yield lambda: fit.predictions is not None
         return fit.predictions or {}
 
-    def _sample(self) -> Steps:
+    def _sample(self) -> ProcedureSteps:
+        """Have the expensive model answer a random sample, and choose the lowest score whose answers are kept."""
         cascade = self._cascade
         definition = self._definition
         ranked = list[_Ranked]()
-        known = dict[int, CascadeRow]()
+        expensive_rows = dict[int, CascadeRow]()
 
         def note(task_id: int, row: CascadeRow) -> None:
             if row.score is not None:
                 label = (row.cheap_label or label_in(row.answer.encode())) if self._recalls else ""
                 ranked.append(_Ranked(-row.score, task_id, sample_key(cascade.seed, row.key or task_id), label))
                 if row.place == Place.EXPENSIVE:
-                    known[task_id] = row
+                    expensive_rows[task_id] = row
 
-        yield from self._read(self._all(), note)
+        yield from self._read(self._all_rows(), note)
         ranked.sort()
         # Rows without a cheap answer do not count towards the allowed errors, because they may never get an answer.
         errors = allowed_errors(len(ranked) + cascade.reused + cascade.trained, definition.agreement)
-        confirmed = yield from self._confirm(ranked, self._found_outside(ranked, known))
+        confirmed = yield from self._confirm(ranked, self._labels_outside(ranked, expensive_rows))
         ranked = [row for row in ranked if row.id not in confirmed]
         order = sorted(range(len(ranked)), key=lambda rank: ranked[rank].key)
         agrees = dict[int, bool]()
-        expensive = dict[int, str]()
+        expensive_labels = dict[int, str]()
 
         def compare(ranks: Iterable[int]) -> None:
             for rank in ranks:
                 # A sampled row without an expensive answer counts as a disagreement, which can only lower the savings.
-                row = known.get(ranked[rank].id, CascadeRow())
+                row = expensive_rows.get(ranked[rank].id, CascadeRow())
                 agrees[rank] = bool(row.agrees)
-                expensive[rank] = row.label
+                expensive_labels[rank] = row.label
 
-        compare(rank for rank, row in enumerate(ranked) if row.id in known)
-        cheap = [row.label for row in ranked]
-        label_counts = self._found_outside(ranked, known)
-        bounds = [recall.bound(cheap, expensive, label_counts[recall.label]) for recall in self._recalls]
+        compare(rank for rank, row in enumerate(ranked) if row.id in expensive_rows)
+        cheap_labels = [row.label for row in ranked]
+        label_counts = self._labels_outside(ranked, expensive_rows)
+        bounds = [recall.bound(cheap_labels, expensive_labels, label_counts[recall.label]) for recall in self._recalls]
         search = count_to_keep(order, agrees, errors, definition.confidence, bounds)
         while True:
             try:
                 wanted = next(search)
             except StopIteration as end:
-                count = end.value
+                kept_count = end.value
                 break
-            yield from self._ask_expensive([ranked[rank].id for rank in wanted], known)
+            yield from self._ask_expensive([ranked[rank].id for rank in wanted], expensive_rows)
             compare(wanted)
         cascade.most_wrong = errors
-        cascade.cutoff = (-ranked[count - 1].doubt, ranked[count - 1].id) if count else None
+        last_kept = ranked[kept_count - 1] if kept_count else None
+        cascade.cutoff = None if last_kept is None else (-last_kept.doubt, last_kept.id)
         self._enter("decided")
 
-    def _found_outside(self, ranked: list[_Ranked], known: dict[int, CascadeRow]) -> Counter[str]:
+    def _labels_outside(self, ranked: list[_Ranked], known: dict[int, CascadeRow]) -> Counter[str]:
         """Count the labels that the expensive model has given to rows other than these."""
         return Counter(self._cascade.labels) - Counter(known[row.id].label for row in ranked if row.id in known)
 
@@ -344,39 +368,39 @@ class Procedure:
 
         def ask(task: Task, row: CascadeRow) -> None:
             row.confirms = True
-            self._rows.ask_expensive(task, row, _CONFIRMS)
+            self._rows.ask_expensive(task, row, _RECALL_REASON)
 
-        cheap = [row.label for row in ranked]
+        cheap_labels = [row.label for row in ranked]
         ids = [
             ranked[rank].id
             for recall in self._recalls
-            for rank in recall.rows_to_confirm(cheap, label_counts[recall.label])
+            for rank in recall.rows_to_confirm(cheap_labels, label_counts[recall.label])
         ]
-        yield from self._change(ids, ask)
+        yield from self._change_held(ids, ask)
         yield self.is_idle
         return set(ids)
 
-    def _distribute(self) -> Steps:
+    def _distribute(self) -> ProcedureSteps:
+        """Let each held row keep its cheap answer, or give it to the expensive model."""
         held = self._cascade.held
         waiting = list[int]()
         # A kept answer takes the expensive model's spelling. Where that is not known yet, its other rows may show it.
-        yield from self._give(self._all(), waiting)
+        yield from self._give_to_models(self._all_rows(), waiting)
         if waiting:
             yield self.is_idle
-            yield from self._give(waiting, None)
+            yield from self._give_to_models(waiting, None)
         yield lambda: self._cascade.held != held  # a wrong count must not cause one pass after another
 
-    def _give(self, rows: Iterable[int], waiting: list[int] | None) -> Steps:
+    def _give_to_models(self, rows: Iterable[int], waiting: list[int] | None) -> ProcedureSteps:
         """Give each held row to its model. With `waiting`, those that wait for a spelling are added to it instead."""
         cutoff = self._cascade.cutoff
         ids = iter(rows)
         # With a provider's batch API, do not wait for room in the next stage's queue. That would split the rows into
         # many provider batches, which would run one after another.
-        later = None if self._definition.provider_batch else next(iter(queues(self._batch.meta)), None)
+        next_queue = None if self._definition.provider_batch else next(iter(queues(self._batch.meta)), None)
 
         def give(task: Task, row: CascadeRow) -> None:
-            is_confident = cutoff and row.score is not None and (-row.score, task.id) <= (-cutoff[0], cutoff[1])
-            if not is_confident or row.answered or task.state == State.PAUSED:
+            if not _is_within_cutoff(task, row, cutoff) or row.answered or task.state == State.PAUSED:
                 self._rows.ask_expensive(task, row, "the cheap model's answer is not kept")
             elif waiting is not None and self._rows.awaits_spelling(task, row):
                 waiting.append(task.id)
@@ -384,55 +408,64 @@ class Procedure:
                 self._rows.keep(task, row)
 
         while self._cascade.held:
-            if later is not None:
-                yield lambda: later.room > 0
-            if not (chunk := list(islice(ids, _CHUNK_ROWS if later is None else min(_CHUNK_ROWS, later.room)))):
+            if next_queue is not None:
+                yield lambda: next_queue.room > 0
+            if not (
+                chunk := list(islice(ids, _CHUNK_ROWS if next_queue is None else min(_CHUNK_ROWS, next_queue.room)))
+            ):
                 break
-            yield from self._change(chunk, give)
+            yield from self._change_held(chunk, give)
 
-    def _ask_cheap(self, ids: Iterable[int]) -> Steps:
+    def _ask_cheap(self, ids: Iterable[int]) -> ProcedureSteps:
         """Get the cheap model's answers for those of these rows that it has not been asked for."""
-        yield from self._change(ids, lambda task, row: None if row.asked else self._rows.ask_cheap(task, row))
+        yield from self._change_held(ids, lambda task, row: None if row.asked else self._rows.ask_cheap(task, row))
         yield self.is_idle
 
-    def _ask_expensive(self, ids: list[int], known: dict[int, CascadeRow]) -> Steps:
+    def _ask_expensive(self, ids: list[int], known: dict[int, CascadeRow]) -> ProcedureSteps:
         """Get the expensive model's answers for these rows, and add the rows to `known`."""
-        yield from self._change(ids, lambda task, row: self._rows.ask_expensive(task, row, _SAMPLED))
+        yield from self._change_held(ids, lambda task, row: self._rows.ask_expensive(task, row, _SAMPLE_REASON))
         yield self.is_idle
         yield from self._read(ids, known.__setitem__)
 
-    def _read(self, ids: Iterable[int], take: Callable[[int, CascadeRow], None]) -> Steps:
+    def _read(self, ids: Iterable[int], take: Callable[[int, CascadeRow], None]) -> ProcedureSteps:
         """Call `take` for each of these rows that belongs to the cascade, finished or not."""
-        for query in _queries(ids):
+        for query in _chunked_queries(ids):
             answer = yield query
-            for task_id, body in (
-                *((task.id, task.body) for task in answer.tasks),
-                *((task.id, task.body) for task in answer.outcomes),
-            ):
-                if body.cascade is not None:
-                    take(task_id, body.cascade)
+            rows: list[Task | Outcome] = [*answer.tasks, *answer.outcomes]
+            for row in rows:
+                if row.body.cascade is not None:
+                    take(row.id, row.body.cascade)
 
-    def _change(self, ids: Iterable[int], change: Callable[[Task, CascadeRow], None]) -> Steps:
+    def _change_held(self, ids: Iterable[int], change: Callable[[Task, CascadeRow], None]) -> ProcedureSteps:
         """Call `change` for each of these rows that is held."""
-        for query in _queries(ids):
+        for query in _chunked_queries(ids):
             answer = yield query
             for task in self._table.adopt(answer.tasks):
                 if (row := task.body.cascade) is not None and row.place == Place.HELD:
                     change(task, row)
 
-    def _all(self) -> Iterable[int]:
+    def _all_rows(self) -> Iterable[int]:
         return walk([IdRange(*part) for part in self._batch.ranges])
 
     def _enter(self, phase: Phase) -> None:
         cascade = self._cascade
         if phase == "decided" and self._definition.provider_batch:
-            # The sample was sent online. Without a cheap model, all rows would have had the batch price.
+            # The sample was sent as direct calls. Without a cheap model, all rows would have had the batch price.
             cascade.online_nanocost = cascade.compared_nanocost // 2
             cascade.compared_nanocost -= cascade.online_nanocost
         cascade.phase = phase
         self._table.touch_batch(self._batch)
 
 
-def _queries(ids: Iterable[int]) -> Iterable[ById]:
+def _is_within_cutoff(task: Task, row: CascadeRow, cutoff: tuple[float, int] | None) -> bool:
+    """Return whether a row ranks no lower than the last one whose cheap answer is kept."""
+    if cutoff is None or row.score is None:
+        return False
+    lowest_score, last_id = cutoff
+    return (-row.score, task.id) <= (-lowest_score, last_id)
+
+
+def _chunked_queries(ids: Iterable[int]) -> Iterable[ById]:
     task_ids = iter(ids)
-    return map(ById, iter(lambda: tuple(islice(task_ids, _CHUNK_ROWS)), ()))
+    while chunk := tuple(islice(task_ids, _CHUNK_ROWS)):
+        yield ById(chunk)

@@ -56,9 +56,9 @@ class CascadeRows:
 
     def ask_cheap(self, task: Task, row: CascadeRow) -> None:
         """Let a held row call the cheap model."""
-        batch, _ = self._cascade(task)
+        batch, _ = self._batch_and_cascade(task)
         self._release(task, row, Place.CHEAP)
-        shard = self._shard(task, f"{MODEL}{definition_of(batch.meta).cheap_model}")
+        shard = self._shard_for(task, f"{MODEL}{definition_of(batch.meta).cheap_model}")
         is_paused = task.state == State.PAUSED
         moved = self._table.transfer(task, shard, State(task.state) if is_paused else State.READY, "its turn has come")
         if not is_paused:
@@ -75,7 +75,7 @@ class CascadeRows:
     def keep(self, task: Task, row: CascadeRow) -> None:
         """Finish a held row's first stage with its cheap answer. The history shows an attempt that took no time."""
         table = self._table
-        (batch, cascade) = self._cascade(task)
+        (batch, cascade) = self._batch_and_cascade(task)
         reason = f"kept the answer of {definition_of(batch.meta).cheap_model}"
         self._release(task, row, Place.KEPT)
         cascade.kept += 1
@@ -93,7 +93,7 @@ class CascadeRows:
 
     def awaits_spelling(self, task: Task, row: CascadeRow) -> bool:
         """Return whether the expensive model may still show how it spells a held row's cheap answer."""
-        batch, cascade = self._cascade(task)
+        batch, cascade = self._batch_and_cascade(task)
         return may_learn_spelling(cascade.spellings, row.answer.encode()) and not self._has_schema(batch)
 
     def succeeded(self, task: Task, result: bytes) -> bool:
@@ -102,25 +102,31 @@ class CascadeRows:
         Return True if the result is from the cheap model. The row is then put on hold again and does not finish.
         """
         row = task.body.cascade
-        spend = task.body.spend or NOTHING
         assert row is not None
-        batch, cascade = self._cascade(task)
         if row.place == Place.CHEAP:
+            batch, _ = self._batch_and_cascade(task)
+            spend = task.body.spend or NOTHING
             scored = self._read_cheap(task, result)
             is_cut = spend.cut_prompts or any(was_cut(batch.meta, prompt) for prompt in spend.longest_prompts)
             is_partial = spend.truncated or is_cut
-            self._take_back(task, row, Scored(error=scored.error) if is_partial else scored, "has answered")
+            self._hold_again(task, row, Scored(error=scored.error) if is_partial else scored, "has answered")
             return True
-        if row.place != Place.EXPENSIVE:
-            return False
+        if row.place == Place.EXPENSIVE:
+            self._record_expensive_answer(task, row, result)
+        return False
+
+    def _record_expensive_answer(self, task: Task, row: CascadeRow, result: bytes) -> None:
+        """Count an answer of the expensive model: as a training row, or by comparing it with the row's cheap answer."""
+        batch, cascade = self._batch_and_cascade(task)
+        spend = task.body.spend or NOTHING
         self.note_spelling(batch, cascade, result)
-        is_first = not row.label
-        if is_first and cascade.labels is not None:
+        is_first_answer = not row.label
+        if is_first_answer and cascade.labels is not None:
             row.label = label_in(result)
             row.cheap_label = label_in(row.answer.encode())
             cascade.count(row.label)
             self._table.touch_batch(batch)
-        if row.training and is_first and cascade.phase == "learning":
+        if row.training and is_first_answer and cascade.phase == "learning":
             row.label = label_in(result)
             cascade.trained += 1
             cascade.compare_costs(row, spend)
@@ -134,7 +140,6 @@ class CascadeRows:
                 cascade.sampled += 1
                 cascade.agreed += row.agrees
             cascade.compare_costs(row, spend)
-        return False
 
     def closing(self, task: Task, state: State, failure: Failure | None) -> bool:
         """Update the counts for a row that is about to finish, and return False.
@@ -148,8 +153,8 @@ class CascadeRows:
             self._count_held(task, -1)
         elif row.place == Place.CHEAP and task.state == State.RUNNING and state in {State.FAILED, State.LOST}:
             error = f"{failure!s:.{_ERROR_CHARS}}"
-            is_general = failure is not None and failure.kind not in _FAILURES_OF_ONE_ROW
-            self._take_back(task, row, Scored(error=error if is_general else ""), f"has failed ({error})")
+            concerns_all_rows = failure is not None and failure.kind not in _FAILURES_OF_ONE_ROW
+            self._hold_again(task, row, Scored(error=error if concerns_all_rows else ""), f"has failed ({error})")
             return True
         return False
 
@@ -170,7 +175,7 @@ class CascadeRows:
 
     def _read_cheap(self, task: Task, result: bytes) -> Scored:
         """Return the answer in the cheap model's result. A vector has none, and stays in the index of answers."""
-        batch, cascade = self._cascade(task)
+        batch, cascade = self._batch_and_cascade(task)
         spec = self._table.executor.handlers.get(self._table.shards[task.shard].handler)
         if spec is None or kind_of(spec) is not EMBEDDING_MODEL:
             return read_answer(result)
@@ -178,12 +183,12 @@ class CascadeRows:
         cascade.learns = not reason
         return Scored(error=str(reason))
 
-    def _take_back(self, task: Task, row: CascadeRow, scored: Scored, what: str) -> None:
+    def _hold_again(self, task: Task, row: CascadeRow, scored: Scored, outcome_text: str) -> None:
         """Record the cheap model's answer or failure and its cost, and put the row on hold again."""
         table = self._table
         body = task.body
-        (batch, cascade) = self._cascade(task)
-        before = table.shards[task.shard]
+        (batch, cascade) = self._batch_and_cascade(task)
+        cheap_shard = table.shards[task.shard]
         spend = body.spend or NOTHING
         cascade.asked += 1
         cascade.cheap_nanocost += spend.nanocost - row.nanocost
@@ -196,11 +201,14 @@ class CascadeRows:
         row.nanocost = spend.nanocost
         if spend.truncated or spend.cut_prompts:
             body.spend = replace(spend, truncated=0, cut_prompts=0)
-        table.stage_counts.add_incoming(before, -1)
-        table.transfer(task, self._shard(task, batch.handler), State.PENDING, f"{before.handler} {what}; {WAITS}")
+        table.stage_counts.add_incoming(cheap_shard, -1)
+        table.transfer(
+            task, self._shard_for(task, batch.handler), State.PENDING, f"{cheap_shard.handler} {outcome_text}; {WAITS}"
+        )
         self._count_held(task, 1)
 
     def _release(self, task: Task, row: CascadeRow, place: int) -> None:
+        """End the hold of a row, which goes to `place`. A paused row gets there when it is resumed."""
         row.place = place
         if place == Place.EXPENSIVE:
             # The mark belongs to the cheap model's answer, which the row does not keep.
@@ -210,13 +218,13 @@ class CascadeRows:
             self._table.touch(task)
         self._count_held(task, -1)
 
-    def _count_held(self, task: Task, by: int) -> None:
-        batch, cascade = self._cascade(task)
-        cascade.held += by
+    def _count_held(self, task: Task, change: int) -> None:
+        batch, cascade = self._batch_and_cascade(task)
+        cascade.held += change
         self._table.touch_batch(batch)
         self.active.add(batch.id)
 
-    def _shard(self, task: Task, handler: str) -> Shard:
+    def _shard_for(self, task: Task, handler: str) -> Shard:
         """Return the shard in which a row waits for `handler`, one of the two models. It keeps its lane and key."""
         before = self._table.shards[task.shard]
         template = NewTask(handler, b"", lane=before.lane, tenant=before.tenant, priority=task.body.priority)
@@ -228,7 +236,7 @@ class CascadeRows:
         in_settings = spec is not None and spec.model is not None and spec.model.schema is not None
         return in_settings or definition_of(batch.meta).answer_schema is not None
 
-    def _cascade(self, task: Task) -> tuple[Batch, Cascade]:
+    def _batch_and_cascade(self, task: Task) -> tuple[Batch, Cascade]:
         batch = self._table.batches[self._table.shards[task.shard].batch]
         cascade = cascade_of(batch.meta)
         assert cascade is not None

@@ -23,7 +23,7 @@ _MIN_DRAWS: Final = 30
 _PATIENCE: Final = 3
 """A candidate is abandoned if its test is likely to need more than this many new draws per additional row kept."""
 _RECALL_PATIENCE: Final = 0.25
-"""With a target for recall, it gets one new draw per additional row, or this share of all rows not yet kept."""
+"""With a target for recall, a candidate may use one new draw per additional row, or this share of the rows not kept."""
 _MIN_SAVING: Final = 0.05
 """The cascade continues only if the pilot predicts that it saves more than this share of the expensive model's cost."""
 
@@ -55,12 +55,18 @@ def pays_off(
     errors_left = ceil((1 - agreement) * len(pilot)) + 1
     agreeing = 0
     for agrees in pilot:
-        if agrees is None or (errors_left := errors_left - (not agrees)) < 0:
+        if agrees is None:
             break
-        agreeing += agrees
-    share = agreeing / max(1, len(pilot))
-    draws = -log(1 - confidence) * share / (1 - agreement) - agreeing
-    return share * remaining - max(0.0, draws) > (price_ratio + _MIN_SAVING) * remaining
+        if agrees:
+            agreeing += 1
+            continue
+        errors_left -= 1
+        if errors_left < 0:
+            break
+    kept_share = agreeing / max(1, len(pilot))
+    # The draws that a test needs if all of them agree, beyond those that the pilot has made.
+    sample_draws = -log(1 - confidence) * kept_share / (1 - agreement) - agreeing
+    return kept_share * remaining - max(0.0, sample_draws) > (price_ratio + _MIN_SAVING) * remaining
 
 
 class Bound(NamedTuple):
@@ -150,7 +156,7 @@ class _Test:
     def __init__(self, rows: int, bound: Bound, confidence: float) -> None:
         self._rows = rows
         self._bound = bound
-        self._goal = log_goal(confidence)
+        self._log_wealth_to_pass = log_goal(confidence)
         self._draws = self._agreed = 0
         self._log_wealth = self._credit = 0.0
         self.passed = False
@@ -163,42 +169,46 @@ class _Test:
         if self.passed:
             return
         loss = self._bound.loss(rank)
-        limit = self._limit()
+        highest_mean = self._highest_mean()
         needed = self._agreement_needed()
         if 0 < needed < 1:
             # Use the Kelly stake for an optimistic estimate of the agreement, capped so that one disagreement cannot
             # take the wealth to zero.
-            hope = max(self._mean(), (1 + needed) / 2)
-            stake = min((hope - needed) / (needed * (1 - needed)), MAX_RISK / limit)
-            self._log_wealth += log_gain(1 - loss, limit, stake)
+            hoped_agreement = max(self._estimated_agreement(), (1 + needed) / 2)
+            stake = min((hoped_agreement - needed) / (needed * (1 - needed)), MAX_RISK / highest_mean)
+            self._log_wealth += log_gain(1 - loss, highest_mean, stake)
         self._draws += 1
         self._agreed += loss <= 0
         self._credit += max(0.0, -loss)
-        self.passed = self._log_wealth >= self._goal or self._agreed + self._credit >= self._rows - self._bound.allowed
+        self.passed = (
+            self._log_wealth >= self._log_wealth_to_pass
+            or self._agreed + self._credit >= self._rows - self._bound.allowed
+        )
 
     def draws_needed(self) -> float:
         """Estimate how many more draws the test needs to pass, if the agreement is at the upper end of its range."""
         if self._draws - self._agreed > self._bound.allowed + self._bound.most_credit * self._rows:
             return inf
-        limit = self._agreement_needed()
-        if self._draws < _MIN_DRAWS or limit <= 0:
+        agreement_needed = self._agreement_needed()
+        if self._draws < _MIN_DRAWS or agreement_needed <= 0:
             return 0.0
-        mean = self._mean()
+        mean = self._estimated_agreement()
         mean = min(mean + sqrt(mean * (1 - mean) / self._draws), 1 - 1e-9)
-        if mean <= limit:
+        if mean <= agreement_needed:
             return inf
-        growth = mean * log(mean / limit) + (1 - mean) * log((1 - mean) / (1 - limit))
-        return (self._goal - self._log_wealth) / max(growth, 1e-12)
+        # The expected growth of the log wealth per draw is the Kullback-Leibler divergence.
+        growth = mean * log(mean / agreement_needed) + (1 - mean) * log((1 - mean) / (1 - agreement_needed))
+        return (self._log_wealth_to_pass - self._log_wealth) / max(growth, 1e-12)
 
-    def _limit(self) -> float:
+    def _highest_mean(self) -> float:
         """Return the highest mean value that the undrawn rows can have under the hypothesis."""
         total = self._rows - self._bound.allowed - self._bound.step
         return (total - self._agreed - self._credit) / (self._rows - self._draws)
 
     def _agreement_needed(self) -> float:
-        """Estimate the share of the undrawn rows that must be no errors to reach that mean, after their credits."""
-        limit = self._limit()
+        """Estimate the share of the undrawn rows that must agree to reach that mean, allowing for their credits."""
+        limit = self._highest_mean()
         return max(limit - self._credit / max(1, self._draws), limit / 2)
 
-    def _mean(self) -> float:
+    def _estimated_agreement(self) -> float:
         return (self._agreed + 0.5) / (self._draws + 1)

@@ -21,16 +21,16 @@ POOL_ROWS: Final = 20_000
 MAX_REUSED_ROWS: Final = 5000
 """The classifier is trained on at most this many answers of earlier batches."""
 _MAX_RANDOM_ROWS: Final = 1000
-"""A round has to fit into one query of the core, so that one commit stores all of it."""
+"""A round has to fit into one query of the ledger, so that one commit stores all of it."""
 _MAX_ROUNDS: Final = 10
 _TRIAL_ROUNDS: Final = 2
 """A classifier that does not pay is given up after this many rounds."""
 _MIN_GAIN: Final = 0.02
 """The search for a label ends when a round is expected to add less than this share to the rows found."""
-_CHANCE_SAVING: Final = 0.1
-"""The share of the rows that a classifier must save beyond a cheap model, since a guess among labels is often right."""
-_ONLINE_SHARE: Final = 0.05
-"""The share of the rows that the rounds may take from a provider's batch. They run online, at twice its price."""
+_EXTRA_SAVING: Final = 0.1
+"""A classifier must save this share of the rows more than a cheap model, since even a guessed label is often right."""
+_DIRECT_SHARE: Final = 0.05
+"""With a provider batch, the rounds may take this share of the rows. They are direct calls, at twice the price."""
 
 
 def training_order(seed: int, keys: Mapping[int, int]) -> list[int]:
@@ -39,7 +39,14 @@ def training_order(seed: int, keys: Mapping[int, int]) -> list[int]:
 
 
 class Training(NamedTuple):
-    """The rules for a batch in which `rows` rows can be drawn, and there are `labels` labels."""
+    """The rules for training the classifier of one batch.
+
+    Attributes:
+        rows: The number of rows that can be chosen for training.
+        labels: The number of labels.
+        agreement, confidence, provider_batch: The batch's options of the same names.
+        recalls: Its targets for recall.
+    """
 
     rows: int
     labels: int
@@ -58,10 +65,10 @@ class Training(NamedTuple):
     def is_too_small(self) -> bool:
         """Whether even a perfect classifier would lose most of the other rows to the sample.
 
-        With a provider's batch, each row that runs online, at twice that price, uses up the saving of one more row.
+        With a provider batch, each direct call costs twice the price, and so uses up the saving of one more row.
         """
-        online = self.random_rows + self._sample_rows if self.provider_batch else 0
-        return self.rows - self.random_rows < 2 * (self._sample_rows + online)
+        direct_calls = self.random_rows + self._sample_rows if self.provider_batch else 0
+        return self.rows - self.random_rows < 2 * (self._sample_rows + direct_calls)
 
     @property
     def _sample_rows(self) -> float:
@@ -71,14 +78,15 @@ class Training(NamedTuple):
     def pays(self, agrees: Sequence[bool], price_ratio: float = 0.0) -> bool:
         """Return whether a classifier is worth using. See `cross_validated` and `pays_off` for the arguments."""
         remaining = self.rows - self.random_rows
-        # The random rows have been paid for by now, but the sample has yet to run online.
-        online = self._sample_rows / max(1, remaining) if self.provider_batch else 0.0
-        return pays_off(agrees, remaining, self.agreement, self.confidence, price_ratio + _CHANCE_SAVING + online)
+        # The random rows have been paid for by now, but the sample's direct calls have not.
+        direct_share = self._sample_rows / max(1, remaining) if self.provider_batch else 0.0
+        return pays_off(agrees, remaining, self.agreement, self.confidence, price_ratio + _EXTRA_SAVING + direct_share)
 
     def next_round(self, agrees: Sequence[bool], candidates: Mapping[int, Prediction], chosen: int) -> list[int]:
         """Return the `candidates` to train on next; none if training should end. Earlier rounds had `chosen` rows."""
         size = self._round_rows
         most = self._most_rows(_MAX_ROUNDS if self.pays(agrees) else _TRIAL_ROUNDS)
+        # The rows whose label the classifier is too unsure of go to the expensive model in any case.
         needed_anyway = (1 - self._kept_share(agrees)) * (len(candidates) + chosen)
         if chosen + size > min(most, needed_anyway):
             return []
@@ -109,13 +117,13 @@ class Training(NamedTuple):
 
     def _most_rows(self, rounds: int) -> int:
         most = rounds * self._round_rows
-        return min(most, round(_ONLINE_SHARE * self.rows)) if self.provider_batch else most
+        return min(most, round(_DIRECT_SHARE * self.rows)) if self.provider_batch else most
 
     def _kept_share(self, agrees: Sequence[bool]) -> float:
         """Estimate the share of the rows that could keep the classifier's label."""
-        wrong = [rank for rank, agreed in enumerate(agrees) if not agreed]
-        allowed = int((1 - self.agreement) * len(agrees))
-        return wrong[allowed] / len(agrees) if allowed < len(wrong) else 1.0
+        wrong_ranks = [rank for rank, agreed in enumerate(agrees) if not agreed]
+        allowed_errors = int((1 - self.agreement) * len(agrees))
+        return wrong_ranks[allowed_errors] / len(agrees) if allowed_errors < len(wrong_ranks) else 1.0
 
 
 def cross_validated(
