@@ -81,7 +81,7 @@ async def test_confirm_is_refused_where_it_cannot_take_effect(scheduler, options
     [({"forbid": ["add"]}, "rule night forbids add"), ({"narrow": {"amount": {"high": 1}}}, "the rules narrow amount")],
 )
 async def test_show_names_a_single_measurement_and_a_later_rule(scheduler, ledger, monkeypatch, effect, reason):
-    monkeypatch.setattr("wsaios.scheduler.core.goal_loop._EXCLUSIONS_US", 1000)
+    monkeypatch.setattr("wsaios.scheduler.core.goal_loop._EXCLUSION_CHECK_INTERVAL_US", 1000)
     strategies = [{"actions": ["add"], "params": {"amount": 2}}]
     goal = scheduler.goals.add("Score", strategies=strategies, **SCORE | {"metric": "result.amount"})
     await in_state(scheduler, goal, "reached")

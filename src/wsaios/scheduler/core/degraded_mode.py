@@ -19,6 +19,8 @@ _FACT: Final = ("owner", "degraded")
 
 
 class _Stored(msgspec.Struct):
+    """The value of the fact: the degradation in force, and the routes to restore, by workflow."""
+
     wanted: Degradation | None = None
     routes: dict[str, dict[int, int]] = {}
 
@@ -51,27 +53,27 @@ class DegradedMode:
         fact: object = next((value for component, key, value in facts if (component, key) == _FACT), {})
         stored = msgspec.convert(fact, _Stored, strict=False)
         self.wanted = stored.wanted
-        self._routes = stored.routes
+        self._routes_to_restore = stored.routes
         self.until_us: int | None = None
-        self._hold(stored.wanted)
-        catalog.listeners.append(self._routed)
+        self._set_holds(stored.wanted)
+        catalog.listeners.append(self._forget_route)
 
     def change(self, event: Degrade) -> None:
         """Enter, change or leave degraded mode."""
         table = self._table
         wanted = event.wanted
         if wanted is None:
-            for name, route in list(self._routes.items()):
+            for name, route in list(self._routes_to_restore.items()):
                 self._catalog.route(Route(None, name, route))
         else:
             for name, rollback in wanted.rollbacks.items():
-                new = self.wanted is None or name not in self.wanted.rollbacks
-                if new and self._catalog.route_of(name) == rollback.route:
+                is_new = self.wanted is None or name not in self.wanted.rollbacks
+                if is_new and self._catalog.route_of(name) == rollback.route:
                     self._catalog.route(Route(None, name, {rollback.stable: ALL}))
                     if rollback.restore:
-                        self._routes[name] = rollback.route
+                        self._routes_to_restore[name] = rollback.route
         self.wanted = wanted
-        self._hold(wanted if wanted is not None and table.now_us < wanted.until_us else None)
+        self._set_holds(wanted if wanted is not None and table.now_us < wanted.until_us else None)
         if self._cycle.pauses.bulk_held:
             table.effects.recalls = True
             free_keys(table)
@@ -81,23 +83,25 @@ class DegradedMode:
     def expire(self) -> None:
         """Release held work if its time is up."""
         if self.until_us is not None and self.until_us <= self._table.now_us:
-            self._hold(None)
+            self._set_holds(None)
 
-    def _hold(self, wanted: Degradation | None) -> None:
-        bulk = risky = ""
+    def _set_holds(self, wanted: Degradation | None) -> None:
+        """Hold the bulk tasks and risky steps that a degradation names. With None, release them."""
+        bulk_reason = risky_reason = ""
         if wanted is not None:
             reason = f"{HELD} until {moment(wanted.until_us):%H:%M:%S} UTC at the latest, because {wanted.cause}"
-            bulk = reason if wanted.bulk else ""
-            risky = reason if wanted.risky else ""
+            bulk_reason = reason if wanted.bulk else ""
+            risky_reason = reason if wanted.risky else ""
         self.until_us = None if wanted is None else wanted.until_us
-        self._cycle.pauses.bulk_held = bulk
+        self._cycle.pauses.bulk_held = bulk_reason
         self._cycle.wake(Parked.DEGRADED_MODE)
-        self._runs.hold_risky(risky)
+        self._runs.hold_risky(risky_reason)
 
-    def _routed(self, name: str) -> None:
-        if self._routes.pop(name, None) is not None:
+    def _forget_route(self, name: str) -> None:
+        """Note that a workflow's route has changed, so that the earlier one must not be restored."""
+        if self._routes_to_restore.pop(name, None) is not None:
             self._store()
 
     def _store(self) -> None:
-        stored = self.wanted and msgspec.to_builtins(_Stored(self.wanted, self._routes), str_keys=True)
+        stored = self.wanted and msgspec.to_builtins(_Stored(self.wanted, self._routes_to_restore), str_keys=True)
         self._table.commit.facts.append((*_FACT, stored))

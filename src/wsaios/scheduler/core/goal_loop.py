@@ -29,8 +29,8 @@ from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.runs import Runs
 
-_SAMPLER_RETRY_US: Final = 5_000_000
-_EXCLUSIONS_US: Final = 1_000_000
+_SAMPLER_RETRY_DELAY_US: Final = 5_000_000
+_EXCLUSION_CHECK_INTERVAL_US: Final = 1_000_000
 """After changes to the state, the best settings of all goals are checked against the rules only this often."""
 _UNMEASURED_CYCLES: Final = 3
 """A goal warns once its metric has had no value for this many cycles in a row."""
@@ -67,9 +67,11 @@ class GoalLoop:
         self._shares = Shares()
         self._tracked: dict[str, TrackedGoal] = {}
         self.budgets = GoalBudgets(table, self._goals, plans)
+        # These two dicts are ordered sets of goal ids.
         self._to_review: dict[str, None] = {}
-        self._stalled: dict[str, None] = {}
-        self._readers: dict[str, list[str]] = {}
+        self._without_strategy: dict[str, None] = {}
+        self._goals_by_state_root: dict[str, list[str]] = {}
+        # A heap of (time, goal id). An entry is obsolete if the goal's `wake_us` has changed.
         self._timers: list[tuple[int, str]] = []
         self._changes_seen = -1
         self._rules_seen = 0
@@ -77,7 +79,7 @@ class GoalLoop:
         self._options_changed = False
 
     def recover(self, facts: Sequence[Fact]) -> None:
-        """Resume the plans and the progress that the previous owner stored."""
+        """Resume the plans and the progress that the previous leader stored."""
         self.budgets.progress = {
             key: msgspec.convert(value, Progress) for part, key, value in facts if part == PROGRESS
         }
@@ -94,10 +96,11 @@ class GoalLoop:
         if not (self._tracked or self._to_review) and self._changes.count == self._changes_seen:
             return changes
         while self._timers and self._timers[0][0] <= self._table.now_us:
-            self._to_review[heappop(self._timers)[1]] = None
+            _, goal = heappop(self._timers)
+            self._to_review[goal] = None
         answers = self._components.samplers.answers() if self._components.samplers else []
-        busy = True
-        while busy:
+        made_progress = True
+        while made_progress:
             self._plans.advance()
             changes += self._take_changes()
             due = self._to_review
@@ -105,8 +108,8 @@ class GoalLoop:
             for goal in due:
                 self._review(goal)
             if self._options_changed:
-                self._index()
-            busy = bool(due or answers)
+                self._index_goals()
+            made_progress = bool(due or answers)
             while answers:
                 goal, question, suggestion = answers.pop(0)
                 if goal in self._tracked and self._tracked[goal].question is question:
@@ -114,7 +117,7 @@ class GoalLoop:
             if self._shares.waiting:
                 for goal in self._shares.admit(self._has_room):
                     self._decide(self._tracked[goal])
-                    busy = True
+                    made_progress = True
         self._check_exclusions(changes)
         self._table.active.goals = bool(self._tracked)
         return changes
@@ -130,7 +133,7 @@ class GoalLoop:
             for tracked in self._tracked.values():
                 self._decisions.note_exclusion(tracked)
         elif revision and changes and due_us is None:
-            self._exclusions_due_us = now_us + _EXCLUSIONS_US
+            self._exclusions_due_us = now_us + _EXCLUSION_CHECK_INTERVAL_US
 
     def budget_of(self, goal: str) -> tuple[Cap | None, Spend]:
         """Return a goal's cap and usage."""
@@ -153,15 +156,18 @@ class GoalLoop:
 
     def replan(self) -> None:
         """Review the goals without a feasible strategy, because a handler, a workflow or a component changed."""
-        self._to_review.update(self._stalled)
+        self._to_review.update(self._without_strategy)
 
     def next_us(self) -> int | None:
         """Return when the next timer fires, or None."""
         timers = self._timers
-        while timers and (timers[0][1] not in self._tracked or self._tracked[timers[0][1]].wake_us != timers[0][0]):
+        while timers and not self._timer_is_current(*timers[0]):
             heappop(timers)
         times_us = (timers[0][0] if timers else None, self._exclusions_due_us)
         return min((time_us for time_us in times_us if time_us is not None), default=None)
+
+    def _timer_is_current(self, at_us: int, goal: str) -> bool:
+        return goal in self._tracked and self._tracked[goal].wake_us == at_us
 
     def _take_changes(self) -> list[Fact]:
         """Move the components' changes into the commit, and note the goals that they concern."""
@@ -174,18 +180,18 @@ class GoalLoop:
         for component, key, _ in changes:
             if component == "goals":
                 self._to_review[key] = None
-            elif component == "state" and self._readers:
+            elif component == "state" and self._goals_by_state_root:
                 for root in (key.partition(".")[0], ""):
-                    self._to_review.update(dict.fromkeys(self._readers.get(root, ())))
+                    self._to_review.update(dict.fromkeys(self._goals_by_state_root.get(root, ())))
         return changes
 
-    def _index(self) -> None:
+    def _index_goals(self) -> None:
         """Index the goals by the first segment of the state keys that they read, and load their workflows."""
         self._options_changed = False
-        self._readers = {}
+        self._goals_by_state_root = {}
         for goal, tracked in self._tracked.items():
             for root in {path[0] if path else "" for path in tracked.metric.paths}:
-                self._readers.setdefault(root, []).append(goal)
+                self._goals_by_state_root.setdefault(root, []).append(goal)
         names = {strategy.workflow for tracked in self._tracked.values() for strategy in tracked.strategies}
         self._plans.workflows.want(names - {""})
 
@@ -194,40 +200,41 @@ class GoalLoop:
         self._shares.release(goal)
         self._to_review[goal] = None
 
-    def _review(self, key: str) -> None:
+    def _review(self, goal_id: str) -> None:
         """Bring a goal's plan and state up to date, and queue the goal if its next cycle is due."""
-        goal = self._goals.find(key)
+        goal = self._goals.find(goal_id)
         now_us = self._table.now_us
-        self._stalled.pop(key, None)
-        if goal is None or (goal.done and key not in self._tracked and key not in self._plans.of):
+        self._without_strategy.pop(goal_id, None)
+        if goal is None or (goal.done and goal_id not in self._tracked and goal_id not in self._plans.of):
             return
         tracked = self._track(goal)
         if not tracked.loaded:
             return
         tracked.measure()
-        wake_us = self._review_plan(tracked, self._plans.of[key]) if key in self._plans.of else None
+        wake_us = self._review_plan(tracked, self._plans.of[goal_id]) if goal_id in self._plans.of else None
         if not goal.done:
             # The end of the cycle may have changed the goal's reason.
-            tracked.goal = self._goals.find(key) or goal
+            tracked.goal = self._goals.find(goal_id) or goal
             self._update_state(tracked)
         self._decisions.note_exclusion(tracked)
         state = tracked.goal.state
-        idle = key not in self._plans.of
-        if idle and state != "active":
+        between_cycles = goal_id not in self._plans.of
+        if between_cycles and state != "active":
             tracked.question = None
-            self._shares.release(key)
-        elif idle and tracked.due_us > now_us:
+            self._shares.release(goal_id)
+        elif between_cycles and tracked.due_us > now_us:
             wake_us = tracked.due_us
-        elif idle and tracked.question is None:
+        elif between_cycles and tracked.question is None:
             self._shares.wait(tracked.goal, tracked.lane)
         self._set_timer(tracked, wake_us, tracked.deadline_us if state in {"active", "paused"} else None)
-        if idle and tracked.goal.done:
-            del self._tracked[key]
-            self._shares.forget(key)
-            self._components.component_set.rules.forget(key)
+        if between_cycles and tracked.goal.done:
+            del self._tracked[goal_id]
+            self._shares.forget(goal_id)
+            self._components.component_set.rules.forget(goal_id)
             self._options_changed = True
 
     def _update_state(self, tracked: TrackedGoal) -> None:
+        """Mark a goal as reached, expired or active, if its state has changed."""
         goal = tracked.goal
         state, reason = tracked.state(self._table.now_us, in_cycle=goal.id in self._plans.of)
         # Do not mark a goal as reached during a cycle, because the metric may move back before the cycle ends.
@@ -237,6 +244,7 @@ class GoalLoop:
             tracked.store(self._table.commit)
 
     def _track(self, goal: Goal) -> TrackedGoal:
+        """Return the in-memory record of a goal. Create it, or update it if the goal's options have changed."""
         tracked = self._tracked.get(goal.id)
         if tracked is not None and (tracked.goal.options, tracked.goal.cadence_s) == (goal.options, goal.cadence_s):
             tracked.goal = goal
@@ -269,6 +277,7 @@ class GoalLoop:
             tracked.store(self._table.commit)
 
     def _load_cycles(self, tracked: TrackedGoal, *, before: int) -> None:
+        """Query a goal's latest cycles with a number below `before`. It is not reviewed until they have arrived."""
         low = cycle_key(tracked.goal.id, tracked.progress.since + 1)
         high = cycle_key(tracked.goal.id, before)
         query = RecordsBetween(CYCLES, low, high, WINDOW, descending=True, now_us=self._table.now_us)
@@ -301,8 +310,8 @@ class GoalLoop:
             self._plans.cancel(plan, f"the cycle took longer than its timeout of {timeout_s:g} s")
         if not cycle.error:
             usage = {"seconds": cycle.seconds, "tokens": cycle.tokens, "cost": cycle.cost}
-            known = {**plan.inputs, "usage": usage, "params": cycle.params}
-            inputs = {name: known.get(name) for name in tracked.metric.inputs}
+            variables = {**plan.inputs, "usage": usage, "params": cycle.params}
+            inputs = {name: variables.get(name) for name in tracked.metric.inputs}
             value, error = tracked.metric.read(inputs)
             # If the metric has not changed yet, wait for `settle_s`, or until the next cycle is due if that is later.
             until_us = max(
@@ -314,10 +323,11 @@ class GoalLoop:
             cycle.error = error
             self._count_unmeasured(tracked, plan, error)
             tracked.progress.inputs = inputs if tracked.metric.paths else {}
-        self._finish(tracked, plan)
+        self._finish_cycle(tracked, plan)
         return None
 
     def _count_unmeasured(self, tracked: TrackedGoal, plan: GoalPlan, error: str) -> None:
+        """Count the cycles in a row in which the metric had no value, and warn at `_UNMEASURED_CYCLES`."""
         progress = tracked.progress
         progress.unmeasured = progress.unmeasured + 1 if error else 0
         if progress.unmeasured == _UNMEASURED_CYCLES:
@@ -329,7 +339,8 @@ class GoalLoop:
                 results_contain=describe_results(plan.inputs),
             )
 
-    def _finish(self, tracked: TrackedGoal, plan: GoalPlan) -> None:
+    def _finish_cycle(self, tracked: TrackedGoal, plan: GoalPlan) -> None:
+        """Record a plan's cycle, and schedule the goal's next one."""
         goal = tracked.goal
         cycle = plan.cycle
         now_us = self._table.now_us
@@ -346,14 +357,15 @@ class GoalLoop:
             )
 
     def _decide(self, tracked: TrackedGoal, suggestion: Suggestion | None = None) -> None:
-        key = tracked.goal.id
+        """Start a goal's next cycle, or store why it cannot start. `suggestion` is the answer of its sampler."""
+        goal_id = tracked.goal.id
         tracked.question = None
         if suggestion is not None and not suggestion.strategy:
             reason = suggestion.why
-            tracked.due_us = self._table.now_us + _SAMPLER_RETRY_US
+            tracked.due_us = self._table.now_us + _SAMPLER_RETRY_DELAY_US
             if reason != tracked.goal.reason:
                 self._table.warn("a goal cannot choose a setting", goal=tracked.goal.desc, reason=reason)
-            self._to_review[key] = None
+            self._to_review[goal_id] = None
         elif all(
             self._plans.workflows.ready(strategy.workflow) for strategy in tracked.strategies if strategy.workflow
         ):
@@ -361,16 +373,17 @@ class GoalLoop:
         else:
             reason = "its workflows are being loaded"
         if reason:
-            self._shares.release(key)
-            self._stalled[key] = None
-            self._goals.mark(key, "active", reason)
-        elif key in self._plans.of:
+            self._shares.release(goal_id)
+            self._without_strategy[goal_id] = None
+            self._goals.mark(goal_id, "active", reason)
+        elif goal_id in self._plans.of:
             if not tracked.cycles or not tracked.cycles[-1].error:
-                self._goals.mark(key, "active", tracked.mistakes)
+                self._goals.mark(goal_id, "active", tracked.mistakes)
             # Review the goal again, which sets the timer for the new plan's timeout.
-            self._to_review[key] = None
+            self._to_review[goal_id] = None
 
     def _set_timer(self, tracked: TrackedGoal, *times_us: int | None) -> None:
+        """Review a goal again at the earliest of these times that is in the future."""
         wake_us = min(
             (time_us for time_us in times_us if time_us is not None and time_us > self._table.now_us), default=None
         )

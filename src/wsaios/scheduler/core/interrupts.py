@@ -1,4 +1,4 @@
-"""The pause that a command records when it is interrupted, and the operations that end it."""
+"""Pausing the work of a command, such as ``batch run``, that is interrupted with Ctrl-C."""
 
 from typing import Final
 
@@ -16,7 +16,7 @@ _STOP: Final = Stop(INTERRUPTED, "its command was interrupted")
 
 
 class Interrupts:
-    """Pauses a batch or run, with all that it has started, in a way that the repeated command undoes."""
+    """Pauses a batch or run, with all that it has started. Repeating the command resumes it."""
 
     def __init__(self, table: TaskTable, cycle: DispatchCycle, runs: Runs) -> None:
         self._table = table
@@ -39,10 +39,11 @@ class Interrupts:
             table.commands.set_interrupted(_name_of(scope), interrupted=True)
         table.reply(event.token)
 
-    def before(self, event: Act) -> bool:
-        """End the interrupt of the work that an operation names. Return whether that has answered the operation.
+    def end_interrupt(self, event: Act) -> bool:
+        """If an operation is about interrupted work, clear the interrupt. Return True if this has replied to it.
 
-        Pausing such work turns the interrupt into an ordinary pause, which the repeated command does not undo.
+        Call this before the operation is applied. Pausing interrupted work turns the interrupt into an ordinary pause,
+        which the repeated command does not undo.
         """
         table = self._table
         scope = event.scope

@@ -9,7 +9,8 @@ from wsaios.kernel.ports.components import States
 from wsaios.kernel.task import HandlerSpec
 
 MISSING: Final = object()
-_BOUND: Final = "bindings"
+"""Stands for an argument or a previous result that has no value. None is a valid value."""
+_STATE_PREFIX: Final = "bindings"
 
 
 class Binder:
@@ -18,6 +19,9 @@ class Binder:
     If `state` is given, an argument that has no other source gets the value that it had in the action's last successful
     call. The state is shared by all tenants. So it is given only for the optimizer's templates, which are set by the
     scheduler's own program and not by a tenant.
+
+    An argument gets the value of the strategy's parameter of the same name. Otherwise it gets that field of the
+    previous action's result, or the whole result if it is the only argument left.
     """
 
     def __init__(self, state: States | None) -> None:
@@ -25,7 +29,9 @@ class Binder:
 
     def unbound(self, spec: HandlerSpec, params: Collection[str]) -> list[str]:
         """Return the required arguments that only a previous action's result can provide."""
-        return [name for name in spec.required if name not in params and self._last(spec.name, name) is MISSING]
+        return [
+            name for name in spec.required if name not in params and self._remembered_value(spec.name, name) is MISSING
+        ]
 
     def lacking(self, spec: HandlerSpec, params: Collection[str], *, first: bool) -> list[str]:
         """Return the required arguments that cannot get a value, and so make a strategy infeasible.
@@ -35,17 +41,17 @@ class Binder:
         unbound = self.unbound(spec, params)
         return unbound if first or (self._state is not None and len(unbound) > 1) else []
 
-    def bind(self, spec: HandlerSpec, params: Mapping[str, Any], before: object) -> dict[str, Any]:
+    def bind(self, spec: HandlerSpec, params: Mapping[str, Any], previous_result: object) -> dict[str, Any]:
         """Return the required arguments that are not parameters, given the previous result. A value may be MISSING."""
         names = [name for name in spec.required if name not in params]
         arguments = {}
         for name in names:
-            if isinstance(before, dict) and name in before:
-                arguments[name] = before[name]
-            elif before is not MISSING and (len(names) == 1 or self.unbound(spec, params) == [name]):
-                arguments[name] = before
+            if isinstance(previous_result, dict) and name in previous_result:
+                arguments[name] = previous_result[name]
+            elif previous_result is not MISSING and (len(names) == 1 or self.unbound(spec, params) == [name]):
+                arguments[name] = previous_result
             else:
-                arguments[name] = self._last(spec.name, name)
+                arguments[name] = self._remembered_value(spec.name, name)
         return arguments
 
     def remember(self, action: str, bound: Mapping[str, Any]) -> None:
@@ -54,11 +60,11 @@ class Binder:
             for name, value in bound.items():
                 # If the state rejects the value, later plans cannot reuse it, but this plan can continue.
                 with suppress(InvalidInput):
-                    self._state.set(f"{_BOUND}.{action}.{name}", value)
+                    self._state.set(f"{_STATE_PREFIX}.{action}.{name}", value)
 
-    def _last(self, action: str, name: str) -> object:
+    def _remembered_value(self, action: str, name: str) -> object:
         try:
-            return MISSING if self._state is None else self._state.get(f"{_BOUND}.{action}.{name}", MISSING)
+            return MISSING if self._state is None else self._state.get(f"{_STATE_PREFIX}.{action}.{name}", MISSING)
         except InvalidInput:
             # Some handler names are not valid in a state key.
             return MISSING

@@ -11,7 +11,9 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 
 
 class GoalBudgets:
-    """Gives the accounts a goal's cap and usage, and stores what they charge to it.
+    """Tells `AccountChain` a goal's cap and usage, and stores the usage that is charged to a goal or a cycle.
+
+    A goal's account has the goal's id as its name, and a cycle's account has ``GOAL.NUMBER``.
 
     Attributes:
         progress: The progress of every goal, finished or not.

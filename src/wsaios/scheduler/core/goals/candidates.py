@@ -81,6 +81,7 @@ class Candidates:
         )
 
     def _mistake(self, strategy: Strategy, *, own: bool) -> str:
+        """Return what is wrong with a strategy's definition, or an empty string."""
         if strategy.workflow:
             return self._plans.flaw(strategy.workflow)
         for action in strategy.actions:
@@ -91,28 +92,33 @@ class Candidates:
         unused = [name for name in strategy.space if own and not any(takes(spec, name) for spec in specs)]
         if unused:
             return f"no action takes the parameter {unused[0]!r}"
-        return self._lacking(strategy) if own else ""
+        return self._missing_arguments(strategy) if own else ""
 
     def _obstacle(self, strategy: Strategy) -> str:
-        return _prohibition(strategy.actions or [strategy.workflow], self.verdict) or self._lacking(strategy)
+        """Return why a valid strategy cannot run now, or an empty string."""
+        return _prohibition(strategy.actions or [strategy.workflow], self.verdict) or self._missing_arguments(strategy)
 
-    def _lacking(self, strategy: Strategy) -> str:
-        for place, action in enumerate(strategy.actions):
-            if names := self._binder.lacking(self._handlers[action], strategy.space, first=not place):
+    def _missing_arguments(self, strategy: Strategy) -> str:
+        """Return which action of a strategy has no value for an argument, or an empty string."""
+        for index, action in enumerate(strategy.actions):
+            if names := self._binder.lacking(self._handlers[action], strategy.space, first=not index):
                 return f"{action} has no value for {', '.join(names)}"
         return ""
 
     def _narrow(self, strategy: Strategy) -> None:
+        """Add a strategy with only the values of its parameters that the rules allow, unless they allow none."""
         space = dict(strategy.space)
         for name in sorted(space.keys() & self.verdict.narrowed.keys()):
-            left = _narrowed(space[name], self.verdict.narrowed[name])
-            if left is None:
+            narrowed = _narrowed(space[name], self.verdict.narrowed[name])
+            if narrowed is None:
                 self.notes.append(f"{strategy.name}: the rules leave no value for {name}")
                 return
-            if left != space[name]:
-                shown = f"{left.choices}" if isinstance(left, Choices) else f"{left.low:g} … {left.high:g}"
+            if narrowed != space[name]:
+                shown = (
+                    f"{narrowed.choices}" if isinstance(narrowed, Choices) else f"{narrowed.low:g} … {narrowed.high:g}"
+                )
                 self.notes.append(f"{strategy.name}: the rules narrow {name} to {shown:.200}")
-            space[name] = left
+            space[name] = narrowed
         self.feasible.append(replace(strategy, space=space))
 
 
@@ -149,17 +155,19 @@ def _prohibition(names: Sequence[str], verdict: Verdict) -> str:
     return ""
 
 
-def _narrowed(dimension: Dimension, by: Narrowing) -> Dimension | None:
+def _narrowed(dimension: Dimension, narrowing: Narrowing) -> Dimension | None:
+    """Return the values of a parameter that a rule allows, or None if there are none."""
+
     def in_bounds(value: Any) -> bool:
         if not isinstance(value, int | float):
-            return by.low is None and by.high is None
-        return (by.low is None or value >= by.low) and (by.high is None or value <= by.high)
+            return narrowing.low is None and narrowing.high is None
+        return (narrowing.low is None or value >= narrowing.low) and (narrowing.high is None or value <= narrowing.high)
 
     if isinstance(dimension, Choices):
-        values = [choice for choice in dimension.choices if by.choices is None or choice in by.choices]
-    elif by.choices is not None:
-        values = [choice for choice in by.choices if dimension.holds(choice)]
+        values = [choice for choice in dimension.choices if narrowing.choices is None or choice in narrowing.choices]
+    elif narrowing.choices is not None:
+        values = [choice for choice in narrowing.choices if dimension.holds(choice)]
     else:
-        return dimension.within(by.low, by.high)
+        return dimension.within(narrowing.low, narrowing.high)
     values = [choice for choice in values if in_bounds(choice)]
     return Choices(values) if values else None

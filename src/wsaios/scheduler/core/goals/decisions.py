@@ -1,4 +1,8 @@
-"""One decision of a goal: ask the rules, choose a setting, and start its plan."""
+"""One decision of a goal: ask the rules, choose a setting, and start its plan.
+
+A *strategy* is a list of actions or a workflow, with the values that its parameters may have. A *setting* is a strategy
+with one value for each. A *template* is a strategy that the optimizer offers to goals without their own.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Final
@@ -16,7 +20,8 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 
 _RETRY_EVERY: Final = 10
 """In every tenth cycle, a goal without a metric tries a template again that has failed before."""
-_EVIDENCE: Final = 3
+_EVIDENCE_SETTINGS: Final = 3
+"""A cycle records this many of the best settings as evidence, each with its last `_EVIDENCE_CYCLES` trials."""
 _EVIDENCE_CYCLES: Final = 5
 _MAX_NOTES: Final = 20
 _RULE_IGNORED: Final = "a goal ignores a rule whose condition failed, so that rule forbids nothing"
@@ -55,29 +60,31 @@ class Decisions:
         candidates, templates = self._candidates(tracked, searches=searches)
         feasible = {strategy.key: strategy for strategy in candidates.feasible}
         if tracked.metric.fault or not feasible:
-            self._announce(tracked, candidates)
+            self._emit_rule_events(tracked, candidates)
             reasons = "; ".join(candidates.notes[:_MAX_NOTES])
             return tracked.metric.fault or (f"no strategy is feasible: {reasons}" if reasons else _NO_STRATEGY)
-        first = candidates.feasible[0]
+        top_strategy = candidates.feasible[0]
         if not searches:
-            self._start(tracked, candidates, *self._template(tracked, feasible, templates))
-        elif (repeated := _confirmation_trial(tracked, feasible)) is not None:
-            self._start(tracked, candidates, *repeated)
-        elif len(feasible) == 1 and all(dimension.count == 1 for dimension in first.space.values()):
-            self._start(tracked, candidates, first, _constants(first), "it is the only feasible setting")
+            self._start(tracked, candidates, *self._choose_template(tracked, feasible, templates))
+        elif (to_confirm := _confirmation_trial(tracked, feasible)) is not None:
+            self._start(tracked, candidates, *to_confirm)
+        elif len(feasible) == 1 and all(dimension.count == 1 for dimension in top_strategy.space.values()):
+            self._start(
+                tracked, candidates, top_strategy, _only_values(top_strategy), "it is the only feasible setting"
+            )
         elif suggestion and suggestion.strategy in feasible and feasible[suggestion.strategy].holds(suggestion.params):
             self._start(tracked, candidates, feasible[suggestion.strategy], suggestion.params, suggestion.why)
         elif self._samplers is None:
             return "this scheduler has no samplers"
         else:
             options = tracked.goal.options
-            known = [
+            feasible_estimates = [
                 estimate
                 for estimate in tracked.estimates
                 if estimate.strategy in feasible and feasible[estimate.strategy].holds(estimate.params)
             ]
             size = options.size or max(2, optimizer.size)
-            tracked.question = Question(candidates.feasible, known, options.sampler, size)
+            tracked.question = Question(candidates.feasible, feasible_estimates, options.sampler, size)
             self._samplers.ask(tracked.goal.id, tracked.question)
         return ""
 
@@ -90,20 +97,25 @@ class Decisions:
             tracked.store(self._table.commit)
 
     def _verdict(self, tracked: TrackedGoal) -> Verdict:
-        parts = self._components
-        return parts.rules.advise(
-            tracked.facts(), tracked.outcomes(), parts.state, parts.relations, fired_before=tracked.progress.fired
+        components = self._components
+        return components.rules.advise(
+            tracked.facts(),
+            tracked.outcomes(),
+            components.state,
+            components.relations,
+            fired_before=tracked.progress.fired,
         )
 
     def _candidates(self, tracked: TrackedGoal, *, searches: bool) -> tuple[Candidates, dict[str, Mapping[str, Any]]]:
-        parts = self._components
+        """Return the strategies that a goal may try now, and the templates by strategy key. Warn of new mistakes."""
+        components = self._components
         verdict = self._verdict(tracked)
         binder = self._plans.binder(own=bool(tracked.strategies))
         candidates = Candidates(self._table.executor.handlers, self._plans.workflows, binder, verdict)
         for strategy in tracked.strategies:
             candidates.add(strategy, own=True)
         templates = candidates.add_templates(
-            [] if tracked.strategies else parts.optimizer.templates(), searched=searches
+            [] if tracked.strategies else components.optimizer.templates(), searched=searches
         )
         if tracked.goal.options.metric:
             candidates.add_proposed()
@@ -116,9 +128,10 @@ class Decisions:
         tracked.mistakes = mistakes
         return candidates, templates
 
-    def _template(
+    def _choose_template(
         self, tracked: TrackedGoal, feasible: Mapping[str, Strategy], templates: Mapping[str, Mapping[str, Any]]
     ) -> tuple[Strategy, dict[str, Any], str]:
+        """Choose a template for a goal that does not search. Return its strategy, its parameters and the reason."""
         optimizer = self._components.optimizer
 
         def find(template: Any) -> Strategy | None:
@@ -128,22 +141,25 @@ class Decisions:
         def usable(template: Any) -> bool:
             return find(template) is not None
 
-        again = optimizer.retry(usable) if tracked.progress.cycles % _RETRY_EVERY == _RETRY_EVERY - 1 else None
-        strategy = find(again or optimizer.optimize(tracked.facts(), {}, {}, feasible=usable)["params"])
+        retried = optimizer.retry(usable) if tracked.progress.cycles % _RETRY_EVERY == _RETRY_EVERY - 1 else None
+        strategy = find(retried or optimizer.optimize(tracked.facts(), {}, {}, feasible=usable)["params"])
         assert strategy is not None  # only usable templates are returned
         why = (
-            "it has failed before, and gets another try" if again else "it is the first untried or the fittest template"
+            "it has failed before, and gets another try"
+            if retried
+            else "it is the first untried or the fittest template"
         )
-        return strategy, _constants(strategy), why
+        return strategy, _only_values(strategy), why
 
     def _start(
         self, tracked: TrackedGoal, candidates: Candidates, strategy: Strategy, params: dict[str, Any], why: str
     ) -> None:
+        """Start a cycle with this setting. `why` is stored as the reason for choosing it."""
         goal = tracked.goal
         now_us = self._table.now_us
         metric = tracked.metric
         tracked.measure()
-        estimates = tracked.estimates[:_EVIDENCE] if self.searches(tracked) else []
+        estimates = tracked.estimates[:_EVIDENCE_SETTINGS] if self.searches(tracked) else []
         cycle = Cycle(
             number=tracked.progress.cycles + 1,
             begun_us=now_us,
@@ -166,12 +182,12 @@ class Decisions:
             # The warning about a metric without a value names what the result contains.
             inputs["result"] = {}
         own = bool(tracked.strategies)
-        self._announce(tracked, candidates)
+        self._emit_rule_events(tracked, candidates)
         self._plans.start(
             GoalPlan(goal.id, goal.tenant, goal.priority, strategy.actions, now_us, cycle=cycle, own=own, inputs=inputs)
         )
 
-    def _announce(self, tracked: TrackedGoal, candidates: Candidates) -> None:
+    def _emit_rule_events(self, tracked: TrackedGoal, candidates: Candidates) -> None:
         """Emit the events of the rules that fire now and did not fire at the last decision.
 
         The list of firing rules is stored in the same commit, so that no event is emitted twice.
@@ -197,5 +213,5 @@ def _confirmation_trial(
     return strategy, confirmation.params, "it has met the target, and is repeated to confirm that"
 
 
-def _constants(strategy: Strategy) -> dict[str, Any]:
+def _only_values(strategy: Strategy) -> dict[str, Any]:
     return {name: dimension.at(0) for name, dimension in strategy.space.items()}

@@ -10,7 +10,7 @@ from wsaios.kernel.expression import Expression, Expressions
 from wsaios.kernel.goals.goal import GoalOptions
 from wsaios.kernel.ports.components import States
 
-_LARGEST: Final = 1e100
+_MAX_VALUE: Final = 1e100
 """Larger values could overflow in the optimizer's sums of squares."""
 _SHOWN_FIELDS: Final = 20
 _SHOWN_DEPTH: Final = 4
@@ -27,12 +27,12 @@ class Metric:
 
     def __init__(self, options: GoalOptions, state: States, expressions: Expressions | None) -> None:
         self._state = state
-        self._key = options.state_key
+        self._state_key = options.state_key
         self._expression: Expression | None = None
-        self.paths = [tuple(self._key.split("."))] if self._key else []
+        self.paths = [tuple(self._state_key.split("."))] if self._state_key else []
         self.inputs: set[str] = set()
         self.fault = ""
-        if options.metric is None or self._key:
+        if options.metric is None or self._state_key:
             return
         if expressions is None:
             self.fault = "this scheduler cannot evaluate the expression of its metric"
@@ -42,25 +42,30 @@ class Metric:
         except WsaiosError as error:
             self.fault = f"its metric cannot be compiled: {error}"
             return
-        read = [reference.path for reference in self._expression.references]
-        self.paths = [path[1:] for path in read if path[0] == "state"]
-        self.inputs = {path[0] for path in read} - {"state"}
+        referenced_paths = [reference.path for reference in self._expression.references]
+        self.paths = [tuple(keys) for variable, *keys in referenced_paths if variable == "state"]
+        self.inputs = {variable for variable, *_ in referenced_paths} - {"state"}
 
     def read(self, inputs: Mapping[str, Any]) -> tuple[float | None, str]:
         """Return the metric's value, or None and the reason. A goal without a metric has neither."""
         try:
             if self._expression is not None:
                 value = self._expression.evaluate({**inputs, "state": self._state.view(self.paths)})
-            elif self._key:
-                value = self._state.get(self._key)
+            elif self._state_key:
+                value = self._state.get(self._state_key)
             else:
                 return None, self.fault
         except WsaiosError as error:
             return None, f"the metric has no value: {error}"
         if value is None:
-            return None, f"the metric has no value: nothing has set {self._key}" if self._key else "the metric is null"
-        if not isinstance(value, int | float) or not abs(value) <= _LARGEST:
-            return None, f"the metric must be a number within ±{_LARGEST:g}, not {value!r:.80}"
+            return (
+                None,
+                f"the metric has no value: nothing has set {self._state_key}"
+                if self._state_key
+                else "the metric is null",
+            )
+        if not isinstance(value, int | float) or not abs(value) <= _MAX_VALUE:
+            return None, f"the metric must be a number within ±{_MAX_VALUE:g}, not {value!r:.80}"
         return float(value), ""
 
 

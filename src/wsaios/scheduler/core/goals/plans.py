@@ -27,8 +27,8 @@ from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.runs import Runs
 
 _PLAN: Final = "plan"
-_MAX_ERROR: Final = 500
-_UNSEEN: Final = "its work ended while no scheduler pursued goals"
+_MAX_ERROR_CHARS: Final = 500
+_ENDED_UNOBSERVED: Final = "its work ended while no scheduler pursued goals"
 
 
 class GoalPlan(msgspec.Struct):
@@ -91,6 +91,10 @@ class Plans:
     """Runs at most one plan per goal.
 
     A plan is stored as a fact in the commit that submits its task or run, so a crash neither loses nor repeats it.
+
+    Attributes:
+        of: The plan of each goal that has one.
+        workflows: The compiled workflows that strategies name.
     """
 
     def __init__(
@@ -111,25 +115,25 @@ class Plans:
         self.workflows = workflows
         self._listener = listener
         self.of: dict[str, GoalPlan] = {}
-        self._by_work: dict[int, GoalPlan] = {}
+        self._by_work_id: dict[int, GoalPlan] = {}
+        # The effects of the commit under construction, and how many of their finished tasks and runs were processed.
         self._effects: object = None
         self._tasks_seen = self._runs_seen = 0
 
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
-        """Resume the plans that the previous owner stored."""
+        """Resume the plans that the previous leader stored."""
         for component, goal, value in facts:
             if component == _PLAN:
                 plan = self.of[goal] = msgspec.convert(value, GoalPlan)
                 # The ledger's time may have been set back.
-                plan.begun_us, plan.ended_us = (
-                    min(at_us, self._table.now_us) for at_us in (plan.begun_us, plan.ended_us)
-                )
+                plan.begun_us = min(plan.begun_us, self._table.now_us)
+                plan.ended_us = min(plan.ended_us, self._table.now_us)
                 plan.cycle.actions = plan.actions
                 plan.cycle.begun_us = plan.begun_us
                 if plan.task or plan.run:
-                    self._by_work[plan.task or plan.run] = plan
+                    self._by_work_id[plan.task or plan.run] = plan
                 if plan.run and not self._runs.is_unfinished(plan.run):
-                    self._end(plan, _UNSEEN)
+                    self._end(plan, _ENDED_UNOBSERVED)
         # A client that owned the ledger for a moment may have cancelled these tasks.
         if tasks := tuple(sorted(plan.task for plan in self.of.values() if plan.task)):
             self._table.ask(ById(tasks), partial(self._tasks_found, tasks))
@@ -154,22 +158,24 @@ class Plans:
             self._effects = effects
             self._tasks_seen = 0
             self._runs_seen = 0
-        closed = effects.closed[self._tasks_seen :] if self._by_work else ()
-        runs = effects.runs[self._runs_seen :] if self._by_work else ()
+        closed = effects.closed[self._tasks_seen :] if self._by_work_id else ()
+        runs = effects.runs[self._runs_seen :] if self._by_work_id else ()
         self._tasks_seen = len(effects.closed)
         self._runs_seen = len(effects.runs)
         for end in closed:
             step = end.outcome.body.step
-            plan = self._by_work.get(end.outcome.id if step is None else step[0])
+            # The task of a workflow's step belongs to the plan of its run.
+            work_id, *_ = step or (end.outcome.id,)
+            plan = self._by_work_id.get(work_id)
             if plan is not None:
-                self._count(plan, end.outcome)
+                self._add_run_time(plan, end.outcome)
                 if step is None:
                     self._task_ended(plan, end)
                 else:
                     self.store(plan)
         for run in runs:
-            if run.id in self._by_work:
-                self._run_ended(self._by_work[run.id], run)
+            if run.id in self._by_work_id:
+                self._run_ended(self._by_work_id[run.id], run)
 
     def cancel(self, plan: GoalPlan, reason: str) -> None:
         """Cancel the work of a plan, and end the plan as failed."""
@@ -193,10 +199,11 @@ class Plans:
             plan.cycle.interruption = "outage"
             self.store(plan)
 
-    def _count(self, plan: GoalPlan, outcome: Outcome) -> None:
+    def _add_run_time(self, plan: GoalPlan, outcome: Outcome) -> None:
         """Add a task's run time to its cycle. Time spent in the queue does not count."""
         body = outcome.body
-        spans_us = (end[1] - start[1] for start, end in pairwise(body.history) if start[0] == State.RUNNING)
+        changes = pairwise(body.history)
+        spans_us = (end_us - start_us for (state, start_us, *_), (_, end_us, *_) in changes if state == State.RUNNING)
         plan.cycle.seconds += sum(spans_us) / 1e6
         if body.lineage is None and body.spend is not None and not self._table.shards[outcome.shard].batch:
             # Release 0.4.0 or earlier began this cycle. The rows of a step have the lineage of their batch.
@@ -204,9 +211,10 @@ class Plans:
                 self._listener.charge(account, body.spend)
 
     def _tasks_found(self, tasks: Sequence[int], answer: QueryResult) -> None:
+        """End the recovered plans whose tasks are no longer unfinished."""
         for task_id in sorted(set(tasks) - {task.id for task in answer.tasks}):
-            if task_id in self._by_work:
-                self._end(self._by_work[task_id], _UNSEEN)
+            if task_id in self._by_work_id:
+                self._end(self._by_work_id[task_id], _ENDED_UNOBSERVED)
 
     def _start_run(self, plan: GoalPlan) -> None:
         try:
@@ -218,15 +226,15 @@ class Plans:
             self._end(plan, str(error))
             return
         plan.cycle.tasks.append(encode(plan.run, "run"))
-        self._by_work[plan.run] = plan
+        self._by_work_id[plan.run] = plan
         self.store(plan)
 
-    def _submit(self, plan: GoalPlan, before: object) -> None:
-        """Submit the plan's current action. `before` is the result of the previous action."""
+    def _submit(self, plan: GoalPlan, previous_result: object) -> None:
+        """Submit the plan's current action. `previous_result` is the result of the previous action."""
         action = plan.actions[plan.at]
         params = plan.cycle.params
         spec = self._table.executor.handlers.get(action)
-        bound = {} if spec is None else self.binder(own=plan.own).bind(spec, params, before)
+        bound = {} if spec is None else self.binder(own=plan.own).bind(spec, params, previous_result)
         if missing := [name for name, value in bound.items() if value is MISSING]:
             self._end(plan, f"{action} has no value for {', '.join(missing)}")
             return
@@ -237,10 +245,11 @@ class Plans:
         plan.task = new.id
         plan.bound = bound
         plan.cycle.tasks.append(encode(new.id))
-        self._by_work[new.id] = plan
+        self._by_work_id[new.id] = plan
         self.store(plan)
 
     def _task_ended(self, plan: GoalPlan, closed: Closed) -> None:
+        """Submit a plan's next action, or end the plan if this one was the last or has not succeeded."""
         outcome = closed.outcome
         action = plan.actions[plan.at]
         if outcome.state != State.SUCCEEDED:
@@ -250,11 +259,11 @@ class Plans:
         plan.cycle.interruption = None
         self.binder(own=plan.own).remember(action, plan.bound)
         plan.at += 1
-        more = plan.at < len(plan.actions)
-        result = msgspec.json.decode(closed.result or b"null") if more or plan.inputs else None
-        _keep(plan, action, result)
-        if more:
-            del self._by_work[plan.task]
+        has_next_action = plan.at < len(plan.actions)
+        result = msgspec.json.decode(closed.result or b"null") if has_next_action or plan.inputs else None
+        _keep_result(plan, action, result)
+        if has_next_action:
+            del self._by_work_id[plan.task]
             self._submit(plan, result)
         else:
             self._end(plan, "")
@@ -262,17 +271,17 @@ class Plans:
     def _run_ended(self, plan: GoalPlan, run: Run) -> None:
         if run.state == RunState.SUCCEEDED:
             plan.cycle.interruption = None
-            _keep(plan, run.name, msgspec.json.decode(run.output or "null"))
+            _keep_result(plan, run.name, msgspec.json.decode(run.output or "null"))
             self._end(plan, "")
         else:
             self._end(plan, f"{run.name} {RunState(run.state).word}" + (f": {run.failure}" if run.failure else ""))
 
     def _end(self, plan: GoalPlan, error: str) -> None:
-        self._by_work.pop(plan.task or plan.run, None)
+        self._by_work_id.pop(plan.task or plan.run, None)
         plan.task = plan.run = 0
         plan.bound = {}
         plan.ended_us = self._table.now_us
-        plan.cycle.error = error[:_MAX_ERROR]
+        plan.cycle.error = error[:_MAX_ERROR_CHARS]
         self.store(plan)
         self._listener.work_ended(plan.goal)
 
@@ -281,7 +290,8 @@ class Plans:
         self._table.commit.facts.append((_PLAN, plan.goal, msgspec.to_builtins(plan)))
 
 
-def _keep(plan: GoalPlan, name: str, result: object) -> None:
+def _keep_result(plan: GoalPlan, name: str, result: object) -> None:
+    """Keep the result of an action or a workflow, if the goal's metric reads it."""
     if "result" in plan.inputs:
         plan.inputs["result"] = result
     if "results" in plan.inputs:

@@ -14,54 +14,62 @@ class Shares:
 
     The goal that has used the least time per share goes next. A goal cannot save up time by being idle. This is
     start-time fair queueing (Goyal, Vin and Cheng, 1996).
+
+    Attributes:
+        waiting: By id, each goal whose next cycle is due, with its lane.
     """
 
     def __init__(self) -> None:
         self.waiting: dict[str, tuple[Goal, str]] = {}
-        self._holders: dict[str, dict[str, None]] = {}
-        self._used: dict[str, float] = {}
-        self._clock: dict[str, float] = {}
+        # By lane, the goals whose cycles occupy it.
+        self._goals_by_lane: dict[str, dict[str, None]] = {}
+        self._time_per_share: dict[str, float] = {}
+        # By lane, the highest time per share of any admitted goal. A goal that was idle starts from there.
+        self._virtual_time: dict[str, float] = {}
 
     def wait(self, goal: Goal, lane: str) -> None:
         """Queue a goal whose next cycle is due."""
-        self._used[goal.id] = max(self._used.get(goal.id, 0.0), self._clock.get(lane, 0.0))
+        self._time_per_share[goal.id] = max(self._time_per_share.get(goal.id, 0.0), self._virtual_time.get(lane, 0.0))
         self.waiting[goal.id] = goal, lane
 
     def admit(self, has_room: Callable[[str, Collection[str]], bool]) -> Iterator[str]:
         """Yield the goals that may start now. `has_room` takes a lane and the goals that were admitted to it."""
-        full: set[str] = set()
+        full_lanes: set[str] = set()
         for goal, lane in sorted(self.waiting.values(), key=self._order):
-            holders = self._holders.setdefault(lane, {})
-            if lane in full or not has_room(lane, holders):
-                full.add(lane)
+            holders = self._goals_by_lane.setdefault(lane, {})
+            if lane in full_lanes or not has_room(lane, holders):
+                full_lanes.add(lane)
             else:
                 del self.waiting[goal.id]
                 holders[goal.id] = None
-                self._clock[lane] = max(self._clock.get(lane, 0.0), self._used[goal.id])
+                self._virtual_time[lane] = max(self._virtual_time.get(lane, 0.0), self._time_per_share[goal.id])
                 yield goal.id
 
     def hold(self, goal: str, lane: str) -> None:
         """Record which lane a goal's current cycle occupies. That is known only once its strategy has been chosen."""
         self.release(goal)
-        self._holders.setdefault(lane, {})[goal] = None
+        self._goals_by_lane.setdefault(lane, {})[goal] = None
 
     def release(self, goal: str) -> None:
         """Note that a goal neither waits for a slot nor holds one."""
         self.waiting.pop(goal, None)
-        for holders in self._holders.values():
+        for holders in self._goals_by_lane.values():
             holders.pop(goal, None)
 
     def charge(self, goal: Goal, seconds: float) -> None:
         """Add the run time of a cycle to a goal's account."""
-        self._used[goal.id] = self._used.get(goal.id, 0.0) + max(seconds, _MIN_CHARGE_S) / share_of(goal)
+        self._time_per_share[goal.id] = self._time_per_share.get(goal.id, 0.0) + max(seconds, _MIN_CHARGE_S) / share_of(
+            goal
+        )
 
     def forget(self, goal: str) -> None:
         """Drop a finished goal."""
         self.release(goal)
-        self._used.pop(goal, None)
+        self._time_per_share.pop(goal, None)
 
     def _order(self, entry: tuple[Goal, str]) -> tuple[float, int, int]:
-        return self._used[entry[0].id], -entry[0].priority, entry[0].seq
+        goal, _ = entry
+        return self._time_per_share[goal.id], -goal.priority, goal.seq
 
 
 def share_of(goal: Goal) -> float:

@@ -18,13 +18,16 @@ from wsaios.kernel.record import RecordChange
 from wsaios.scheduler.core.goals.candidates import template_strategy
 from wsaios.scheduler.core.goals.metric import Metric
 
-_OUTCOMES: Final = 10
+_CYCLES_FOR_RULES: Final = 10
 """How many cycles the rules see."""
-_TIMEOUT_S: Final = 3600.0
+_DEFAULT_TIMEOUT_S: Final = 3600.0
 
 
 class TrackedGoal:
     """A goal with its progress and its latest cycles.
+
+    A *setting* is a strategy with a value for each parameter. With the option `confirm`, a setting that meets the
+    target is repeated, and the goal is reached only if those trials confirm it.
 
     Attributes:
         loaded: Its latest cycles have been read from the ledger.
@@ -33,6 +36,7 @@ class TrackedGoal:
         due_us: The earliest start of its next cycle.
         wake_us: When its timer fires, or None.
         mistakes: What the last warning about its strategies said.
+        estimates: What those cycles show about each setting, best first.
     """
 
     def __init__(self, goal: Goal, progress: Progress, metric: Metric) -> None:
@@ -80,14 +84,14 @@ class TrackedGoal:
     @property
     def timeout_s(self) -> float | None:
         """How long a cycle may take, or None."""
-        return self.goal.options.timeout_s or (_TIMEOUT_S if self.goal.options.metric else None)
+        return self.goal.options.timeout_s or (_DEFAULT_TIMEOUT_S if self.goal.options.metric else None)
 
     def measure(self) -> None:
         """Read the metric again, if it depends on the state."""
         progress = self.progress
         metric = self.metric
         if metric.paths and (progress.inputs or not metric.inputs):
-            progress.value = metric.read(progress.inputs)[0]
+            progress.value, _ = metric.read(progress.inputs)
             if progress.baseline is None:
                 progress.baseline = progress.value
             if progress.confirmation is not None and self.confirmed is not None:
@@ -111,7 +115,9 @@ class TrackedGoal:
             for unit, most in msgspec.structs.asdict(options.budget).items():
                 if most is not None and getattr(self.progress, unit) >= most:
                     return "expired", f"its budget is used up: {unit} {getattr(self.progress, unit):g} of {most:g}"
-        return ("paused", "") if goal.state == "paused" else ("active", goal.reason if goal.state == "active" else "")
+        if goal.state == "paused":
+            return "paused", ""
+        return "active", goal.reason if goal.state == "active" else ""
 
     def record(self, cycle: Cycle, optimizer: Optimizer, commit: Commit) -> None:
         """Add a finished cycle to the progress and the estimates, and store it."""
@@ -135,7 +141,10 @@ class TrackedGoal:
         self.store(commit)
 
     def estimate(self, optimizer: Optimizer) -> None:
-        """Compute the estimates and the best setting that is still offered, from the cycles in memory."""
+        """Compute the estimates from the cycles in memory, and choose the best setting that the goal may still use.
+
+        A confirmed setting comes before all others.
+        """
         self.estimates = optimizer.estimate(self.cycles, self.goal.options, self.progress.baseline)
         succeeded = {cycle.number: cycle for cycle in self.cycles if not cycle.error}
         offered = self.strategies or self._templates(optimizer)
@@ -173,9 +182,8 @@ class TrackedGoal:
         """Return whether a setting belongs to one of these strategies, or is an action that the rules propose."""
         actions = setting["actions"]
         proposed = self.progress.proposed
-        if not offered or (
-            len(actions) == 1 and not setting["params"] and (proposed is None or actions[0] in proposed)
-        ):
+        is_plain_action = len(actions) == 1 and not setting["params"]
+        if not offered or (is_plain_action and (proposed is None or actions[0] in proposed)):
             return True
         work = (actions, setting["workflow"])
         return any(
@@ -200,5 +208,5 @@ class TrackedGoal:
         names = ("actions", "workflow", "params", "reward", "value", "error", "tokens", "cost")
         return [
             {name: getattr(cycle, name) for name in names} | {"ok": not cycle.error, "duration_s": cycle.seconds}
-            for cycle in self.cycles[: -_OUTCOMES - 1 : -1]
+            for cycle in reversed(self.cycles[-_CYCLES_FOR_RULES:])
         ]
