@@ -6,8 +6,9 @@ distance from it. The target is 0.88. Run it with ``python -m benchmarks.noisy_g
 
 import random
 import sys
+from collections.abc import Callable
 from statistics import fmean, quantiles
-from typing import Final
+from typing import Any, Final
 
 from wsaios import GoalQueue, ParamOptimizer, StateStore
 from wsaios.kernel.goals.cycle import Cycle
@@ -23,28 +24,25 @@ ANSWERS: Final = 50
 BEST_ACCURACY: Final = 0.9
 TARGET: Final = 0.88
 MAX_CYCLES: Final = 200
-STRATEGIES: Final = [{"actions": ["grade"], "params": {"x": {"low": 0.0, "high": 1.0}}}]
+Accuracy = Callable[[dict[str, Any]], float]
 
 
-def pursue(seed: int, confirm: int) -> tuple[float, int, bool]:
+def pursue(
+    accuracy: Accuracy, space: dict[str, Any], rng: random.Random, max_cycles: int, **options: Any
+) -> tuple[float, int, bool]:
     """Return the true accuracy of a goal's best setting, its cycles, and whether it was reached.
 
     This drives the scheduler's sampler and its record of a goal directly, because a scheduler takes no seed.
     """
-    rng = random.Random(seed)
-    optimum = rng.random()
     queue = GoalQueue()
-    queue.add("Accuracy", metric="result", target=TARGET, strategies=STRATEGIES, cumulative=False, confirm=confirm)
+    strategies = [{"actions": ["grade"], "params": space}]
+    queue.add("Accuracy", metric="result", strategies=strategies, cumulative=False, **options)
     (goal,) = queue.open()
     progress = Progress()
     tracked = TrackedGoal(goal, progress, Metric(goal.options, StateStore(), Cel()))
     optimizer = ParamOptimizer()
-
-    def accuracy(params: dict[str, float]) -> float:
-        return BEST_ACCURACY - abs(params["x"] - optimum) / 2
-
     is_reached = False
-    while not is_reached and progress.cycles < MAX_CYCLES:
+    while not is_reached and progress.cycles < max_cycles:
         question = Question(tracked.strategies, tracked.estimates, goal.options.sampler, max(2, optimizer.size))
         chosen = progress.confirmation or suggest(question, rng)
         value = fmean(rng.random() < accuracy(chosen.params) for _ in range(ANSWERS))
@@ -55,10 +53,21 @@ def pursue(seed: int, confirm: int) -> tuple[float, int, bool]:
     return accuracy(progress.best["params"]), progress.cycles, is_reached
 
 
+def pursue_target(seed: int, confirm: int) -> tuple[float, int, bool]:
+    """Pursue `TARGET` with one parameter, whose optimum depends on the seed. See `pursue` for the result."""
+    rng = random.Random(seed)
+    optimum = rng.random()
+
+    def accuracy(params: dict[str, Any]) -> float:
+        return BEST_ACCURACY - abs(params["x"] - optimum) / 2
+
+    return pursue(accuracy, {"x": {"low": 0.0, "high": 1.0}}, rng, MAX_CYCLES, target=TARGET, confirm=confirm)
+
+
 def main(goals: int = 200) -> None:
     """Print one line for each value of `confirm`."""
     for confirm in (0, 5):
-        accuracies, cycles, reached = zip(*(pursue(seed, confirm) for seed in range(goals)), strict=True)
+        accuracies, cycles, reached = zip(*(pursue_target(seed, confirm) for seed in range(goals)), strict=True)
         gaps = [BEST_ACCURACY - accuracy for accuracy in accuracies]
         print(
             f"confirm={confirm}: {sum(reached)} of {goals} reached, "

@@ -7,7 +7,11 @@ def search_measures(*, quick: bool) -> list[Measure]:
     """List the measures."""
     seeds, cycles = (1, 40) if quick else (20, 200)
     names = ("random", "bandit") if quick else ("random", "ga", "tpe", "bandit")
-    return [*(_trials(name, seeds) for name in names), *(_drift(name, seeds, cycles) for name in names[1:])]
+    return [
+        *(_trials(name, seeds) for name in names),
+        *(_few_trials(name, 1 if quick else 100, 24) for name in names),
+        *(_drift(name, seeds, cycles) for name in names[1:]),
+    ]
 
 
 def _trials(sampler: str, seeds: int) -> Measure:
@@ -22,6 +26,13 @@ def _trials(sampler: str, seeds: int) -> Measure:
         durable=False,
         repeats_itself=True,
     )
+
+
+def _few_trials(sampler: str, seeds: int, trials: int) -> Measure:
+    title = f"true accuracy of the best setting after {trials} noisy trials, mean of {seeds} seeds"
+    figures = tuple(Figure(space, f"{title}, {space}: {sampler}", "%") for space in ("numbers", "choices", "mixed"))
+    size: dict[str, int | str] = {"kind": "few", "sampler": sampler, "seeds": seeds, "trials": trials}
+    return Measure(f"few_trials.{sampler}", "search", figures, size, durable=False, repeats_itself=True)
 
 
 def _drift(sampler: str, seeds: int, cycles: int) -> Measure:

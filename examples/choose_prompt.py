@@ -84,6 +84,7 @@ async def main(model: str, cycles: int, examples: int, ledger: str) -> None:
             cadence_s=0.05,
             cumulative=False,
             time_weight=0,
+            sampler="tpe",
             size=6,
         )
         scheduler.goals.resume(goal)  # an earlier run on this ledger left it paused

@@ -2,6 +2,7 @@
 
 import math
 from collections import deque
+from collections.abc import Callable
 from itertools import product
 from random import Random
 from statistics import fmean, median
@@ -9,6 +10,7 @@ from typing import Any, cast
 
 from benchmarks.harness.figures import Values
 from benchmarks.harness.processes import Job
+from benchmarks.noisy_goals import BEST_ACCURACY, pursue
 from wsaios import ParamOptimizer
 from wsaios.kernel.goals.cycle import WINDOW, Cycle
 from wsaios.kernel.goals.goal import GoalOptions, SamplerName
@@ -21,6 +23,11 @@ STYLES = ["plain", "formal", "terse", "lively", "listed"]
 SPACE = {"length": {"low": 1, "high": 16}, "depth": {"low": 1, "high": 10}, "style": STYLES}
 """800 settings."""
 NOISE = 0.1
+NOISY_SPACES: dict[str, dict[str, Any]] = {
+    "numbers": {name: {"low": 0.0, "high": 1.0} for name in "xyz"},
+    "choices": dict.fromkeys("xyz", STYLES),
+    "mixed": SPACE,
+}
 
 
 def measure(job: Job) -> Values:
@@ -28,6 +35,11 @@ def measure(job: Job) -> Values:
     sampler, seeds = cast("SamplerName", job.string("sampler")), range(job.number("seeds"))
     if job.string("kind") == "trials":
         return {"trials": [median(trials_to_reach(sampler, seed) for seed in seeds)]}
+    if job.string("kind") == "few":
+        return {
+            name: [100 * fmean(best_accuracy(sampler, space, seed, job.number("trials")) for seed in seeds)]
+            for name, space in NOISY_SPACES.items()
+        }
     shares = [100 * share_after_change(sampler, seed, job.number("cycles")) for seed in seeds]
     return {"percent": [fmean(shares)], "worst": [min(shares)]}
 
@@ -50,6 +62,30 @@ def trials_to_reach(sampler: SamplerName, seed: int) -> int:
         search.tell(params, found)
         trials += 1
     return trials
+
+
+def best_accuracy(sampler: SamplerName, space: dict[str, Any], seed: int, trials: int) -> float:
+    """Return the true accuracy of the setting that a goal holds for the best after a few trials of 50 answers.
+
+    The optimum has 90 %. Each of the three parameters takes off up to 20 points, by its distance from its best value.
+    """
+    rng = Random(seed)
+    distances = {name: _distance_from_best(values, rng) for name, values in space.items()}
+
+    def accuracy(params: dict[str, Any]) -> float:
+        return BEST_ACCURACY - 0.2 * sum(distance(params[name]) for name, distance in distances.items())
+
+    return pursue(accuracy, space, rng, trials, sampler=sampler)[0]
+
+
+def _distance_from_best(values: list[str] | dict[str, float], rng: Random) -> Callable[[Any], float]:
+    """Choose the best value of a parameter. Return a function that gives 0 for that value, and 1 for the worst."""
+    if isinstance(values, list):
+        ranking = rng.sample(values, len(values))
+        return lambda value: ranking.index(value) / (len(ranking) - 1)
+    low, high = values["low"], values["high"]
+    best = rng.randint(low, high) if isinstance(low, int) and isinstance(high, int) else rng.uniform(low, high)
+    return lambda value: abs(value - best) / max(best - low, high - best)
 
 
 def share_after_change(sampler: SamplerName, seed: int, count: int) -> float:
