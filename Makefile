@@ -159,7 +159,7 @@ test-install: $(DEMO_READY) ## install outside the checkout, with the newest and
 	@tools/apt_install.sh redis-server
 	$(PY) -m tools.install_check
 
-test-outside: $(READY) ## run a batch, the openai package, the Agents SDK, Pydantic AI and a sample of LangChain's tests on real llama.cpp and Ollama; ALL=1 for every test
+test-outside: $(READY) ## run a batch, the openai and anthropic packages, the Agents SDK, Pydantic AI and a sample of LangChain's tests on real llama.cpp and Ollama; ALL=1 for every test
 	$(PY) -m tests.outside $(if $(ALL),--all)
 
 # Status 77 means that this machine cannot run Wine. The script has then said why.

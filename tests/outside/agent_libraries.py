@@ -1,4 +1,4 @@
-"""Run three agent libraries with their default settings through the gateway, to a real server.
+"""Run client and agent libraries with their default settings through the gateway, to a real server.
 
 The checks read what the server received and the form of the answer, so they hold whatever the model writes.
 """
@@ -7,21 +7,20 @@ import asyncio
 import json
 import logging
 import os
+import tomllib
 import traceback
-from typing import Literal
 from unittest import mock
 
 import agents
 import openai
-import pydantic
 import pydantic_ai
 
+from tests.outside.anthropic_clients import AnthropicPackage, PydanticAiOnAnthropic
+from tests.outside.conversation import FIRST_TURN, SECOND_TURN, TOOL_RESULT, Pet
 from tests.outside.recorder import recording
 from tests.outside.servers import MODEL
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
-FIRST_TURN = "My dog is called Pepper."
-SECOND_TURN = "What is its name?"
 _PATHS = {"llama.cpp": "/v1/chat/completions", "ollama": "/v1/responses"}
 _MODEL_PARAMS = {
     "llama.cpp": {
@@ -32,10 +31,6 @@ _MODEL_PARAMS = {
     },
     "ollama": {"short": "max_tokens = 4", "typed": "max_tokens = 128"},
 }
-
-
-class Pet(pydantic.BaseModel, extra="forbid"):
-    species: Literal["dog", "parrot"]
 
 
 class OpenAiPackage:
@@ -143,6 +138,13 @@ async def check_cut_answer(library, received):
     assert body["max_tokens"] == 2
 
 
+async def check_tools(library, received):
+    assert await library.use_tool() == {"location": "Lima"}
+    _, body = received[-1]
+    _, calling, result, *_ = body["messages"]
+    assert (result["tool_call_id"], result["content"]) == (calling["tool_calls"][-1]["id"], TOOL_RESULT)
+
+
 def _text_of(message):
     content = message["content"]
     return content if isinstance(content, str) else "".join(part["text"] for part in content)
@@ -163,6 +165,7 @@ def agent_problems(server_name, folder, url):
         with (
             Served(folder) as gateway,
             mock.patch.dict(os.environ, OPENAI_BASE_URL=f"{gateway.url}/v1", OPENAI_API_KEY=ADMIN_KEY),
+            mock.patch.dict(os.environ, ANTHROPIC_BASE_URL=gateway.url, ANTHROPIC_API_KEY=ADMIN_KEY),
         ):
             return asyncio.run(_run_checks(server_name, received))
 
@@ -173,14 +176,27 @@ async def _run_checks(server_name, received):
         checks.append(check_cut_answer)
     problems = []
     for library in (OpenAiPackage(), AgentsSdk(), PydanticAi()):
-        passed = 0
-        for check in checks:
-            received.clear()
-            try:
-                await check(library, received)
-                assert {path for path, _ in received} == {_PATHS[server_name]}
-                passed += 1
-            except Exception:  # noqa: BLE001  # the other checks still run
-                problems.append(f"{library.name} fails {check.__name__}:\n{traceback.format_exc()}received: {received}")
-        print(f"  {library.name}: {passed} of {len(checks)} pass", flush=True)
+        problems += await _problems_of(library, checks, received, _PATHS[server_name])
+    # Ollama refuses tools for this model.
+    if server_name == "llama.cpp":
+        checks.append(check_tools)
+    limits = {
+        model: tomllib.loads(f"params = {{ {params} }}")["params"]["max_tokens"]
+        for model, params in _MODEL_PARAMS[server_name].items()
+    }
+    for library in (AnthropicPackage(limits), PydanticAiOnAnthropic(limits)):
+        problems += await _problems_of(library, checks, received, "/v1/chat/completions")
+    return problems
+
+
+async def _problems_of(library, checks, received, server_path):
+    problems = []
+    for check in checks:
+        received.clear()
+        try:
+            await check(library, received)
+            assert {path for path, _ in received} == {server_path}
+        except Exception:  # noqa: BLE001  # the other checks still run
+            problems.append(f"{library.name} fails {check.__name__}:\n{traceback.format_exc()}received: {received}")
+    print(f"  {library.name}: {len(checks) - len(problems)} of {len(checks)} pass", flush=True)
     return problems

@@ -361,7 +361,7 @@ def test_a_standby_answers_and_streams(tmp_path, provider, request, database):
 
 @pytest.mark.parametrize(
     "method, path, status",
-    [("POST", "/v1/messages", 404), ("POST", "/api/chat", 404), ("DELETE", "/v1/chat/completions", 405)],
+    [("POST", "/v1/moderations", 404), ("POST", "/api/chat", 404), ("DELETE", "/v1/chat/completions", 405)],
 )
 def test_a_route_that_does_not_exist_answers_with_those_that_do(server, rest, method, path, status):
     response = rest.request(method, server.url + path)

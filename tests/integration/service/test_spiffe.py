@@ -79,6 +79,12 @@ def test_an_id_gives_its_tenant_and_role_over_http(server, authority):
 
 
 @pytest.mark.slow
+def test_a_certificate_wins_over_an_x_api_key_that_is_meant_for_a_proxy(server, authority):
+    with http_client(server, authority, "spiffe://example.org/other", **{"x-api-key": "for-a-proxy"}) as proxied:
+        ok(proxied.get(f"{server.url}/v1/models"))
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("header", ["Origin", "Sec-Fetch-Site"])
 def test_a_browser_cannot_be_made_to_use_its_certificate(server, authority, header):
     with http_client(server, authority, "spiffe://example.org/other", **{header: "cross-site"}) as browser:

@@ -8,9 +8,11 @@ from contextlib import aclosing
 from typing import Any, Final
 
 import aiohttp
+import msgspec
 from msgspec.structs import replace
 
 from wsaios.inference.anthropic.allowance import Allowance
+from wsaios.inference.anthropic.native import NativeEvents
 from wsaios.inference.anthropic.prompt_cache import PromptCache
 from wsaios.inference.anthropic.requests import Translation, translate
 from wsaios.inference.anthropic.responses import ChatChunks, chat_response
@@ -19,6 +21,7 @@ from wsaios.inference.backend import OnAllowance
 from wsaios.inference.conversation_memory import current_caller
 from wsaios.inference.endpoints.server import Server
 from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.formats.native_messages import NATIVE_MESSAGE, NATIVE_REQUEST
 from wsaios.inference.openai.answers import summary_of
 from wsaios.inference.openai.client import HttpClient
 from wsaios.kernel.ports.model import UnusableAnswer
@@ -44,7 +47,7 @@ class MessagesClient(HttpClient):
             message = await super().post(server, _MESSAGES, translation.request)
         if translation.demands.answer is not None:
             _remove_code_fences(message)
-        response = chat_response(message, int(time.time()), translation.demands.instruction)
+        response = _response_of(message, body, translation)
         await self._finish(server, translation, message["content"], response)
         return response
 
@@ -52,17 +55,20 @@ class MessagesClient(HttpClient):
         """Send a request and yield the translated chunks, then None if the answer has ended."""
         translation, _ = self._prepared(server, path, body)
         request = translation.request | {"stream": True}
-        instruction = translation.demands.instruction
-        chunks = ChatChunks(int(time.time()), instruction, with_tools="tools" in request)
+        chunks = ChatChunks(int(time.time()), translation.demands.instruction, with_tools="tools" in request)
+        native = NativeEvents(server.key) if body.get(NATIVE_REQUEST) else None
         async with aclosing(super().events(server, _MESSAGES, request)) as events:
             async for event in events:
                 if event is None:
                     continue
                 # A server that does not stream answers with the whole message.
                 whole = event.get("type") == "message"
-                if chunk := chat_response(event, int(time.time()), instruction) if whole else chunks.chunk_of(event):
-                    if whole or chunks.stopped:
-                        await self._finish(server, translation, event["content"] if whole else chunks.content(), chunk)
+                chunk = _response_of(event, body, translation) if whole else chunks.chunk_of(event)
+                if chunk and (whole or chunks.stopped):
+                    await self._finish(server, translation, event["content"] if whole else chunks.content(), chunk)
+                if native and not whole:
+                    chunk = native.chunk_with(event, chunk)
+                if chunk:
                     yield chunk
                 if whole or (chunks.stopped and event.get("type") == "message_stop"):
                     yield None
@@ -102,6 +108,13 @@ class MessagesClient(HttpClient):
     def _read_limits(self, response: aiohttp.ClientResponse) -> None:
         super()._read_limits(response)
         self._allowance.read(response.headers)
+
+
+def _response_of(message: dict[str, Any], body: Mapping[str, Any], translation: Translation) -> dict[str, Any]:
+    response = chat_response(message, int(time.time()), translation.demands.instruction)
+    if body.get(NATIVE_REQUEST):
+        response["choices"][0]["message"][NATIVE_MESSAGE] = msgspec.json.encode(message).decode()
+    return response
 
 
 def _remove_code_fences(message: dict[str, Any]) -> None:

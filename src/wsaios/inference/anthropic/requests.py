@@ -7,11 +7,13 @@ from typing import Any, Final, NamedTuple
 from wsaios.definitions.json_schema import compile_schema
 from wsaios.inference.anthropic.demands import Demands
 from wsaios.inference.anthropic.messages import add_marker, conversation_of
+from wsaios.inference.anthropic.native import native_conversation
 from wsaios.inference.anthropic.parameters import NEUTRAL_SAMPLING, fit_sampling, fit_thinking, thinks
 from wsaios.inference.anthropic.rules import Rules, rules_of
 from wsaios.inference.anthropic.schemas import StrictSchemas, enforceable
 from wsaios.inference.anthropic.signed_turns import Recall, keys_of, restore_turns
 from wsaios.inference.errors import InvalidRequest
+from wsaios.inference.formats.native_messages import NATIVE_REQUEST
 from wsaios.inference.formats.neutral_params import effective_params, neutral_value
 from wsaios.kernel.errors import MissingExtra
 
@@ -66,7 +68,8 @@ def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: No
         raise InvalidRequest(f"Anthropic's API has no parameter {min(unsupported)!r}")
     if "system" in request:
         raise InvalidRequest("'system' cannot be a parameter; give it as the system text or as a message")
-    system, turns = conversation_of(request["messages"])
+    is_native = request.pop(NATIVE_REQUEST, False)
+    system, turns = (native_conversation if is_native else conversation_of)(request["messages"])
     request["messages"] = turns
     schemas = StrictSchemas(rules)
     binds = rules is not None and rules.binds_thinking
@@ -80,7 +83,8 @@ def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: No
             system.append({"type": "text", "text": f"Answer {wanted}"})
         if "tools" in request:
             request["tools"] = [_tool(tool, schemas, demands) for tool in request["tools"]]
-        _translate_tool_choice(request, rules, demands)
+        # A native answer has no place for words that we add, and Claude signs its thinking together with them.
+        _translate_tool_choice(request, None if is_native else rules, demands)
         request |= {"system": system} if system else {}
         conversation = restore_turns(request, recall, binds=binds) if with_tools else b""
     except (KeyError, TypeError, AttributeError) as error:

@@ -37,7 +37,7 @@ def _has_room_for_object(labels: Iterable[str], params: Mapping[str, Any]) -> bo
 
 
 def _exact(schema: dict[str, Any]) -> dict[str, Any]:
-    return {"type": "json_schema", "json_schema": {"name": "result", "schema": schema, "strict": _is_strict(schema)}}
+    return {"type": "json_schema", "json_schema": {"name": "result", "schema": schema, "strict": is_strict(schema)}}
 
 
 def _wrapped(schema: dict[str, Any], key: str) -> dict[str, Any]:
@@ -61,10 +61,10 @@ def _moved(node: Any, root: str) -> Any:
     return copy
 
 
-def _is_strict(node: object) -> bool:
+def is_strict(node: object) -> bool:
     """Return whether every object requires all its properties and allows no others, as OpenAI's strict mode demands."""
     if isinstance(node, list):
-        return all(map(_is_strict, node))
+        return all(map(is_strict, node))
     if not isinstance(node, dict):
         return True
     properties = node.get("properties", {})
@@ -76,4 +76,4 @@ def _is_strict(node: object) -> bool:
         and all(name in required for name in properties)
     ):
         return False
-    return all(map(_is_strict, node.values()))
+    return all(map(is_strict, node.values()))

@@ -61,11 +61,12 @@ class Adapter:
     Attributes:
         rules: Those of the model's family, as corrected by the server's refusals. Unless the family is declared, it is
             guessed from the name that the server is asked for, until an answer names a model that is known.
+        is_translated: Whether the server has another API than OpenAI's, to which the client translates.
     """
 
     def __init__(self, config: ModelConfig, endpoint: EndpointConfig, say: Callable[[str], None]) -> None:
         self._model = config.family or endpoint.model or ""
-        self._translated = config.backend != OPENAI
+        self.is_translated = config.backend != OPENAI
         self._defaults = config.params
         self._say = say
         self._starts = SharedStarts(expects_system=False)
@@ -74,8 +75,8 @@ class Adapter:
         self._answered_name = ""
         self._cloud = "Azure" if re.search(AZURE_URL, endpoint.base_url) else cloud_of(endpoint.base_url)
         self._shutdown = shutdown_warning(self._model, datetime.now(UTC).date(), self._cloud)
-        self.rules = UNKNOWN if self._translated else rules_of(self._model)
-        self._may_need_breakpoints = not self._translated and self.rules is UNKNOWN
+        self.rules = UNKNOWN if self.is_translated else rules_of(self._model)
+        self._may_need_breakpoints = not self.is_translated and self.rules is UNKNOWN
 
     def warn_of_shutdown(self) -> None:
         """Tell the user, once, if the model has been shut down or soon will be."""
@@ -89,7 +90,7 @@ class Adapter:
         self._answered_name = name = origin.version
         if rules_of(name) is UNKNOWN and shutdown_of(name, self._cloud) is None:
             return
-        if not self._translated and rules_of(name) is not rules_of(self._model):
+        if not self.is_translated and rules_of(name) is not rules_of(self._model):
             self.rules = rules_of(name)
             self._may_need_breakpoints = False
         is_other_shutdown = shutdown_of(name, self._cloud) != shutdown_of(self._model, self._cloud)
@@ -178,7 +179,7 @@ class Adapter:
         return _added(asked, apply_rules(asked, self.rules)) | markers != set(added)
 
     def _rules_after(self, error: ApiError, rules: Rules, asked: Body, added: frozenset[str]) -> Rules:
-        if self._translated or "messages" not in asked:
+        if self.is_translated or "messages" not in asked:
             return rules
         untried = () if blames_input(error) or blames_attachment(error) else added - self._accepted
         given = [name for name in asked if asked[name] is not None]

@@ -5,7 +5,9 @@ from typing import TYPE_CHECKING
 
 from wsaios.inference.backend import OnChunk
 from wsaios.inference.endpoints.server import Server
+from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.model_rules import Rules, apply_rules
+from wsaios.inference.formats.native_messages import NATIVE_REQUEST
 from wsaios.inference.formats.requests import RESPONSES
 from wsaios.inference.openai.adapter import Adapters
 from wsaios.inference.openai.answers import whole_response
@@ -40,6 +42,9 @@ class Forwarder:
         url = given.request.url
         body = given.request.body
         adapter = self._adapters.of(server)
+        if NATIVE_REQUEST in body and not adapter.is_translated:
+            # The gateway went by the prefix of the model's name, but the server takes that name as written.
+            raise InvalidRequest('this server lacks Anthropic\'s API; to use /v1/messages, set backend = "openai"')
         if url == RESPONSES:
             # A translation to chat has to name the token limit as the model does.
             params = apply_rules(given.params, Rules(token_limit=adapter.rules.token_limit))

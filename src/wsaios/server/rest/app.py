@@ -14,6 +14,8 @@ from typing_extensions import TypedDict
 from wsaios.kernel.version import __version__
 from wsaios.scheduler.api import http_frames
 from wsaios.server.rest import openapi, problems
+from wsaios.server.rest.anthropic import routes as anthropic_api
+from wsaios.server.rest.anthropic.errors import error_response as anthropic_error_response
 from wsaios.server.rest.gateway import Gateway
 from wsaios.server.rest.leader_link import CHALLENGE, PROOF
 from wsaios.server.rest.openai import app as openai_api
@@ -45,6 +47,7 @@ from wsaios.server.rest.routing import API, Routes
 ROUTES: Final = (
     openai_api.ONLINE_ROUTES,
     tasks.routes,
+    anthropic_api.routes,
     batch_uploads.routes,
     batch_estimates.routes,
     batches.routes,
@@ -142,6 +145,8 @@ def _untraced(scope: Scope) -> bool:
 async def _answer_error(request: Request, error: Exception) -> Response:
     if isinstance(error, HTTPException) and error.status_code in _NO_ROUTE:
         error = _with_routes(request, error)
+    if anthropic_api.serves(request):
+        return anthropic_error_response(error)
     if openai_api.serves(request):
         return openai_api.error_response(error)
     return problems.problem_response(error)
@@ -150,5 +155,7 @@ async def _answer_error(request: Request, error: Exception) -> Response:
 def _with_routes(request: Request, error: HTTPException) -> HTTPException:
     """Return the error for a route that does not exist, with those that do."""
     asked = f"{request.method:.20} {request.scope['path']:.200}"
-    existing = f"the OpenAI API has {openai_api.list_routes()}; /docs describes these and the routes under {API}"
+    operations = (operation for group in ROUTES if group.third_party for operation in group.operations)
+    listed = ", ".join(f"{operation.method} {operation.template}" for operation in operations)
+    existing = f"the gateway has {listed}; /docs describes these and the routes under {API}"
     return HTTPException(error.status_code, f"there is no route {asked}; {existing}", error.headers)

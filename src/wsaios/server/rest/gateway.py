@@ -111,6 +111,7 @@ class Gateway:
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
         models_listed_last: The names of the models that ``/v1/models`` lists after all others.
         body_bytes: The size of the JSON bodies that are in memory, by tenant.
+        logged_left_out: The names that the log has given as left out of requests to ``/v1/messages``.
         model_bytes: The limit on a request to a model.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
@@ -139,5 +140,6 @@ class Gateway:
     models_listed_last: frozenset[str]
     model_bytes: int = MODEL_BYTES
     body_bytes: Counter[str] = field(default_factory=Counter)
+    logged_left_out: set[str] = field(default_factory=set)
     waits: Waits = field(default_factory=Waits)
     protocols: Protocols = field(default_factory=Protocols)

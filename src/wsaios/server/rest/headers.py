@@ -34,6 +34,18 @@ def credentials_in(scope: Scope) -> Credentials:
     return None, next(iter(tls.get("client_cert_chain", ())), None)
 
 
+def credentials_or_api_key(scope: Scope, *, knows_certificates: bool) -> Credentials:
+    """Return what `credentials_in` does if that can identify the caller, and otherwise the header x-api-key.
+
+    Anthropic's clients send their key there. It comes last, because it may also be meant for a proxy.
+    """
+    credential, certificate = credentials_in(scope)
+    if credential or (certificate and knows_certificates):
+        return credential, certificate
+    key = (header(scope, b"x-api-key") or "").strip()
+    return (key, None) if key else (credential, certificate)
+
+
 def idempotency_key(scope: Scope) -> str | None:
     """Return the header Idempotency-Key. Raise InvalidInput if it is not a valid name."""
     key = header(scope, b"idempotency-key")

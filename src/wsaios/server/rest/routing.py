@@ -28,7 +28,7 @@ from wsaios.server.access.guard import Guard
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.gateway import Gateway
-from wsaios.server.rest.headers import Credentials, credentials_in
+from wsaios.server.rest.headers import Credentials, credentials_in, credentials_or_api_key
 from wsaios.server.rest.problems import is_private, problem_response
 
 API: Final = "/api/v1"
@@ -48,6 +48,7 @@ class Call:
 
     request: Request
     gateway: Gateway
+    credentials: Credentials = field(repr=False)
     identity: Identity
     guard: Guard
     headers: dict[str, str]
@@ -63,7 +64,7 @@ class Call:
 
         Return the monotonic time until which this check holds.
         """
-        credential, certificate = credentials_in(self.request.scope)
+        credential, certificate = self.credentials
         await self.gateway.access.authenticate(credential, certificate)
         return self.gateway.access.trusted_until_s(credential)
 
@@ -110,11 +111,11 @@ class Operation:
         """Return whether this is the route's own method and path, and the path has no parameters."""
         return method == self.method and path == self.path and not self.in_path
 
-    def arguments(self, request: Request) -> dict[str, Any]:
+    def arguments(self, request: Request, *, ignores_unknown: bool) -> dict[str, Any]:
         """Convert the path and query parameters.
 
         Raises:
-            InvalidInput: lists every parameter that is unknown or invalid.
+            InvalidInput: lists every parameter that is invalid, or unknown unless the route `ignores_unknown` ones.
         """
         if not request.path_params and not request.scope["query_string"]:
             return {}
@@ -122,13 +123,13 @@ class Operation:
         wrong: list[Violation] = []
         if request.scope["query_string"]:
             for name in request.query_params:
-                if name not in self.parameters or name in self.in_path:
+                if name in self.parameters and name not in self.in_path:
+                    values = request.query_params.getlist(name)
+                    given[name] = values if get_origin(self.parameters[name][0]) is tuple else values[-1]
+                elif not ignores_unknown:
                     in_query = [parameter for parameter in self.parameters if parameter not in self.in_path]
                     known = ", ".join(in_query) or "none"
                     wrong.append(Violation(("query", name), f"unknown parameter; this route takes {known}"))
-                    continue
-                values = request.query_params.getlist(name)
-                given[name] = values if get_origin(self.parameters[name][0]) is tuple else values[-1]
         arguments = {}
         for name in given.keys() & self.parameters.keys():
             try:
@@ -143,7 +144,11 @@ class Operation:
 class Routes:
     """The operations of one subject. `render_error` turns an error into the answer that their protocol expects.
 
-    `error_type` documents that answer, unless it is a problem. `request_ids` adds the header x-request-id.
+    Attributes:
+        error_type: Documents that answer, unless it is a problem.
+        request_id_header: The header in which each answer gets an id, if any.
+        third_party: The routes serve the clients of a provider's API. So they ignore query parameters that they do not
+            know, and also take a key in the header x-api-key.
     """
 
     def __init__(
@@ -153,14 +158,16 @@ class Routes:
         render_error: RenderError = problem_response,
         *,
         error_type: type | None = None,
-        request_ids: bool = False,
+        request_id_header: str = "",
+        third_party: bool = False,
     ) -> None:
         self.tag = tag
         self.error_type = error_type
-        self._request_ids = request_ids
+        self.request_id_header = request_id_header
+        self.third_party = third_party
+        self.render_error = render_error
         self.operations: list[Operation] = []
         self._prefix = prefix
-        self._render_error = render_error
 
     def add(self, method: str, path: str, role: Role, **options: Any) -> Callable[[F], F]:
         """Return a decorator that declares a route; `options` are the other fields of `Operation`."""
@@ -176,7 +183,7 @@ class Routes:
         return [
             Route(
                 operation.path,
-                Endpoint(operation, gateway, self._render_error, request_ids=self._request_ids),
+                Endpoint(operation, gateway, self),
                 methods=[operation.method],
                 name=operation.function.__name__,
             )
@@ -187,11 +194,10 @@ class Routes:
 class Endpoint:
     """The ASGI app of one operation. It checks the caller before it reads any of the body."""
 
-    def __init__(self, operation: Operation, gateway: Gateway, render_error: RenderError, *, request_ids: bool) -> None:
+    def __init__(self, operation: Operation, gateway: Gateway, group: Routes) -> None:
         self.operation = operation
-        self._request_ids = request_ids
         self._gateway = gateway
-        self._render_error = render_error
+        self._group = group
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer a request."""
@@ -204,7 +210,10 @@ class Endpoint:
             return message
 
         request = Request(scope, receive_checked)
-        credentials = credentials_in(scope)
+        if self._group.third_party:
+            credentials = credentials_or_api_key(scope, knows_certificates=self._gateway.access.identify is not None)
+        else:
+            credentials = credentials_in(scope)
         try:
             response = await self._answer(request, credentials)
         except ClientDisconnect:
@@ -213,13 +222,15 @@ class Endpoint:
             if not self._gateway.waits.closed:
                 raise
             repeatable = self.operation.model_request or self.operation.method == "GET"
-            response = self._render_error(shutdown_error() if repeatable else Unacknowledged("the server stopped"))
+            response = self._group.render_error(
+                shutdown_error() if repeatable else Unacknowledged("the server stopped")
+            )
         except Exception as error:  # noqa: BLE001  # every failure gets an answer in the protocol's own form
             log_failure(self._gateway.log, self.operation.template, error)
-            response = self._render_error(error)
+            response = self._group.render_error(error)
             drop_tracebacks(error)
-        if self._request_ids:
-            response.headers.setdefault("x-request-id", f"req_{uuid4().hex}")
+        if self._group.request_id_header:
+            response.headers.setdefault(self._group.request_id_header, f"req_{uuid4().hex}")
         await response(scope, receive, send)
 
     async def _answer(self, request: Request, credentials: Credentials) -> Response:
@@ -231,10 +242,9 @@ class Endpoint:
             await access.throttle(identity)
         guard = access.guard(identity)
         guard.require(operation.role)
-        arguments = operation.arguments(request)
-        call = Call(
-            request, self._gateway, identity, guard, {}, bodies.HeldBody(self._gateway.body_bytes, identity.tenant)
-        )
+        arguments = operation.arguments(request, ignores_unknown=self._group.third_party)
+        held = bodies.HeldBody(self._gateway.body_bytes, identity.tenant)
+        call = Call(request, self._gateway, credentials, identity, guard, {}, held)
         if operation.body_bytes > bodies.BODY_BYTES and not operation.model_request and not bodies.is_small(request):
             # The tenant's other large bodies wait unread, so that only one of them is in memory.
             async with turn("large body", identity.tenant):

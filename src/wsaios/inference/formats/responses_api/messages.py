@@ -75,7 +75,7 @@ class _Conversation:
                 self._add_call(path, item)
             case "function_call_output" | "custom_tool_call_output":
                 call_id = required(f"{path}.call_id", item.get("call_id"), str)
-                content = _joined(_content(f"{path}.output", item.get("output")))
+                content = joined_parts(_content(f"{path}.output", item.get("output")))
                 self.messages.append({"role": "tool", "tool_call_id": call_id, "content": content} | _marker(item))
             case "reasoning":
                 # Some clients keep only the summary, in which our streams have the text.
@@ -146,7 +146,7 @@ def _content(path: str, content: object) -> str | list[dict[str, Any]]:
     if not isinstance(content, list):
         return required(path, content, str)
     parts = [_part(at, part) | _marker(part) for at, part in objects(path, content)]
-    return _joined(parts) if len(parts) == 1 else parts
+    return joined_parts(parts) if len(parts) == 1 else parts
 
 
 def _text(path: str, content: object) -> str | list[dict[str, Any]]:
@@ -154,10 +154,10 @@ def _text(path: str, content: object) -> str | list[dict[str, Any]]:
         for at, given in objects(path, content):
             if _part(at, given)["type"] != "text":
                 raise untranslatable(f"{at}.type", f"{given['type']!r} outside a user's message or a tool's output")
-    return _joined(_content(path, content))
+    return joined_parts(_content(path, content))
 
 
-def _joined(content: str | list[dict[str, Any]]) -> str | list[dict[str, Any]]:
+def joined_parts(content: str | list[dict[str, Any]]) -> str | list[dict[str, Any]]:
     """Return parts as one text, unless one is more than a text."""
     if isinstance(content, list) and all(part.keys() == {"type", "text"} for part in content):
         return "\n".join(part["text"] for part in content)

@@ -10,13 +10,12 @@ import msgspec
 from starlette.responses import Response
 
 from wsaios.kernel.errors import TaskFailed
-from wsaios.server.rest.headers import credentials_in
 from wsaios.server.rest.leader_link import CONNECTION_ERRORS
 from wsaios.server.rest.online_calls import OnlineCall
-from wsaios.server.rest.openai.stream_formats import ChatFormat, ResponsesFormat
+from wsaios.server.rest.openai.stream_formats import StreamFormat
 from wsaios.server.rest.routing import Call
 
-_REQUEST_HEADERS: Final = ("authorization", "traceparent", "tracestate")
+_REQUEST_HEADERS: Final = ("traceparent", "tracestate")
 _RESPONSE_HEADERS: Final = ("content-type", "retry-after", "retry-after-ms", "x-should-retry", "www-authenticate")
 _EVENT_END: Final = b"\n\n"
 
@@ -31,15 +30,13 @@ class LeaderRefusal(Exception):
 
 def is_forwardable(call: Call) -> bool:
     """Return whether a streamed call can go to the leader. A client certificate cannot be passed on."""
-    return call.gateway.leader.may_forward(call.request.headers) and credentials_in(call.request.scope)[1] is None
+    return call.gateway.leader.may_forward(call.request.headers) and call.credentials[1] is None
 
 
 class ForwardedStream:
     """One stream and its format. Its chunks are whole events, including the one that ends the stream."""
 
-    END: Final = b""
-
-    def __init__(self, call: Call, online: OnlineCall, stream_format: ChatFormat | ResponsesFormat) -> None:
+    def __init__(self, call: Call, online: OnlineCall, stream_format: StreamFormat) -> None:
         self._call = call
         self._online = online
         self._format = stream_format
@@ -47,6 +44,10 @@ class ForwardedStream:
     def events(self, chunks: list[bytes]) -> bytes:
         """Return the events that `chunks` has yielded."""
         return b"".join(chunks)
+
+    def end(self) -> bytes:
+        """Return no further event."""
+        return b""
 
     def failure(self, document: dict[str, Any]) -> bytes:
         """Return the last events of a stream that failed on this side."""
@@ -61,6 +62,7 @@ class ForwardedStream:
         """
         given = self._call.request.headers
         headers = {name: given[name] for name in _REQUEST_HEADERS if name in given}
+        headers["authorization"] = f"Bearer {self._call.credentials[0]}"
         body = msgspec.json.encode(self._online.body | {"stream": True})
         try:
             response = await self._call.gateway.leader.post(self._online.url, body, headers)
@@ -87,4 +89,4 @@ class ForwardedStream:
         async with aclosing(self._call.gateway.online.answer(self._call.guard, self._online)) as answer:
             async for chunks in answer:
                 yield [self._format.events(chunks)] if chunks else []
-        yield [self._format.END]
+        yield [self._format.end()]

@@ -24,7 +24,7 @@ from wsaios.server.rest.openai.errors import ErrorDetail, ErrorObject, Refusal, 
 from wsaios.server.rest.openai.forwarded import ForwardedStream, LeaderRefusal, is_forwardable
 from wsaios.server.rest.openai.models import handler_of
 from wsaios.server.rest.openai.routing import openai_routes
-from wsaios.server.rest.openai.stream_formats import ChatFormat, ResponsesFormat
+from wsaios.server.rest.openai.stream_formats import ChatFormat, ResponsesFormat, StreamFormat
 from wsaios.server.rest.routing import Call, drop_tracebacks, shutdown_error
 
 routes: Final = openai_routes()
@@ -34,7 +34,6 @@ _MAX_INPUTS: Final = 2048
 _CLIENT_LEFT: Final = 499
 T = TypeVar("T")
 Chunks = AsyncGenerator[list[bytes], None]
-StreamFormat = ChatFormat | ResponsesFormat | ForwardedStream
 
 
 @routes.add("POST", "/chat/completions", Role.SUBMITTER, model_request=True, produces=_PRODUCES | event_stream.PRODUCES)
@@ -62,12 +61,16 @@ async def openai_create_embeddings(call: Call, body: dict[str, Any]) -> Response
 
 
 async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
-    """Wait for the first chunk before sending a status, so that an early failure gets its own.
+    stream_format = ResponsesFormat() if url == RESPONSES else ChatFormat()
+    return await answer_online(call, checked_call(call, url, body), stream_format)
+
+
+async def answer_online(call: Call, online: OnlineCall, stream_format: StreamFormat) -> Response:
+    """Run a call. Wait for the first chunk before sending a status, so that an early failure gets its own.
 
     A stream waits only until its first keep-alive comment is due, because proxies drop a silent connection.
     """
-    online = _checked(call, url, body)
-    chunks, stream_format = _source_of(call, online)
+    chunks, stream_format = _source_of(call, online, stream_format)
     async with AsyncExitStack() as unless_streamed:
         unless_streamed.push_async_callback(chunks.aclose)
         try:
@@ -87,16 +90,16 @@ async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
         return _ChunkStream(call, first, chunks, stream_format)
 
 
-def _source_of(call: Call, online: OnlineCall) -> tuple[Chunks, StreamFormat]:
+def _source_of(call: Call, online: OnlineCall, stream_format: StreamFormat) -> tuple[Chunks, StreamFormat]:
     """Return the chunks of an answer, and the format in which to stream them."""
-    stream_format = ResponsesFormat() if online.url == RESPONSES else ChatFormat()
     if online.streamed and is_forwardable(call):
         forwarded = ForwardedStream(call, online, stream_format)
         return forwarded.chunks(), forwarded
     return call.gateway.online.answer(call.guard, online), stream_format
 
 
-def _checked(call: Call, url: str, body: dict[str, Any]) -> OnlineCall:
+def checked_call(call: Call, url: str, body: dict[str, Any]) -> OnlineCall:
+    """Return the call for a request, whose `body` loses ``stream``. Raise the error for an invalid one."""
     for name in ("model", INPUT_FIELDS[url]):
         if body.get(name) is None:
             raise missing(name)
@@ -167,6 +170,7 @@ async def _unless_disconnected(receive: Receive, work: Awaitable[T]) -> T | None
 
 
 class _ChunkStream(Response):
+    status_code = 200
     media_type = event_stream.MEDIA_TYPE
 
     def __init__(self, call: Call, first: list[bytes], rest: Chunks, stream_format: StreamFormat) -> None:
@@ -181,7 +185,7 @@ class _ChunkStream(Response):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002  # ASGI's signature
         async with aclosing(self._rest):
             try:
-                await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+                await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
                 last = await _unless_disconnected(receive, self._send_chunks(send))
             except asyncio.CancelledError:
                 if not self._call.gateway.waits.closed:
@@ -209,7 +213,7 @@ class _ChunkStream(Response):
         except WsaiosError as error:
             drop_tracebacks(error)
             return self._error_event(*(_failure(error) if isinstance(error, TaskFailed) else error_of(error)))
-        return self._format.END
+        return self._format.end()
 
     def _error_event(self, status: int, document: object) -> bytes:
         """Return the end of a failed stream. The response's own status is already sent, so the error names it."""

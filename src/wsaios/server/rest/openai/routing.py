@@ -10,4 +10,6 @@ PREFIX: Final = "/v1"
 
 def openai_routes() -> Routes:
     """Return an empty group of routes under /v1, which answers errors as OpenAI does."""
-    return Routes("openai", PREFIX, error_response, error_type=ErrorObject, request_ids=True)
+    return Routes(
+        "openai", PREFIX, error_response, error_type=ErrorObject, request_id_header="x-request-id", third_party=True
+    )

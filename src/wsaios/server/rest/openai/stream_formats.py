@@ -1,6 +1,6 @@
 """Write the chunks of a streamed answer, and its end, as Server-Sent Events."""
 
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -16,14 +16,29 @@ class _Event(msgspec.Struct):
 _EVENT: Final = msgspec.json.Decoder(_Event)
 
 
+class StreamFormat(Protocol):
+    """Writes one stream."""
+
+    def events(self, chunks: list[bytes]) -> bytes:
+        """Return the events for one or more chunks."""
+
+    def end(self) -> bytes:
+        """Return the last events of a stream whose chunks have all arrived."""
+
+    def failure(self, document: dict[str, Any]) -> bytes:
+        """Return the last events of a stream that failed with this error response."""
+
+
 class ChatFormat:
     """The events of the chat and completions APIs, which have no names."""
-
-    END: Final = b"data: [DONE]\n\n"
 
     def events(self, chunks: list[bytes]) -> bytes:
         """Return an event for each JSON chunk. There must be at least one."""
         return b"data: %s\n\n" % b"\n\ndata: ".join(chunks)
+
+    def end(self) -> bytes:
+        """Return the last event of a stream whose chunks have all arrived."""
+        return b"data: [DONE]\n\n"
 
     def failure(self, document: dict[str, Any]) -> bytes:
         """Return the last event of a stream that failed with this error response."""
@@ -32,8 +47,6 @@ class ChatFormat:
 
 class ResponsesFormat:
     """The events of one stream of the Responses API, which are named and numbered. The last chunk ends it."""
-
-    END: Final = b""
 
     def __init__(self) -> None:
         self._sent = 0
@@ -54,6 +67,10 @@ class ResponsesFormat:
         return b"".join(
             b"event: %s\ndata: %s\n\n" % name_and_chunk for name_and_chunk in zip(names, chunks, strict=True)
         )
+
+    def end(self) -> bytes:
+        """Return no further event."""
+        return b""
 
     def failure(self, document: dict[str, Any]) -> bytes:
         """Return the last events of a stream that failed with this error response."""

@@ -1,0 +1,58 @@
+"""Render errors as the error objects of Anthropic's API."""
+
+from http import HTTPStatus
+from typing import Any, Final, Literal
+
+import msgspec
+from starlette.responses import Response
+
+from wsaios.server.rest.openai import errors as openai_errors
+
+_TYPES: Final = {
+    401: "authentication_error",
+    402: "billing_error",
+    403: "permission_error",
+    404: "not_found_error",
+    413: "request_too_large",
+    429: "rate_limit_error",
+    503: "overloaded_error",
+    504: "timeout_error",
+    529: "overloaded_error",
+}
+
+
+class AnthropicErrorDetail(msgspec.Struct):
+    """What went wrong."""
+
+    type: str
+    message: str
+
+
+class AnthropicError(msgspec.Struct, kw_only=True):
+    """An error of Anthropic's API."""
+
+    type: Literal["error"] = "error"
+    error: AnthropicErrorDetail
+
+
+def error_of(status: int, message: object) -> AnthropicError:
+    """Return the body, or the event, for an error with this HTTP status."""
+    general = "invalid_request_error" if status < HTTPStatus.INTERNAL_SERVER_ERROR else "api_error"
+    return AnthropicError(error=AnthropicErrorDetail(_TYPES.get(status, general), str(message)))
+
+
+def error_response(error: Exception) -> Response:
+    """Return the answer to a request that failed."""
+    return translated_error(openai_errors.error_response(error))
+
+
+def translated_error(response: Response) -> Response:
+    """Return an error response of the chat API in Anthropic's form, with the same status, message and headers."""
+    try:
+        message = msgspec.json.decode(response.body, type=dict[str, dict[str, Any]])["error"]["message"]
+    except (msgspec.MsgspecError, KeyError):
+        # A proxy between a standby and its leader may have answered.
+        message = bytes(response.body).decode(errors="replace")
+    headers = {name: value for name, value in response.headers.items() if not name.startswith("content-")}
+    body = msgspec.json.encode(error_of(response.status_code, message))
+    return Response(body, response.status_code, headers, "application/json")

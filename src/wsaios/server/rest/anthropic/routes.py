@@ -1,0 +1,97 @@
+"""The routes of Anthropic's Messages API."""
+
+import secrets
+from http import HTTPStatus
+from typing import Any, Final
+
+import msgspec
+from starlette.requests import Request
+from starlette.responses import Response
+
+from wsaios.inference.formats.requests import CHAT
+from wsaios.inference.formats.responses_api.fields import required
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports.model import UnusableAnswer
+from wsaios.server.access.identity import Role
+from wsaios.server.rest import event_stream
+from wsaios.server.rest.anthropic.errors import AnthropicError, error_response, translated_error
+from wsaios.server.rest.anthropic.from_chat import TranslatedAnswer
+from wsaios.server.rest.anthropic.native_answer import NativeAnswer
+from wsaios.server.rest.anthropic.stream_format import Answer, MessagesFormat
+from wsaios.server.rest.anthropic.to_chat import ChatRequest, chat_request
+from wsaios.server.rest.anthropic.token_estimate import estimate_request
+from wsaios.server.rest.openai.errors import Refusal
+from wsaios.server.rest.openai.models import handler_of
+from wsaios.server.rest.openai.online import answer_online, checked_call
+from wsaios.server.rest.openai.routing import PREFIX
+from wsaios.server.rest.routing import Call, Routes
+
+routes: Final = Routes(
+    "anthropic", PREFIX, error_response, error_type=AnthropicError, request_id_header="request-id", third_party=True
+)
+_JSON: Final = "application/json"
+_PRODUCES: Final = {_JSON: dict[str, Any]} | event_stream.PRODUCES
+_MAX_LOGGED_NAMES: Final = 500
+_MAX_NAME_CHARS: Final = 80
+
+
+class TokenCount(msgspec.Struct):
+    """An estimate of the tokens that a model reads."""
+
+    input_tokens: int
+
+
+@routes.add("POST", "/messages", Role.SUBMITTER, model_request=True, produces=_PRODUCES)
+async def anthropic_create_message(call: Call, body: dict[str, Any]) -> Response:
+    """Answer a request to Anthropic's Messages API, whole or as Server-Sent Events."""
+    request = _translated(call, body)
+    if required("max_tokens", body.get("max_tokens"), int) < 1:
+        raise InvalidInput("max_tokens", "must be at least 1")
+    online = checked_call(call, CHAT, request.body)
+    _log_left_out(call, request)
+    answer: Answer
+    if request.is_native:
+        answer = NativeAnswer(body["model"])
+    else:
+        answer = TranslatedAnswer(body["model"], secrets.token_hex(12), request.body.get("stop", ()))
+    response = await answer_online(call, online, MessagesFormat(answer))
+    if response.status_code != HTTPStatus.OK:
+        return translated_error(response)
+    if online.streamed:
+        return response
+    try:
+        answer.add(msgspec.json.decode(response.body))
+        answer.end()
+    except UnusableAnswer as error:
+        raise Refusal(HTTPStatus.BAD_GATEWAY, str(error)) from None
+    return Response(msgspec.json.encode(answer.message), media_type=_JSON)
+
+
+@routes.add("POST", "/messages/count_tokens", Role.SUBMITTER, model_request=True)
+async def anthropic_count_tokens(call: Call, body: dict[str, Any]) -> TokenCount:
+    """Estimate the input tokens of a request to Anthropic's Messages API. No model is called."""
+    return TokenCount(estimate_request(_translated(call, body).body))
+
+
+def serves(request: Request) -> bool:
+    """Return whether a request's path is /v1/messages or below it, whether or not it has a route."""
+    path: str = request.scope["path"]
+    return f"{path}/".removeprefix(request.scope.get("root_path", "")).startswith(f"{PREFIX}/messages/")
+
+
+def _translated(call: Call, body: dict[str, Any]) -> ChatRequest:
+    handler = handler_of(call, required("model", body.get("model"), str))
+    model = call.guard.specs[handler].model
+    return chat_request(body, "" if model is None else model.chat_model)
+
+
+def _log_left_out(call: Call, request: ChatRequest) -> None:
+    """Log each name once. Callers choose the names, so their number and their length are limited."""
+    logged = call.gateway.logged_left_out
+    betas = call.request.headers.get("anthropic-beta", "").split(",") if request.is_native else []
+    for name in (*request.left_out, *(f"anthropic-beta: {beta.strip()}" for beta in betas if beta)):
+        shown = name[:_MAX_NAME_CHARS]
+        if shown not in logged and len(logged) < _MAX_LOGGED_NAMES:
+            logged.add(shown)
+            message = "a part of a request to /v1/messages is left out, because the model cannot be given it"
+            call.gateway.log.warning(message, left_out=shown, model=request.body["model"])
