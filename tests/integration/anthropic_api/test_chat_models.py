@@ -133,6 +133,7 @@ def test_hints_are_left_out_and_each_is_logged_once(server, sent):
         ({"messages": [user(PDF | {"citations": {"enabled": True}})]}, "messages[0].content[0].citations"),
         ({"messages": [user({"type": "image", "source": {"type": "file"}})]}, "messages[0].content[0].source.type"),
         ({"messages": [user({"type": "container_upload"})]}, "container_upload"),
+        ({"messages": [*HELLO, {"role": "assistant", "content": "Well,"}]}, "continuing the assistant's message"),
         ({"messages": []}, "messages"),
         ({"max_tokens": None}, "max_tokens"),
         ({"max_tokens": True}, "max_tokens"),

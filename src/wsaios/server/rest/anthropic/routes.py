@@ -9,7 +9,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from wsaios.inference.formats.requests import CHAT
-from wsaios.inference.formats.responses_api.fields import required
+from wsaios.inference.formats.responses_api.fields import required, untranslatable
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import UnusableAnswer
 from wsaios.server.access.identity import Role
@@ -47,6 +47,9 @@ async def anthropic_create_message(call: Call, body: dict[str, Any]) -> Response
     request = _translated(call, body)
     if required("max_tokens", body.get("max_tokens"), int) < 1:
         raise InvalidInput("max_tokens", "must be at least 1")
+    if not request.is_native and request.body["messages"][-1]["role"] == "assistant":
+        # Chat does not define it: llama.cpp repeats that message in its answer, and other servers start a new one.
+        raise untranslatable("messages", "continuing the assistant's message")
     online = checked_call(call, CHAT, request.body)
     _log_left_out(call, request)
     answer: Answer

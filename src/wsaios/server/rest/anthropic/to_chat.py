@@ -22,7 +22,7 @@ _TRANSLATED: Final = (
     *("model", "stream", "system", "messages", "stop_sequences", "tools", "tool_choice"),
     *("output_config", "output_format", *_NUMBERS, *_REFUSED),
 )
-_FOR_ANTHROPIC: Final = {
+_FOR_ANTHROPIC: Final[dict[str, type]] = {
     "thinking": dict,
     "cache_control": dict,
     "metadata": dict,
@@ -97,7 +97,7 @@ def _native_fields(body: dict[str, Any], left_out: LeftOut) -> dict[str, Any]:
     left_out.add_others(body, *_TRANSLATED, *_FOR_ANTHROPIC)
     config = _output_config(body)
     left_out.add_others(config, "format", "effort")
-    fields = {name: optional(name, body.get(name), kind) for name, kind in _FOR_ANTHROPIC.items()}
+    fields: dict[str, Any] = {name: optional(name, body.get(name), kind) for name, kind in _FOR_ANTHROPIC.items()}
     fields["output_config"] = without_nulls({name: config.get(name) for name in ("format", "effort")})
     fields["tools"] = [tool for _, tool in objects("tools", body.get("tools"))]
     fields["tool_choice"] = optional("tool_choice", body.get("tool_choice"), dict)
