@@ -91,6 +91,8 @@ def test_a_rare_label_that_looks_mistyped_gets_a_warning_and_stays(common, rare)
         ("type A", "type B"),
         ("stage II", "stage III"),
         ("12", "21"),
+        ("score 1", "score -1"),
+        ("grade A", "grade A-"),
         ("relevant", "irrelevant"),
         ("internal", "external"),
         ("male", "female"),
@@ -101,6 +103,11 @@ def test_a_rare_label_that_looks_mistyped_gets_a_warning_and_stays(common, rare)
 )
 def test_a_rare_label_of_its_own_gets_no_warning(common, rare):
     assert not warnings_for([common] * 10 + ["other", rare])
+
+
+def test_a_label_in_two_widths_gets_a_warning_however_often_it_occurs():
+    (warning,) = warnings_for(["bug", "\uff42\uff55\uff47"] * 10)
+    assert "is the label of 10 examples in checked.csv, and is 'bug' in other characters" in warning
 
 
 @pytest.mark.parametrize("both", ["billing; delivery", "Billing, delivery", "billing/delivery", "billing、delivery"])

@@ -1,6 +1,7 @@
 """Find the labels of a table of examples that its author probably did not mean."""
 
 import re
+import unicodedata
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import combinations
@@ -15,8 +16,8 @@ from wsaios.tables.formats.header import folded
 
 _MISSING_VALUE: Final = re.compile(r"NA|<NA>|NaN|nan|NULL|\\N|#N/A|#(DIV/0|NUM|REF|VALUE)!|#NAME\?")
 """What R, pandas, databases and spreadsheets write into a cell that has no value."""
-_ORDINALS: Final = re.compile(r"\d+|(?<=[ _-])(?:[a-z]|[ivx]+)$")
-"""What tells apart the labels of a series, such as ``level 2`` and ``type b``."""
+_ORDINALS: Final = re.compile(r"(?:(?<!\w)-)?\d+|(?<=[ _-])(?:[a-z]|[ivx]+)[-+]?$")
+"""What tells apart the labels of a series, such as ``level 2``, ``-1`` and ``type b``."""
 _MAX_RARE_EXAMPLES: Final = 5
 _TIMES_AS_COMMON: Final = 3
 _MIN_CHARS_FOR_TYPO: Final = 4
@@ -28,17 +29,25 @@ def label_warnings(counts: Mapping[str, int], source: str) -> Iterator[str]:
     by_count = sorted(counts, key=counts.__getitem__, reverse=True)
     common = [label for label in by_count if counts[label] >= _TIMES_AS_COMMON]
     by_form = {folded_label(label): label for label in counts}
+    commonest_of_width = {_half_width(label): label for label in reversed(by_count)}
     keep = ", or else list the labels in " + option("labels")
     for label, count in counts.items():
         problem = f"warning: {label!r} is the label of {amount(count, 'example')} in {source}"
         if _MISSING_VALUE.fullmatch(label):
             yield f"{problem}; empty those cells if they have no label" + keep
+        elif (twin := commonest_of_width[_half_width(label)]) != label:
+            yield f"{problem}, and is {twin!r} in other characters; correct those cells" + keep
         elif count <= _MAX_RARE_EXAMPLES:
             commoner = [other for other in common if counts[other] >= _TIMES_AS_COMMON * count]
             if meant := next((other for other in commoner if _is_typo(label, other)), None):
                 yield f"{problem}, and looks like {meant!r} mistyped; correct those cells" + keep
             elif (parts := _labels_within(label, by_form)) and not set(parts).isdisjoint(commoner):
                 yield f"{problem}, and looks like the labels {listed(parts)}; give each row one of them" + keep
+
+
+def _half_width(label: str) -> str:
+    """Return a label's `folded_label` without the full-width letters and digits of East Asian keyboards."""
+    return folded_label(unicodedata.normalize("NFKC", label))
 
 
 def _labels_within(label: str, by_form: Mapping[str, str]) -> list[str]:
