@@ -45,7 +45,8 @@ class EarlierTexts:
         self._answered = answered
         self._history = _history_of(plan, ask)
         self._runs_function = not all(stage.startswith(MODEL) for stage in plan.request.stages)
-        self._kept: Mapping[int, Any] = {}
+        # By row number, the texts that the plan has in place of today's.
+        self._earlier_texts: Mapping[int, Any] = {}
         self._has_chosen = False
         self._notes: list[str] = []
 
@@ -55,7 +56,7 @@ class EarlierTexts:
         table = self._plan.table
         if not isinstance(table, DocumentTable):
             return []
-        return [number for number in self._kept if table.reading_of(number) == UNKNOWN_TEXT]
+        return [number for number in self._earlier_texts if table.reading_of(number) == UNKNOWN_TEXT]
 
     async def continues(self, batch: BatchView) -> bool:
         """Return whether this batch is continued. If so, the plan gets its texts.
@@ -64,7 +65,7 @@ class EarlierTexts:
             InvalidInput: the option ``reread`` would also pay for rows whose text is the same.
         """
         self._has_chosen = False
-        await self._use({})
+        await self._set_texts({})
         differing = await self._history.differences(batch)
         if not differing:
             return True
@@ -74,13 +75,13 @@ class EarlierTexts:
         if await self._is_outdated(batch, differing):
             return False
         self._has_chosen = False
-        await self._use(differing)
+        await self._set_texts(differing)
         return True
 
     async def choose(self) -> None:
         """Give the rows the texts for a new batch."""
         if not self._has_chosen:
-            await self._choose({})
+            await self._choose_texts({})
 
     def tell(self) -> None:
         """Show the notes on the texts that the plan has now."""
@@ -88,11 +89,11 @@ class EarlierTexts:
         table = plan.table
         for note in self._notes:
             plan.warn(note)
-        if self._kept:
+        if self._earlier_texts:
             effect = "asks again about only those"
             if self._runs_function:
                 effect = "uses today's texts, and runs functions again for all rows"
-            plan.warn(kept_note("the batch keeps its earlier text", table, self._kept, effect))
+            plan.warn(kept_note("the batch keeps its earlier text", table, self._earlier_texts, effect))
         if isinstance(table, DocumentTable) and table.needs_text and (unknown := self.unknown):
             plan.warn(f"the earlier text cannot be shown, so the column text is empty for {paths_of(table, unknown)}")
 
@@ -104,8 +105,8 @@ class EarlierTexts:
         succeeded = await self._succeeded(batch)
         if differing.keys() <= succeeded - await self._answered_numbers():
             return False
-        await self._choose(differing)
-        return self._kept != differing and succeeded <= await self._answered_numbers()
+        await self._choose_texts(differing)
+        return self._earlier_texts != differing and succeeded <= await self._answered_numbers()
 
     async def _check_reread(self, batch: BatchView, differing: Mapping[int, Any]) -> None:
         request = self._plan.request
@@ -122,11 +123,11 @@ class EarlierTexts:
         if not batch.finished and (request.max_cost is not None or request.token_budget is not None):
             self._notes.append(f"this starts a new batch; what {batch.id} has used does not count against its cap")
 
-    async def _choose(self, newest: Mapping[int, Any]) -> None:
+    async def _choose_texts(self, newest: Mapping[int, Any]) -> None:
         """Apply the second part of the rule. The texts in `newest` are tried before those of the history."""
         plan = self._plan
         self._has_chosen = True
-        await self._use({})
+        await self._set_texts({})
         if plan.request.fresh or plan.request.reread or not (plan.reuses or plan.request.model is None):
             return
         if not (batches := await self._related_batches()):
@@ -138,7 +139,7 @@ class EarlierTexts:
         async for candidates in self._history.candidates(batches, undecided):
             earlier = {number: text for number, text in candidates.texts.items() if text is not None}
             if candidates.is_certain:
-                await self._use({**self._kept, **earlier})
+                await self._set_texts({**self._earlier_texts, **earlier})
                 undecided.difference_update(candidates.texts)
             else:
                 undecided -= await self._keep_answered(earlier)
@@ -149,11 +150,18 @@ class EarlierTexts:
         """Give the rows those of these texts that have an answer, and return their numbers."""
         if not texts:
             return set()
-        kept = self._kept
-        await self._use({**kept, **texts})
-        numbers = texts.keys() & await self._answered_numbers()
-        await self._use({**kept, **{number: texts[number] for number in numbers}})
+        decided = self._earlier_texts
+        numbers = texts.keys() & await self._answered_with({**decided, **texts})
+        await self._set_texts({**decided, **{number: texts[number] for number in numbers}})
         return numbers
+
+    async def _answered_with(self, texts: Mapping[int, Any]) -> set[int]:
+        """Return the numbers of the rows that have an answer with these earlier texts.
+
+        The scheduler is asked about the plan's rows, so the plan has these texts until the caller sets the final ones.
+        """
+        await self._set_texts(texts)
+        return await self._answered_numbers()
 
     async def _related_batches(self) -> list[BatchView]:
         """Return the batches of the plan's function, or those that may have its prompt, newest first."""
@@ -181,10 +189,13 @@ class EarlierTexts:
         except WrongVersion:  # the scheduler is of an earlier release, and cannot tell
             return set()
 
-    async def _use(self, texts: Mapping[int, Any]) -> None:
-        changed = {number for number in {*texts, *self._kept} if texts.get(number) != self._kept.get(number)}
+    async def _set_texts(self, texts: Mapping[int, Any]) -> None:
+        """Give the rows these earlier texts, by row number, and all other rows today's."""
+        changed = {
+            number for number in {*texts, *self._earlier_texts} if texts.get(number) != self._earlier_texts.get(number)
+        }
         if changed:
-            self._kept = texts
+            self._earlier_texts = texts
             self._history.use(texts)
             await asyncio.to_thread(self._check_again, changed)
 
