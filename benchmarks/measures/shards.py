@@ -34,13 +34,13 @@ def measure(job: Job) -> Values:
     queued = -(-depth // BATCH)
     for index in range(queued):
         _push(executor, shards[index % n_shards], _made(spread, rng), index * BATCH)
-    executor.touched()
+    executor.take_touched()
     tasks = _made(spread, rng)
     used_s, begun = time.process_time(), time.perf_counter()
     for index in range(queued, queued + rounds):
         _push(executor, shards[index % n_shards], tasks, index * BATCH)
         tasks = _take(executor, take, _START_US + index * BATCH)
-        executor.touched()
+        executor.take_touched()
     wall_s, used_s = time.perf_counter() - begun, time.process_time() - used_s
     left = sum(window.ready(depth + BATCH) for window in executor.windows.values())
     if left != queued * BATCH:
@@ -72,6 +72,6 @@ def _take(executor: Executor, most: int, now_us: int) -> list[Task]:
         window = executor.choose(LANE)
         assert window is not None
         until, _ = executor.span(LANE, window.shard.handler)
-        taken += window.run(min(most, BATCH - len(taken)), until, now_us) or window.take(1, now_us)
+        taken += window.take_before(min(most, BATCH - len(taken)), until, now_us) or window.take(1, now_us)
         executor.touch(window)
     return taken

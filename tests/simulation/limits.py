@@ -293,7 +293,7 @@ def excused(after: After, task: Task, shard: Shard, lane: str) -> bool:
     _, promised = core.cycle.parking.promised.get(shard.concurrency_key, ((), 0))
     for number in (promised, *(number for limiter in _limiters(after).of(shard, lane) for number in limiter.queue)):
         window = core.executor.windows.get(number)
-        place = None if window is None else window.place()
+        place = None if window is None else window.position()
         if place is not None and place < (task.key, task.id):
             return True
     return False

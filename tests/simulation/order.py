@@ -64,7 +64,7 @@ class OrderCheck:
         """Look at what the step started and at what it left waiting."""
         self._look(after)
         slots, refs = after.core.executor.slots, after.core.executor.suspended.refs()
-        turns = {ref: reservation.turn for ref in refs if (reservation := slots.reservation(ref)) is not None}
+        turns = {ref: reservation.yield_state for ref in refs if (reservation := slots.reservation(ref)) is not None}
         self._stood = {
             ref: (turn.key, turn.priority_class, turn.tenant) for ref, turn in turns.items() if turn is not None
         }
@@ -120,9 +120,11 @@ class OrderCheck:
         shares = chosen is not None and chosen.fair is not None
         for ref in after.core.executor.suspended.refs():
             reservation = after.core.executor.slots.reservation(ref)
-            if reservation is None or reservation.turn is None or reservation.lane != lane:
+            if reservation is None or reservation.yield_state is None or reservation.lane != lane:
                 continue
-            stands = [(reservation.turn.key, reservation.turn.priority_class, reservation.turn.tenant)]
+            stands = [
+                (reservation.yield_state.key, reservation.yield_state.priority_class, reservation.yield_state.tenant)
+            ]
             if ref in lifted:
                 # Perhaps only after this one had started: then it stood where it did before.
                 own = lifted[ref], reservation.shard.priority_class, reservation.shard.tenant

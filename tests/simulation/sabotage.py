@@ -126,8 +126,8 @@ def _smaller_priority_first(self: Any) -> Plain:
 def _leave_twice(self: Any, ref: tuple[int, int], _: int | None) -> Any:
     reservation = self._reservations.get(ref)
     if reservation is not None:
-        reservation.left -= 1
-        self._taken[reservation.lane] -= reservation.left <= 0
+        reservation.unfinished -= 1
+        self._taken[reservation.lane] -= reservation.unfinished <= 0
     return reservation
 
 
@@ -211,7 +211,7 @@ def _start_suspects(self: Any, *, held: bool) -> int:
 
 def _rise_in_part(self: Any, reservation: Any) -> None:
     """The last attempt of a call leaves what it held taken."""
-    if reservation.left:
+    if reservation.unfinished:
         _RISE(self, reservation)
 
 
@@ -225,12 +225,12 @@ def _room_too_early(self: Any, now_us: int) -> int:
 
 @contextmanager
 def _any_run() -> Iterator[None]:
-    real = ShardWindow.run
+    real = ShardWindow.take_before
 
     def run(self: ShardWindow, most: int, until: tuple[int, int] | None, now_us: int, **_: bool) -> list[Task]:
         return real(self, most, until, now_us)
 
-    with patch.object(ShardWindow, "run", run):
+    with patch.object(ShardWindow, "take_before", run):
         yield
 
 
@@ -394,6 +394,6 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
         "calm",
         _patched(Callbacks, "run", _told_twice),
     ),
-    "windows wake nobody": ({Check.IDLE}, "calm", _patched(Executor, "awake", lambda *_: None)),
+    "windows wake nobody": ({Check.IDLE}, "calm", _patched(Executor, "enqueue", lambda *_: None)),
 }
 """What is broken: the check that must turn red (or two that both see it), the scenario in which it shows, the break."""

@@ -165,7 +165,7 @@ class Replay:
         """
         executor = self._core.executor
         return len(executor.suspended) > 0 or any(
-            window.parked not in {Parked.LIMIT, Parked.CONCURRENCY_KEY} and window.place() is not None
+            window.parked not in {Parked.LIMIT, Parked.CONCURRENCY_KEY} and window.position() is not None
             for window in executor.windows.values()
         )
 

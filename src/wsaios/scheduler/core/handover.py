@@ -96,7 +96,7 @@ class Handover:
             reservation = executor.slots.reservation(ref)
             if task is None or task.state != State.RUNNING or task.fence != fence:
                 effects.cancels.append(AttemptRef(*ref))
-                if reservation is not None and reservation.away & SUSPENDED and not table.served(ref):
+                if reservation is not None and reservation.released_for & SUSPENDED and not table.served(ref):
                     self.resumed.append(reservation.refs[0])
         for ref in dict.fromkeys(self.resumed):
             effects.resumes.append(Resumed(AttemptRef(*ref), executor.yields.resume(ref, table.now_us)))

@@ -4,7 +4,7 @@ Terms used in this package:
 
 - shard: the tasks that share a lane, tenant, handler, batch, concurrency key and priority class.
 - window: the first ready tasks of a shard, held in memory. Its head is the one that starts next.
-- position (also `place` in names): a task's (sort key, id). Smaller positions start first.
+- position: a task's (sort key, id). Smaller positions start first.
 - parked: a window whose tasks cannot start for now, and which its lane therefore skips.
 - call: one invocation of a handler, for one attempt or a micro-batch. A call takes one slot.
 - row: one task of a window or of a micro-batch, also outside a batch.

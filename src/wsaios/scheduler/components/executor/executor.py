@@ -83,7 +83,7 @@ class Executor(ReadyIndex):
         if spec.name not in self.lanes:
             self._lane_order[spec.name] = len(self.lanes)
             self.lanes[spec.name] = self._new_queue(spec.name)
-            self.settle(*(window for window in self.windows.values() if window.parked is Parked.NO_LANE))
+            self.resolve(*(window for window in self.windows.values() if window.parked is Parked.NO_LANE))
         if handlers is not None:
             changed = handlers ^ self.remote.get(spec.name, frozenset())
             self.remote[spec.name] = handlers
@@ -117,7 +117,7 @@ class Executor(ReadyIndex):
             self.arbiter.started(window)
             if window.parked in {Parked.FILLING_MICRO_BATCH, Parked.CONCURRENCY_KEY, Parked.LIMIT, Parked.NO_WORKER}:
                 window.parked = None
-        self.settle(*windows)
+        self.resolve(*windows)
 
     def limit(self, limits: Iterable[Limit]) -> None:
         """Add or replace limits. An empty limit removes the one with the same name."""
@@ -138,9 +138,12 @@ class Executor(ReadyIndex):
         if slots.room(lane, priority_class) > 0:
             return now_us
         reservations = (reservation for ref in slots if (reservation := slots.reservation(ref)) is not None)
-        in_lane = [reservation for reservation in reservations if reservation.lane == lane and not reservation.away]
+        in_lane = [
+            reservation for reservation in reservations if reservation.lane == lane and not reservation.released_for
+        ]
         if self.kinds[lane] != "async" and any(
-            reservation.turn is not None and reservation.turn.asked_us is not None for reservation in in_lane
+            reservation.yield_state is not None and reservation.yield_state.asked_us is not None
+            for reservation in in_lane
         ):
             # A preempted process ends immediately, so its slot is about to be free.
             return now_us
@@ -156,7 +159,7 @@ class Executor(ReadyIndex):
             self.lanes[name] = self._new_queue(name)
         for window in self.windows.values():
             window.queued = None
-            self.awake(window)
+            self.enqueue(window)
 
     def move(self, task: Task, shard: Shard, key: int) -> None:
         """Change the sort key of an unfinished task of the shard."""
@@ -180,7 +183,7 @@ class Executor(ReadyIndex):
         fair = self.ordering.fair
         return LaneQueue(self.windows, name, None if fair is None else TenantShares(fair.weights))
 
-    def place(self, shard: Shard, body: Body, now_us: int) -> int:
+    def sort_key(self, shard: Shard, body: Body, now_us: int) -> int:
         """Compute a task's sort key from the policy and the measured run times."""
         if self._fast_key is not None:
             return self._fast_key(body.priority, body.accepted_us + (body.delay_us if self._ages_from_due else 0))
@@ -225,7 +228,7 @@ class Executor(ReadyIndex):
 
     def offer(self, task: Task, shard: Shard, old_key: int | None = None) -> None:
         """Index a task that became ready, or reindex a ready task whose previous sort key was `old_key`."""
-        if (self.unfit and task.id in self.unfit) or (task.body.deaths and self.suspect(task)):
+        if (self.unfit and task.id in self.unfit) or (task.body.deaths and self.quarantine_if_suspect(task)):
             return
         window = self.windows.get(shard.id)
         if window is None:
@@ -234,9 +237,9 @@ class Executor(ReadyIndex):
             self.touch(window)
             if window.parked and self._ends_wait(window, task, has_moved=old_key is not None):
                 window.parked = None
-                self.awake(window)
+                self.enqueue(window)
             elif window.queued is None or (task.key, task.id) < window.queued:
-                self.awake(window)
+                self.enqueue(window)
         elif window.parked is Parked.FILLING_MICRO_BATCH:
             # The window was trimmed while it waited, so the rows that would fill the micro-batch are not in memory.
             self.unpark(window)
@@ -245,12 +248,12 @@ class Executor(ReadyIndex):
         """Return whether a task that has entered a parked window is a reason to unpark it."""
         if window.parked is Parked.LIMIT and (has_moved or window.head() is task):
             # The arbiter decides when the windows that wait for a limit try again.
-            self.arbiter.left(window.shard.id)
+            self.arbiter.reconsider(window.shard.id)
         if window.parked is Parked.CONCURRENCY_KEY:
             return window.head() is task
         return window.parked is Parked.FILLING_MICRO_BATCH
 
-    def suspect(self, task: Task) -> bool:
+    def quarantine_if_suspect(self, task: Task) -> bool:
         """Quarantine a ready task that was in flight during `SUSPECT_DEATHS` or more scheduler crashes.
 
         Return whether the task is a suspect. Suspects stay out of the windows and must run alone.

@@ -52,7 +52,7 @@ class Forecast:
         first_by_position: dict[str, list[ShardWindow]] = {}
         by_tenant: dict[str, list[ShardWindow]] = {tenant: [] for tenant in suspended}
         for window in windows:
-            head_position = window.place()
+            head_position = window.position()
             classes_above = window.shard.priority_class - shard.priority_class
             if head_position is None:
                 continue
@@ -80,7 +80,9 @@ class Forecast:
                 to_count.append(Rows([window.shard.id for window in their_windows], LAST, in_ledger))
         return count, [rows for rows in to_count if rows.shards]
 
-    def under(self, name: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
+    def wait_for_limit_us(
+        self, name: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int
+    ) -> float | None:
         """Estimate the µs until the named limit lets a task start, or return None if that is unknown.
 
         `ahead` is the number of (tasks, calls) with the same options that start before it.
@@ -105,7 +107,9 @@ class Forecast:
         ends_us = self._until_calls_end_us(limiter.reservations, handler, calls_to_end, concurrency, now_us)
         return None if ends_us is None else max(ends_us, *waits)
 
-    def keyed(self, key: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int) -> float | None:
+    def wait_for_key_us(
+        self, key: str, options: Effective, handler: str, ahead: tuple[int, int], now_us: int
+    ) -> float | None:
         """Estimate the µs until a concurrency key lets a task start, or return None if that is unknown.
 
         `ahead` is the number of (tasks, calls) with the same options that start before it.

@@ -66,7 +66,7 @@ class Preemption:
         """Register a preemptible call that has just started with sort key `key`."""
         reservation = self._ready_index.slots.reservation(ref)
         if reservation is not None:
-            reservation.turn = YieldState(key, reservation.shard.priority_class, reservation.shard.tenant)
+            reservation.yield_state = YieldState(key, reservation.shard.priority_class, reservation.shard.tenant)
         refs = self.preemptible.setdefault(lane, {})
         refs[ref] = None
         if len(refs) > _MAX_STALE_REFS + 2 * self._ready_index.slots.slots(lane):
@@ -150,7 +150,7 @@ class Preemption:
         for limiter in dict.fromkeys(held_limits):
             groups = arbiter.waiting.groups(limiter)
             firsts = [waiter for group in groups for waiter in islice(filter(is_eligible, group), 1)]
-            window = min(firsts, key=lambda waiter: waiter.place() or waiter.bound, default=None)
+            window = min(firsts, key=lambda waiter: waiter.position() or waiter.bound, default=None)
             if window is not None and (victims := self._blockers(window, reservations, now_us)):
                 return window, [(reservation.lane, reservation.refs[0]) for reservation in victims]
         return None
@@ -167,7 +167,11 @@ class Preemption:
             return []
         options = self._options(head, shard.handler)
         key = shard.concurrency_key
-        states = [(reservation, reservation.turn) for reservation in reservations if reservation.turn is not None]
+        states = [
+            (reservation, reservation.yield_state)
+            for reservation in reservations
+            if reservation.yield_state is not None
+        ]
         ending = [reservation for reservation, state in states if state.asked_us is not None]
         lower = [
             reservation
@@ -201,7 +205,7 @@ class Preemption:
             reservation = slots.reservation(ref)
             if reservation is None:
                 del refs[ref]
-            elif (state := reservation.turn) is None or reservation.away:
+            elif (state := reservation.yield_state) is None or reservation.released_for:
                 continue
             elif state.asked_us is None:
                 candidates.append(_Candidate(state.priority_class, -reservation.since_us, ref, state.key))

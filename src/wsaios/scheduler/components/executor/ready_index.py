@@ -83,10 +83,10 @@ class ReadyIndex:
             self._touched[shard.id] = window
             if shard.priority_class and not shard.batch and shard.handler.startswith(MODEL):
                 self.online_windows[shard.id] = window
-            self.settle(window)
+            self.resolve(window)
         return window
 
-    def awake(self, window: ShardWindow) -> None:
+    def enqueue(self, window: ShardWindow) -> None:
         """Queue a window in its lane because it may have a task to start. Parked windows are ignored."""
         if window.lane and not window.parked:
             self.lanes[window.lane].push(window)
@@ -96,13 +96,13 @@ class ReadyIndex:
         """Make a parked window eligible to start tasks again."""
         window.parked = None
         self._touched[window.shard.id] = window
-        self.awake(window)
+        self.enqueue(window)
 
     def touch(self, window: ShardWindow) -> None:
         """Mark a window to be checked at the end of the step."""
         self._touched[window.shard.id] = window
 
-    def touched(self) -> list[ShardWindow]:
+    def take_touched(self) -> list[ShardWindow]:
         """Return the marked windows and clear the marks."""
         touched = self._touched
         self._touched = {}
@@ -143,7 +143,7 @@ class ReadyIndex:
         """Return a function from priority class to usable slots, or None if the lane reserves no slots."""
         return partial(self.slots.room, lane) if lane in self.slots.reserved else None
 
-    def room(self) -> int:
+    def window_capacity(self) -> int:
         """Return how many rows one window may hold. The number shrinks as the number of windows grows."""
         count = len(self.windows)
         return ROOM if count * ROOM <= ROWS_IN_MEMORY else max(64, ROWS_IN_MEMORY // count)
@@ -154,7 +154,7 @@ class ReadyIndex:
         self.online_windows.pop(window.shard.id, None)
         self._touched.pop(window.shard.id, None)
 
-    def settle(self, *windows: ShardWindow) -> None:
+    def resolve(self, *windows: ShardWindow) -> None:
         """Resolve each window's lane and concurrency key; park those whose handler or lane is not registered."""
         for window in windows:
             spec = self.handlers.get(window.shard.handler)
@@ -172,4 +172,4 @@ class ReadyIndex:
                     window.queued = None
                 if window.parked in {Parked.NO_HANDLER, Parked.NO_LANE}:
                     window.parked = None
-                self.awake(window)
+                self.enqueue(window)

@@ -16,14 +16,14 @@ class Reservation(msgspec.Struct, eq=False, gc=False):
         refs: The attempts that the call started with. The first identifies the call for suspension and preemption,
             even after that attempt has finished.
         size: The length of `refs`.
-        left: How many of the attempts have not finished.
-        since_us: When the call last took its slot or, while it is `away`, released it.
-        ahead: The call was prefetched before a slot was free, so its real start time is unknown.
-        away: A bit mask of `AWAITING`, `SUSPENDED`, `HUNG` and `LENT`. While it is non-zero, the slot is free.
+        unfinished: How many of the attempts have not finished.
+        since_us: When the call last took its slot or, while it has none, released it.
+        prefetched: The call was dispatched before a slot was free, so its real start time is unknown.
+        released_for: Why the call has released its slot, as bits `AWAITING`, `SUSPENDED`, `HUNG` and `LENT`; else 0.
         delayed: The call waits for a worker, and its cost is set aside in each rate.
         used_us: Slot time used before `since_us`.
         charged: Slot time in µs that the tenant has been charged for the call so far.
-        turn: Set for calls that can be suspended or preempted.
+        yield_state: Set for calls that can be suspended or preempted.
         paid: The (cell, amount) taken from each rate, by (limit, unit).
         spent: The usage that the handler reported, by unit; None if it reported none.
         blocked: The call awaits other tasks in its slot, and does not count as running for its tenant.
@@ -35,15 +35,15 @@ class Reservation(msgspec.Struct, eq=False, gc=False):
     key: str
     refs: Sequence[Ref]
     size: int
-    left: int
+    unfinished: int
     options: Effective
     since_us: int
-    ahead: bool
-    away: int = 0
+    prefetched: bool
+    released_for: int = 0
     delayed: bool = False
     used_us: int = 0
     charged: float = 0.0
-    turn: YieldState | None = None
+    yield_state: YieldState | None = None
     paid: dict[tuple[str, str], tuple[int, int]] | None = None
     spent: dict[str, int] | None = None
     blocked: bool = False
@@ -54,7 +54,7 @@ class Reservation(msgspec.Struct, eq=False, gc=False):
 
         `ran_us` is the engine's own measurement, if any. It excludes time that the call spent queued.
         """
-        if self.away:
+        if self.released_for:
             return self.used_us
         held_us = now_us - self.since_us
         return self.used_us + (held_us if ran_us is None else min(held_us, ran_us))

@@ -45,7 +45,9 @@ class Slots:
             self.reserved[lane] = [reserved.get(name, 0) for name in PRIORITY_CLASSES]
             self._taken_by_class[lane] = taken_by_class = [0] * len(PRIORITY_CLASSES)
             for reservation in set(self._reservations.values()):
-                taken_by_class[reservation.shard.priority_class] += reservation.lane == lane and not reservation.away
+                taken_by_class[reservation.shard.priority_class] += (
+                    reservation.lane == lane and not reservation.released_for
+                )
 
     def slots(self, lane: str) -> int:
         """Return the lane's number of slots."""
@@ -72,7 +74,7 @@ class Slots:
         room = self.room(lane, priority_class) - self.lent[lane]
         if room > 0:
             return room
-        running = (call for call in set(self._reservations.values()) if call.lane == lane and not call.away)
+        running = (call for call in set(self._reservations.values()) if call.lane == lane and not call.released_for)
         model_calls = sum(call.shard.handler.startswith(MODEL) for call in running)
         return max(0, room + min(model_calls, self.lent[lane]))
 
@@ -86,7 +88,9 @@ class Slots:
 
     def shards(self, *, released: bool = True) -> Iterator[Shard]:
         """Yield the shard of each attempt that holds a reservation; with `released`, also if it gave up its slot."""
-        return (reservation.shard for reservation in self._reservations.values() if released or not reservation.away)
+        return (
+            reservation.shard for reservation in self._reservations.values() if released or not reservation.released_for
+        )
 
     def key_taken(self, key: str) -> int:
         """Return how many attempts are running under the concurrency key."""
@@ -132,14 +136,14 @@ class Slots:
         reservation = self._reservations.pop(ref, None)
         if reservation is None:
             return None
-        reservation.left -= 1
+        reservation.unfinished -= 1
         if self.limiters.any:
             self.limiters.leave(reservation, now_us)
-        if reservation.left == 0:
+        if reservation.unfinished == 0:
             self._finish_call(reservation, now_us, ran_us)
         if reservation.key:
             self._attempts_by_key[reservation.key] -= 1
-            if reservation.left == 0:
+            if reservation.unfinished == 0:
                 self._key_limits[reservation.key].remove(reservation.options.concurrency_limit)
             if not self._attempts_by_key[reservation.key]:
                 del self._attempts_by_key[reservation.key], self._key_limits[reservation.key]
@@ -154,9 +158,9 @@ class Slots:
         reservation = self._reservations.get(ref)
         if reservation is None:
             return
-        old_reasons = reservation.away
+        old_reasons = reservation.released_for
         new_reasons = old_reasons | why if released else old_reasons & ~why
-        self.limiters.set_waiting(reservation, away=new_reasons, blocked=reservation.blocked)
+        self.limiters.set_waiting(reservation, released_for=new_reasons, blocked=reservation.blocked)
         if old_reasons == LENT:
             self.lent -= Counter([reservation.lane])
         if new_reasons == LENT:
@@ -200,14 +204,14 @@ class Slots:
         return True
 
     def _acquire_key(self, reservation: Reservation) -> None:
-        self._attempts_by_key[reservation.key] = self._attempts_by_key.get(reservation.key, 0) + reservation.left
+        self._attempts_by_key[reservation.key] = self._attempts_by_key.get(reservation.key, 0) + reservation.unfinished
         self._key_limits.setdefault(reservation.key, []).append(reservation.options.concurrency_limit)
 
     def set_blocked(self, ref: Ref, *, blocked: bool) -> None:
         """Stop counting a call for its tenant while it awaits other tasks in its slot, or count it again."""
         reservation = self._reservations.get(ref)
         if reservation is not None:
-            self.limiters.set_waiting(reservation, away=reservation.away, blocked=blocked)
+            self.limiters.set_waiting(reservation, released_for=reservation.released_for, blocked=blocked)
 
     def _accrue(self, reservation: Reservation, now_us: int) -> None:
         """Charge the slot time used so far: a call may release and retake its slot for hours before it finishes."""
@@ -224,14 +228,14 @@ class Slots:
             if isinstance(reservation, Reservation):
                 self._reservations[ref] = reservation
         for reservation in set(self._reservations.values()):
-            self._taken[reservation.lane] = self._taken.get(reservation.lane, 0) + (not reservation.away)
+            self._taken[reservation.lane] = self._taken.get(reservation.lane, 0) + (not reservation.released_for)
             if reservation.lane in self.reserved:
-                self._taken_by_class[reservation.lane][reservation.shard.priority_class] += not reservation.away
-            if reservation.away == LENT:
+                self._taken_by_class[reservation.lane][reservation.shard.priority_class] += not reservation.released_for
+            if reservation.released_for == LENT:
                 self.lent[reservation.lane] += 1
             reservation.charged = 0.0
-            if reservation.turn is not None:
-                reservation.turn.asked_us = None
+            if reservation.yield_state is not None:
+                reservation.yield_state.asked_us = None
             if reservation.key:
                 self._acquire_key(reservation)
         if isinstance(old, Slots):
@@ -250,7 +254,7 @@ class Slots:
         """
         lane = reservation.lane
         used_us = reservation.used_us
-        if not reservation.away:
+        if not reservation.released_for:
             slots = self._sizes[lane]
             taken = self._taken[lane]
             self._taken[lane] = taken - 1
@@ -258,8 +262,8 @@ class Slots:
                 self._taken_by_class[lane][reservation.shard.priority_class] -= 1
             if now_us is not None:
                 held_us = now_us - reservation.since_us
-                used_us += held_us * slots // taken if reservation.ahead and taken > slots else held_us
-        elif reservation.away == LENT:
+                used_us += held_us * slots // taken if reservation.prefetched and taken > slots else held_us
+        elif reservation.released_for == LENT:
             self.lent -= Counter([lane])
         if now_us is None:
             self.timings.refund(lane, reservation.shard, reservation.charged)

@@ -30,11 +30,11 @@ class Yields:
         key. `task` is the first task that the call still runs for.
         """
         reservation = self._ready_index.slots.reservation(ref)
-        if reservation is None or reservation.away & SUSPENDED:
+        if reservation is None or reservation.released_for & SUSPENDED:
             return
-        state = reservation.turn
+        state = reservation.yield_state
         if state is None:
-            state = reservation.turn = YieldState(task.key, shard.priority_class, shard.tenant)
+            state = reservation.yield_state = YieldState(task.key, shard.priority_class, shard.tenant)
         if used_up and self.quantum_us() is not None:
             state.level += 1
             body = task.body
@@ -61,7 +61,7 @@ class Yields:
         queue = self._ready_index.lanes.get(reservation.lane)
         if queue is not None and queue.shares is not None:
             queue.shares.mark_served(reservation.shard.tenant)
-        return self.quantum_us(0 if reservation.turn is None else reservation.turn.level)
+        return self.quantum_us(0 if reservation.yield_state is None else reservation.yield_state.level)
 
     def renew(self, ref: Ref, key: int) -> None:
         """Give a running call a new sort key, and reset it to the top level."""
@@ -73,8 +73,8 @@ class Yields:
     def lift(self, ref: Ref, key: int, priority_class: int, tenant: str) -> None:
         """Let a call inherit the sort key, priority class and tenant of a more urgent task until `unlift`."""
         reservation = self._ready_index.slots.reservation(ref)
-        if reservation is not None and reservation.turn is not None:
-            self.lifted.setdefault(ref, reservation.turn.key)
+        if reservation is not None and reservation.yield_state is not None:
+            self.lifted.setdefault(ref, reservation.yield_state.key)
             self._reposition(ref, key, priority_class, tenant)
 
     def unlift(self, ref: Ref) -> None:
@@ -84,9 +84,9 @@ class Yields:
     def _reposition(self, ref: Ref, key: int, priority_class: int = 0, tenant: str = "") -> YieldState | None:
         """Set a call's sort key, priority class (never below its own) and tenant (its own by default)."""
         reservation = self._ready_index.slots.reservation(ref)
-        if reservation is None or reservation.turn is None:
+        if reservation is None or reservation.yield_state is None:
             return None
-        state = reservation.turn
+        state = reservation.yield_state
         state.key = key
         state.priority_class = max(priority_class, reservation.shard.priority_class)
         state.tenant = tenant or reservation.shard.tenant
@@ -102,12 +102,12 @@ class Yields:
             if (
                 reservation is not None
                 and ref == reservation.refs[0]
-                and reservation.away & SUSPENDED
-                and reservation.turn is not None
+                and reservation.released_for & SUSPENDED
+                and reservation.yield_state is not None
             ):
-                self._enqueue(ref, reservation.turn)
+                self._enqueue(ref, reservation.yield_state)
 
-    def returns(self, lane: str) -> SuspendedCall | None:
+    def next_to_resume(self, lane: str) -> SuspendedCall | None:
         """Return the suspended call that takes the lane's next slot, or None if a ready task or no call does.
 
         Within a priority class another tenant may go first. Between classes the position decides.
@@ -119,7 +119,7 @@ class Yields:
         self, lane: str, window: ShardWindow | None, firsts: dict[int, SuspendedCall]
     ) -> SuspendedCall | None:
         """Return which of `firsts`, the first call of each class, resumes before the window's head starts, if any."""
-        position = None if window is None else window.place()
+        position = None if window is None else window.position()
         if window is None or position is None:
             return min(firsts.values(), default=None)
         same_class = firsts.pop(window.shard.priority_class, None)
@@ -132,8 +132,8 @@ class Yields:
         """Return whether a suspended call resumes before a task of the same class at `position` starts."""
         reservation = self._ready_index.slots.reservation(call.ref)
         shares = self._ready_index.lanes[lane].shares
-        if shares is not None and reservation is not None and reservation.turn is not None:
-            call_counter = shares.counter(reservation.turn.tenant)
+        if shares is not None and reservation is not None and reservation.yield_state is not None:
+            call_counter = shares.counter(reservation.yield_state.tenant)
             task_counter = shares.counter(tenant)
             if call_counter != task_counter:
                 return call_counter < task_counter
@@ -156,7 +156,7 @@ class Yields:
         if call is None:
             return SlotClaim(window.shard.priority_class, 0 if head is None else head.key, suspended=False)
         reservation = self._ready_index.slots.reservation(call.ref)
-        state = None if reservation is None else reservation.turn
+        state = None if reservation is None else reservation.yield_state
         return SlotClaim(0 if state is None else state.priority_class, call.key, suspended=True)
 
     def _first_per_class(self, lane: str, *, free: bool = True) -> dict[int, SuspendedCall]:

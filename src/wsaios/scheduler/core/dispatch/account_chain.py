@@ -166,7 +166,7 @@ class AccountChain:
         is_below = dict[int, bool]()  # by shard id
         for task_id, fence in slots:
             reservation = slots.reservation((task_id, fence))
-            if reservation is None or reservation.away or reservation.blocked:
+            if reservation is None or reservation.released_for or reservation.blocked:
                 continue
             shard = reservation.shard
             if shard.id not in is_below:

@@ -156,13 +156,13 @@ class DispatchCycle:
             vacated_lanes: list[str] = []
             # `moved` means that other windows may now get a limit's capacity, and `freed` that a key or a stage queue
             # has room.
-            if not (self._arbiter.moved or parking.freed):
+            if not (self._arbiter.needs_wake or parking.freed):
                 # Killing a process is the last resort, so it waits until nothing else can start.
                 vacated_lanes = self._preemptor.displace() if self._limiters.any else []
                 if not vacated_lanes:
                     return
             lanes = parking.freed_lanes() if parking.promised or parking.freed else []
-            if self._arbiter.moved:
+            if self._arbiter.needs_wake:
                 lanes += parking.wake_for_limits()
             if vacated_lanes:
                 open_lanes = self.pauses.open_lanes()

@@ -111,7 +111,7 @@ class LaneFiller:
         until, most = executor.yields.within(lane, span) if executor.suspended else span
         most = min(room, verdict.rows, room if most is None else most)
         # The limits were checked for tasks with the head's options only, so take only such tasks.
-        tasks = window.run(most, until, self._table.now_us, lasting=prefetch or verdict.limit_rows < MANY)
+        tasks = window.take_before(most, until, self._table.now_us, lasting=prefetch or verdict.limit_rows < MANY)
         if not tasks:
             return False
         self._starter.dispatch_each(tasks, lane, window.shard)
@@ -180,7 +180,7 @@ class LaneFiller:
         body = task.body
         if shard.concurrency_key or body.deaths or task.expires_us is not None or lane in slots.reserved:
             return False
-        if verdict.limit_rows < MANY and slots.limiters.timed(shard, lane):
+        if verdict.limit_rows < MANY and slots.limiters.depends_on_start_time(shard, lane):
             return False
         return not self._executor.options(task, shard.handler).at_most_once
 
@@ -244,6 +244,6 @@ class LaneFiller:
         A call is resumed only if it ranks before all waiting tasks, unless `unconditionally` is set.
         """
         executor = self._executor
-        next_call = executor.suspended.best if unconditionally else executor.yields.returns
+        next_call = executor.suspended.best if unconditionally else executor.yields.next_to_resume
         while executor.slots.free(lane) and (suspended := next_call(lane)) is not None:
             self._starter.resume(suspended.ref)

@@ -43,7 +43,7 @@ def learn_limits(table: TaskTable, events: Sequence[Event], failures: ProviderFa
             _learn_from_failure(table, reservation, ended, failed)
         elif ref == reservation.refs[0]:
             # The rows of a micro-batch share one call, which is counted only for the first of them.
-            for limiter, adaptive in slots.limiters.learning(reservation):
+            for limiter, adaptive in slots.limiters.adaptive_limits(reservation):
                 adaptive.succeeded(limiter.running, reservation.since_us, unused=limiter.unused_reserve)
 
 
@@ -56,7 +56,7 @@ def _learn_from_failure(table: TaskTable, reservation: Reservation, ended: Ended
     else:
         return
     now_us = table.now_us
-    for limiter, adaptive in table.executor.slots.limiters.learning(reservation):
+    for limiter, adaptive in table.executor.slots.limiters.adaptive_limits(reservation):
         before = adaptive.allowed
         if ended.cause == Cause.OVERLOAD:
             # Whether every call under this limit has failed.

@@ -74,13 +74,13 @@ class Parking:
             self._table.commands.report(held)
         if window.parked is not Parked.LIMIT:
             # It no longer competes for a limit, so the windows behind it may use that capacity.
-            self._arbiter.left(window.shard.id)
+            self._arbiter.reconsider(window.shard.id)
 
     def _pause_oversized(self, window: ShardWindow) -> None:
         """Pause the window's head, which needs more than a limit's total capacity."""
         (task,) = window.take(1, self._table.now_us)
         self._executor.touch(window)
-        self._oversized.pause(task, self._arbiter.never(task, window.shard, window.lane))
+        self._oversized.pause(task, self._arbiter.why_never(task, window.shard, window.lane))
 
     def _set_head_aside(self, window: ShardWindow) -> None:
         """Remove a task that no worker suits. Unlike the rows of a batch, those behind it may need other resources."""
@@ -114,7 +114,7 @@ class Parking:
 
     def _prefer_lane(self, window: ShardWindow) -> None:
         """Note the window's sort key, so that freed capacity goes to the first task in order, whatever its lane."""
-        position = window.place()
+        position = window.position()
         if position is not None:
             self.freed[window.lane] = min(position, self.freed.get(window.lane, position))
 
@@ -135,7 +135,7 @@ class Parking:
     def wake_for_limits(self) -> list[str]:
         """Unpark the first windows that wait for a limit, and return their open lanes in the order to fill them."""
         executor = self._executor
-        self._arbiter.moved = False
+        self._arbiter.needs_wake = False
         windows = self._arbiter.wake(self._table.now_us, self._pauses.allows_window)
         for window in windows:
             executor.unpark(window)
@@ -168,7 +168,7 @@ class Parking:
         if room > 0 and not self._earlier_task_waits(shard.concurrency_key, head):
             return room
         self._wait_for_key(window)
-        self._arbiter.left(shard.id)
+        self._arbiter.reconsider(shard.id)
         return 0
 
     def _wait_for_key(self, window: ShardWindow) -> None:
@@ -190,7 +190,7 @@ class Parking:
             if window is None:
                 continue
             waits = window.parked is Parked.CONCURRENCY_KEY or (shard_id == promised_shard_id and not window.parked)
-            position = window.place() if waits else None
+            position = window.position() if waits else None
             if position is not None and position < (head.key, head.id) and self._pauses.allows_window(window):
                 return True
         return False
@@ -210,7 +210,7 @@ class Parking:
             return False
         window.parked = Parked.FILLING_MICRO_BATCH
         self.fills[window.shard.id] = until_us
-        self._arbiter.left(window.shard.id)
+        self._arbiter.reconsider(window.shard.id)
         return True
 
     def end_fills(self) -> None:

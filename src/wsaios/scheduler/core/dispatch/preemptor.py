@@ -62,7 +62,7 @@ class Preemptor:
         for lane, ref in victims:
             self._interrupt(lane, ref)
         # A victim that started in this step has already released its capacity and its slot.
-        self._arbiter.moved = True
+        self._arbiter.needs_wake = True
         return [lane for lane, _ in victims]
 
     def _slots_wanted(self, window: ShardWindow, lane: str, rows: int, granted: Counter[object]) -> int:
@@ -101,10 +101,10 @@ class Preemptor:
         reservation = executor.slots.reservation(ref)
         task_id, fence = ref
         task = table.tasks.get(task_id)
-        if reservation is None or reservation.turn is None:
+        if reservation is None or reservation.yield_state is None:
             return
         # Mark even a cancelled call that is still running, so that it is not chosen again.
-        reservation.turn.asked_us = table.now_us
+        reservation.yield_state.asked_us = table.now_us
         if executor.kinds[lane] == "async":
             if table.served(ref):
                 table.effects.preempts.append(AttemptRef(*ref))

@@ -58,9 +58,9 @@ class PriorityInheritance:
         executor = self._table.executor
         for resource, (_, ref) in self._first_holders().items():
             reservation = executor.slots.reservation(ref)
-            if resource not in waiters or reservation is None or reservation.turn is None:
+            if resource not in waiters or reservation is None or reservation.yield_state is None:
                 continue
-            if waiters[resource].sort_key < reservation.turn.key:
+            if waiters[resource].sort_key < reservation.yield_state.key:
                 executor.yields.lift(ref, *waiters[resource])
 
     def _first_waiters(self) -> dict[object, Rank]:
@@ -71,7 +71,7 @@ class PriorityInheritance:
         for window in executor.windows.values():
             resource: object = None
             if window.parked is Parked.LIMIT:
-                resource = executor.arbiter.lacks(window, table.now_us)
+                resource = executor.arbiter.exhausted_limit(window, table.now_us)
             elif window.parked in {None, Parked.CONCURRENCY_KEY}:
                 # A window that has not been offered a slot yet is not parked, but may still need its key.
                 resource = window.shard.concurrency_key or None
@@ -100,8 +100,8 @@ class PriorityInheritance:
         holders = dict[object, tuple[int, Ref]]()
         for ref in self._table.executor.suspended.refs():
             reservation = slots.reservation(ref)
-            if reservation is not None and reservation.turn is not None:
-                holder = reservation.turn.key, ref
+            if reservation is not None and reservation.yield_state is not None:
+                holder = reservation.yield_state.key, ref
                 for resource in self._held_by(reservation):
                     holders[resource] = min(holder, holders.get(resource, holder))
         return holders

@@ -179,7 +179,7 @@ class ProviderRows:
         own = (
             window for window in windows if window.shard.batch == batch_id and handler in {None, window.shard.handler}
         )
-        return any(window.place() is not None for window in own)
+        return any(window.position() is not None for window in own)
 
     def run(self, is_excluded: Callable[[int], bool]) -> None:
         """Switch the batches that are short of time to direct calls, and let the parked windows be examined again.
@@ -247,7 +247,7 @@ class ProviderRows:
         shard = window.shard
         key = shard.batch, shard.handler
         most = self._rows_wanted.get(key, _FIRST_ROWS)
-        tasks = window.run(min(most, limit), None, table.now_us) if most else []
+        tasks = window.take_before(min(most, limit), None, table.now_us) if most else []
         table.executor.touch(window)
         if not tasks:
             return

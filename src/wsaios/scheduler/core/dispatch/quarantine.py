@@ -79,12 +79,12 @@ class Quarantine:
         reservation = self._executor.slots.reservation(ref)
         if reservation is None:
             return False
-        if reservation.away & ~SUSPENDED:
+        if reservation.released_for & ~SUSPENDED:
             # It released its slot, so let the work that it awaits start. It gets a full trial period from now.
             self._awaiting_other_work[ref] = self._table.now_us + TRIAL_US
             self._wake_at(self._awaiting_other_work[ref])
             return False
-        if reservation.away:
+        if reservation.released_for:
             self._resume(ref)
         if self._is_recent(reservation):
             return True
@@ -103,7 +103,7 @@ class Quarantine:
         recent_calls = [
             reservation
             for ref in slots
-            if (reservation := slots.reservation(ref)) and not reservation.away and self._is_recent(reservation)
+            if (reservation := slots.reservation(ref)) and not reservation.released_for and self._is_recent(reservation)
         ]
         for task in list(self._executor.suspects.values()):
             must_run_alone = task.body.deaths > SUSPECT_DEATHS
@@ -170,7 +170,7 @@ class Quarantine:
 
     def _pause_if_oversized(self, task: Task, lane: str) -> bool:
         """Pause the task if it needs more than a limit's total capacity, and return whether it does."""
-        reason = self._executor.arbiter.never(task, self._shard_of(task), lane)
+        reason = self._executor.arbiter.why_never(task, self._shard_of(task), lane)
         if reason:
             del self._executor.suspects[task.id]
             self._oversized.pause(task, reason)

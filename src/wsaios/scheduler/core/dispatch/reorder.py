@@ -64,12 +64,12 @@ class Reordering:
             served = table.served(ref) if reservation is not None and ref == reservation.refs[0] else ()
             if reservation is None or not served:
                 continue
-            if reservation.turn is not None:
-                executor.yields.renew(ref, executor.place(reservation.shard, served[0].body, table.now_us))
+            if reservation.yield_state is not None:
+                executor.yields.renew(ref, executor.sort_key(reservation.shard, served[0].body, table.now_us))
             if (
                 has_new_time_slice
                 and executor.kinds.get(reservation.lane) == "async"
-                and not reservation.away & SUSPENDED
+                and not reservation.released_for & SUSPENDED
             ):
                 # A call receives its time slice when it is resumed, so suspend it. Suspended calls need nothing.
                 table.effects.preempts.append(AttemptRef(*ref))
@@ -108,14 +108,18 @@ class Reordering:
             if task.due_us is not None and not task.body.delay_us and not task.body.flags & Flag.STARTED:
                 # Release 0.7.0 and earlier did not store the delay.
                 task.body.delay_us = max(0, task.due_us - task.body.accepted_us)
-            key = table.executor.place(shard, task.body, table.now_us)
+            key = table.executor.sort_key(shard, task.body, table.now_us)
             if key != task.key:
                 ref = (task.id, task.fence)
                 old_key = task.key
                 table.executor.move(task, shard, key)
                 table.touch(task)
                 reservation = table.executor.slots.reservation(ref)
-                if reservation is not None and reservation.turn is not None and reservation.turn.key == old_key:
+                if (
+                    reservation is not None
+                    and reservation.yield_state is not None
+                    and reservation.yield_state.key == old_key
+                ):
                     # The call started during the scan, with its old sort key.
                     table.executor.yields.renew(ref, key)
         # A window that was waiting behind an earlier task with the same concurrency key may now rank first.

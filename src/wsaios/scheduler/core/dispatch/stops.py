@@ -82,7 +82,7 @@ class Stops:
             table.close(tasks[0], State.FAILED, str(failure), failure=failure)
         # While it loads more rows, the window must not keep other work in its lane from starting.
         window.parked = Parked.BATCH_STOPPED
-        table.executor.arbiter.left(window.shard.id)
+        table.executor.arbiter.reconsider(window.shard.id)
         table.executor.touch(window)
 
     def _unpark(self, batch: int) -> None:

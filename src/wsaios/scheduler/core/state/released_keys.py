@@ -94,4 +94,4 @@ class ReleasedKeys:
 
 def _still_holds_key(reservation: Reservation) -> bool:
     """Return whether a call that is suspended or has timed out has yet to return."""
-    return bool(reservation.key and reservation.left)
+    return bool(reservation.key and reservation.unfinished)

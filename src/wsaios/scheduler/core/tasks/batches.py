@@ -133,7 +133,7 @@ class Batches:
         for window in list(table.executor.windows.values()):
             if window.shard.batch == batch.id and window.parked is Parked.UPLOADING:
                 table.executor.unpark(window)
-                table.executor.settle(window)
+                table.executor.resolve(window)
         self._reordering.sealed(batch)
         if LINEAGE in batch.meta:
             table.lineages.unchecked.append((batch, True))

@@ -317,7 +317,7 @@ class Reports:
         """
         table = self._table
         as_new = replace(task.body, accepted_us=table.now_us, delay_us=0)
-        new_key = table.executor.place(table.shards[task.shard], as_new, table.now_us)
+        new_key = table.executor.sort_key(table.shards[task.shard], as_new, table.now_us)
         task.key = max(new_key, task.key + 1)
 
     def _update_mlfq_key(self, task: Task, reservation: Reservation | None, ran_us: int | None) -> None:

@@ -47,9 +47,9 @@ def suspension(core: Core, task: Task) -> tuple[SortKey, int] | None:
     """Return the sort key of a suspended call and the time it was suspended, or None if it is not suspended."""
     ref = task.id, task.fence
     reservation = core.executor.slots.reservation(ref)
-    if ref not in core.executor.suspended or reservation is None or reservation.turn is None:
+    if ref not in core.executor.suspended or reservation is None or reservation.yield_state is None:
         return None
-    return (reservation.turn.key, task.id), reservation.since_us
+    return (reservation.yield_state.key, task.id), reservation.since_us
 
 
 def describe_slots(core: Core, lane: str, priority_class: int) -> str:
@@ -141,7 +141,7 @@ def unserved_shards(core: Core) -> list[Shard]:
     return [
         window.shard
         for window in core.executor.windows.values()
-        if window.parked in {Parked.NO_HANDLER, Parked.NO_LANE} and window.place() is not None
+        if window.parked in {Parked.NO_HANDLER, Parked.NO_LANE} and window.position() is not None
         # A command needs no handlers for the work of another one.
         if commands.restriction is None or not commands.held(window.shard)
     ]
@@ -235,7 +235,7 @@ def pause_reason(core: Core | None, view: TaskView, task: Task, lane: str) -> st
     spec = core.executor.handlers.get(view.shard.handler)
     shard = view.shard if spec is None else keyed(view.shard, spec)
     enough = "it asked for more than its limits allowed, but they are high enough now: resume it"
-    return core.executor.arbiter.never(task, shard, lane) or enough
+    return core.executor.arbiter.why_never(task, shard, lane) or enough
 
 
 def _blocking_limit(core: Core, view: TaskView, now_us: int) -> LimitBlock | None:
@@ -263,7 +263,7 @@ def calls_without_attempt(core: Core, lane: str) -> dict[int, int]:
         reservation = slots.reservation((task_id, fence))
         task = tasks.get(task_id)
         has_ended = task is None or task.state != State.RUNNING or task.fence != fence
-        if reservation is not None and reservation.lane == lane and has_ended and not reservation.away:
+        if reservation is not None and reservation.lane == lane and has_ended and not reservation.released_for:
             overdue[id(reservation)] = task_id
     return overdue
 

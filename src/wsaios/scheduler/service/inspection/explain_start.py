@@ -67,10 +67,10 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     for name in names:
         scope, _, value = name.partition(":")
         windows = [window for window in waiting if _SCOPE_OF_WINDOW[scope](window) == value]
-        constraints.append(Bottleneck(windows, partial(executor.forecast.under, name, options, handler)))
+        constraints.append(Bottleneck(windows, partial(executor.forecast.wait_for_limit_us, name, options, handler)))
     if key:
         windows = [window for window in waiting if window.shard.concurrency_key == key]
-        constraints.append(Bottleneck(windows, partial(executor.forecast.keyed, key, options, handler)))
+        constraints.append(Bottleneck(windows, partial(executor.forecast.wait_for_key_us, key, options, handler)))
     return constraints
 
 
@@ -79,8 +79,8 @@ def competitors(core: Core, lane: str) -> tuple[list[ShardWindow], list[tuple[So
     suspended = []
     for task_id, fence in core.executor.suspended.refs():
         reservation = core.executor.slots.reservation((task_id, fence))
-        if reservation is not None and reservation.turn is not None and reservation.lane == lane:
-            suspended.append(((reservation.turn.key, task_id), reservation.turn.tenant))
+        if reservation is not None and reservation.yield_state is not None and reservation.lane == lane:
+            suspended.append(((reservation.yield_state.key, task_id), reservation.yield_state.tenant))
     competing = [
         window
         for window in core.executor.windows.values()
@@ -134,7 +134,7 @@ def starts_in_s(core: Core, lane: str, priority_class: int, ahead: int, sort_key
     busy = [
         reservation
         for reservation in reservations
-        if reservation.lane == lane and not reservation.away and id(reservation) not in overdue
+        if reservation.lane == lane and not reservation.released_for and id(reservation) not in overdue
     ]
     prefetched = max(0, len(busy) + len(overdue) - slots.slots(lane))
     # The start times of prefetched calls are unknown, so assume that they have shared the slots equally.
@@ -144,7 +144,7 @@ def starts_in_s(core: Core, lane: str, priority_class: int, ahead: int, sort_key
     calls = [
         (
             held_us(reservation.shard.handler),
-            (now_us - reservation.since_us) / (calls_per_slot if reservation.ahead else 1.0),
+            (now_us - reservation.since_us) / (calls_per_slot if reservation.prefetched else 1.0),
         )
         for reservation in busy
     ]

@@ -24,7 +24,7 @@ def cancelled_threads(core: Core) -> dict[str, list[str]]:
     for call in _reservations(core, core.executor.slots):
         handler = call.shard.handler
         # Look for calls without a running task. Skip models, because a probe is such a call too.
-        if call.overdue or call.away or handler.startswith(MODEL) or core.table.served(call.refs[0]):
+        if call.overdue or call.released_for or handler.startswith(MODEL) or core.table.served(call.refs[0]):
             continue
         # The kind of a handler that only remote workers have is unknown.
         spec = core.executor.handlers.get(handler)
@@ -77,7 +77,7 @@ def _blocks(core: Core, call: Reservation, window: ShardWindow) -> bool:
             call in limiter.reservations and not units.isdisjoint(limiter.lacks(options, core.table.now_us))
             for limiter in slots.limiters.of(shard, window.lane)
         )
-    holds_its_slot = window.lane == call.lane and not call.away
+    holds_its_slot = window.lane == call.lane and not call.released_for
     if window.parked is Parked.KEPT_SLOTS:
         return holds_its_slot
     return holds_its_slot and not window.parked and slots.room(call.lane, shard.priority_class) <= 0

@@ -78,7 +78,7 @@ class CommandsView:
         if core is None:
             return False
         names = {encode(run_id, "run") for run_id in run_ids}
-        shards = [window.shard for window in core.executor.windows.values() if window.place() is not None]
+        shards = [window.shard for window in core.executor.windows.values() if window.position() is not None]
         for shard in shards:
             if names.isdisjoint(core.table.commands.above(shard)):
                 continue

@@ -178,7 +178,7 @@ def test_limits_of_keys_that_are_met_once_do_not_stay(limit: Limit, monkeypatch:
     here.limiters.configure([limit])
     for number in range(1000):
         here.take("default", Shard(number, "", "t", "echo", 0, f"customer {number}"), [(number, 1)], options(1), now_us)
-        here.limiters.usage.kept(now_us)
+        here.limiters.usage.facts_to_store(now_us)
         now_us += 100_000
         here.leave((number, 1), now_us)
     assert len(here.limiters.limiters) <= 64 + 20

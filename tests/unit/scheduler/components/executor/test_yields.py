@@ -62,8 +62,8 @@ class LaneRig:
         for ref in refs:
             reservation = self.executor.slots.reservation(ref)
             assert reservation is not None
-            assert reservation.turn is not None
-            reservation.turn.asked_us = now_us
+            assert reservation.yield_state is not None
+            reservation.yield_state.asked_us = now_us
         return [number for number, _ in refs]
 
 
@@ -75,21 +75,21 @@ def test_a_suspended_call_has_no_slot_and_resumes_from_its_position() -> None:
     lane_rig.suspend(task)
     assert lane_rig.executor.slots.free("lane") == 1
     lane_rig.waits(2, 20)
-    call = lane_rig.yields.returns("lane")
+    call = lane_rig.yields.next_to_resume("lane")
     assert call is not None
     assert (call.ref, call.place) == ((1, FENCE), (10, 1))
     assert lane_rig.yields.within("lane", Span((20, 2), None)) == Span((10, 1), None)
 
     assert lane_rig.yields.resume(call.ref, 5) is None
     assert lane_rig.executor.slots.free("lane") == 0
-    assert lane_rig.yields.returns("lane") is None
+    assert lane_rig.yields.next_to_resume("lane") is None
 
 
 def test_a_suspended_call_waits_behind_higher_priority_work() -> None:
     lane_rig = LaneRig(1)
     lane_rig.suspend(lane_rig.sits(1, 10))
     lane_rig.waits(2, 5)
-    assert lane_rig.yields.returns("lane") is None
+    assert lane_rig.yields.next_to_resume("lane") is None
 
 
 def test_a_call_that_used_its_quantum_is_demoted_with_a_longer_one_and_a_preempted_call_is_not() -> None:
@@ -100,7 +100,7 @@ def test_a_call_that_used_its_quantum_is_demoted_with_a_longer_one_and_a_preempt
     assert lane_rig.yields.resume((1, FENCE), 200) == 4000
 
     lane_rig.suspend(task, 300, used_up=True)
-    call = lane_rig.yields.returns("lane")
+    call = lane_rig.yields.next_to_resume("lane")
     assert call is not None
     assert call.key == 1_000_000 + 300
     assert lane_rig.yields.resume((1, FENCE), 400) == 8000
@@ -115,12 +115,12 @@ def test_a_suspended_call_can_be_repositioned() -> None:
 
     lane_rig.yields.renew((suspend.id, suspend.fence), 7)
     lane_rig.yields.renew((runs.id, runs.fence), 3)
-    call = lane_rig.yields.returns("lane")
+    call = lane_rig.yields.next_to_resume("lane")
     assert call is not None
     assert call.place == (7, 1)
     assert lane_rig.yields.resume(call.ref, 0) == 4000
     lane_rig.suspend(runs)
-    call = lane_rig.yields.returns("lane")
+    call = lane_rig.yields.next_to_resume("lane")
     assert call is not None
     assert call.place == (3, 2)
 
@@ -130,7 +130,7 @@ def test_the_least_served_tenant_resumes_first() -> None:
     many, one = lane_rig.sits(1, 10, tenant="many"), lane_rig.sits(2, 20, tenant="one")
     lane_rig.suspend(one, 1000)
     lane_rig.suspend(many, 9000)
-    call = lane_rig.yields.returns("lane")
+    call = lane_rig.yields.next_to_resume("lane")
     assert call is not None
     assert call.ref == (2, FENCE)
     # As many tasks as one would start whose turn it is now: then it may be the other one's.
@@ -138,10 +138,10 @@ def test_the_least_served_tenant_resumes_first() -> None:
 
     # What has not begun waits for its tenant's turn too, whatever its place.
     lane_rig.waits(3, 1, tenant="many")
-    assert lane_rig.yields.returns("lane") == call
+    assert lane_rig.yields.next_to_resume("lane") == call
     lane_rig.yields.resume(call.ref, 9000)
     lane_rig.suspend(one, 99_000)
-    assert lane_rig.yields.returns("lane") is None
+    assert lane_rig.yields.next_to_resume("lane") is None
 
 
 def test_a_tenant_that_comes_later_has_no_credit_for_what_a_call_had_before() -> None:
@@ -151,7 +151,7 @@ def test_a_tenant_that_comes_later_has_no_credit_for_what_a_call_had_before() ->
     lane_rig.yields.resume((1, FENCE), 50_000)
     lane_rig.waits(2, 20, tenant="new")
     lane_rig.suspend(task, 50_000)
-    call = lane_rig.yields.returns("lane")
+    call = lane_rig.yields.next_to_resume("lane")
     assert call is not None
     assert call.ref == (1, FENCE)
 
@@ -247,7 +247,7 @@ def test_another_executor_takes_over_suspended_and_preemptible_calls() -> None:
     after.executor.preemption.inherit(before.executor.preemption)
 
     assert after.executor.slots.free("lane") == 1
-    call = after.yields.returns("lane")
+    call = after.yields.next_to_resume("lane")
     assert call is not None
     assert call.place == (50, 1)
     after.yields.resume(call.ref, 6)

@@ -153,7 +153,7 @@ def test_the_small_request_is_valid_for_the_jobs_endpoint(recorded, embeds, url)
 
 
 def test_bad_lines_that_are_no_longer_in_memory_fail_without_another_call(monkeypatch):
-    monkeypatch.setattr(Executor, "room", lambda _: 8)
+    monkeypatch.setattr(Executor, "window_capacity", lambda _: 8)
     job = ApiJob(300)
     job.run(lambda line: 200 if line == SMALL else 500)
     assert job.ended == {"failed": 300}

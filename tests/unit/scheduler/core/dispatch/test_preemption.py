@@ -303,8 +303,8 @@ def test_a_call_has_the_place_that_a_new_policy_gives_to_its_task(began: str) ->
     long = running(rig)[-1]
     reservation, task = rig.core.executor.slots.reservation(long), rig.core.table.tasks[long.task]
     assert reservation is not None
-    assert reservation.turn is not None
-    assert reservation.turn.key == task.key
+    assert reservation.yield_state is not None
+    assert reservation.yield_state.key == task.key
 
 
 def test_as_many_calls_are_preempted_at_once_when_slots_are_reserved_for_others() -> None:

@@ -65,8 +65,8 @@ class LimitArbiter:
     needs, for `HOLD_US`. After that, this capacity is kept free for it.
 
     Attributes:
-        moved: Set when a window has started under a limit, or could not use the capacity that it was offered. The
-            caller should then call `wake` again, since other waiting windows may be able to start.
+        needs_wake: Set when a window has started under a limit, or could not use the capacity that it was offered.
+            The caller should then call `wake` again, since other waiting windows may be able to start.
         waiting: The parked windows of each limit.
     """
 
@@ -86,7 +86,7 @@ class LimitArbiter:
             slot_us: Estimates when a slot is free, given the lane, the priority class and the current time.
         """
         self.limiters = limiters
-        self.moved = False
+        self.needs_wake = False
         self.waiting = WaitList(limiters, windows, options)
         self._windows = windows
         self._options = options
@@ -111,9 +111,9 @@ class LimitArbiter:
         head = window.head() if limiters else None
         if head is None:
             return MANY
+        options = self._options(head, window.shard.handler)
         # Stay below MANY, which would tell the caller that no limit applies. The caller has to know that one does,
         # because the tasks behind the first may need other amounts.
-        options = self._options(head, window.shard.handler)
         allowed = MANY - 1
         batch_rows = _micro_batch_rows(window, options, spec.batch_size)
         for limiter in limiters:
@@ -122,8 +122,10 @@ class LimitArbiter:
                 if unit is not None and unit != TASKS:
                     return NEVER
             rows = limiter.rows(options, now_us, single=spec.batch_size == 1)
+            # Wait until a token bucket covers a whole micro-batch.
             if 0 < rows < batch_rows and limiter.lacks(with_micro_batch_costs(limiter, options, batch_rows), now_us):
                 rows = 0
+            # The classes below the interactive one may not use a model's reserved calls.
             if spec.reserved_share and window.shard.priority_class < len(PRIORITY_CLASSES) - 1:
                 calls = self.limiters.unreserved_calls(limiter, spec.name)
                 rows = min(rows, calls) if spec.batch_size == 1 or calls <= 0 else rows
@@ -164,7 +166,7 @@ class LimitArbiter:
         for limiter in self.limiters.of(window.shard, window.lane):
             if limiter.forget(shard_id) and limiter.queue:
                 self.limiters.dirty[limiter.name] = None
-                self.moved = True
+                self.needs_wake = True
                 self._repeats_wake = False
 
     def claim(self, window: ShardWindow, now_us: int) -> None:
@@ -182,7 +184,7 @@ class LimitArbiter:
             else:
                 limiter.unparked[shard_id] = None
 
-    def left(self, shard_id: int) -> None:
+    def reconsider(self, shard_id: int) -> None:
         """Handle a shard whose first task may have changed, or which now waits for something other than a limit.
 
         If the shard is parked for a limit, recheck that limit. If it had been woken for one, offer the capacity to the
@@ -201,7 +203,7 @@ class LimitArbiter:
             if shard_id in other_limiter.unparked and len(other_limiter.queue) > 1:
                 # Other waiters may have deferred to this shard, even if it was not among those woken.
                 self.limiters.dirty[other_limiter.name] = None
-                self.moved = True
+                self.needs_wake = True
 
     def wake(self, now_us: int, is_eligible: IsEligible) -> list[ShardWindow]:
         """Return the windows that may be able to start because a limit has free capacity, in start order.
@@ -269,7 +271,7 @@ class LimitArbiter:
             limiter.unparked.clear()
         return [window for window in self._windows.values() if window.parked is Parked.LIMIT]
 
-    def never(self, task: Task, shard: Shard, lane: str) -> str:
+    def why_never(self, task: Task, shard: Shard, lane: str) -> str:
         """Return why the task can never start under its limits, or "" if it can."""
         options = self._options(task, shard.handler)
         for limiter in self.limiters.of(shard, lane):
@@ -278,7 +280,7 @@ class LimitArbiter:
                 return oversized_reason(limiter, options, unit)
         return ""
 
-    def lacks(self, window: ShardWindow, now_us: int) -> Limiter | None:
+    def exhausted_limit(self, window: ShardWindow, now_us: int) -> Limiter | None:
         """Return the limit that the window waits for, if the end of a running call would help it. Otherwise None.
 
         That is so if it lacks concurrency or a resource, and not if it only waits for a rate.
@@ -364,7 +366,7 @@ class LimitArbiter:
         Do nothing if `max_wakes` wake-ups in a row have already started no task.
         """
         if shard_id in self._last_woken and self._futile_wakes < max_wakes:
-            self.moved = self._repeats_wake = True
+            self.needs_wake = self._repeats_wake = True
 
     def _recheck_at(self, limiter: Limiter, at_us: int | None) -> None:
         if at_us is not None and at_us < self._recheck_us.get(limiter.name, at_us + 1):
@@ -520,6 +522,7 @@ class LimitArbiter:
                 if other.parked is Parked.LIMIT and self._parked_for.get(shard_id) is limiter
                 else None
             )
+            # `lacks` is None unless the waiter is parked for this limit. It may wait for a slot or another limit then.
             is_waiting = lacks or (lacks is None and other.parked in {None, Parked.LIMIT})
             # Fair-share order differs between lanes and classes, but positions are global. Holding capacity also
             # requires a smaller position, so that windows cannot hold it for each other in a cycle.

@@ -58,7 +58,7 @@ class Limiter:
         unparked: The shards in `queue` that are not currently parked for this limit.
         needs_differ: Tasks may need different amounts of this limit.
         frees_on_finish: A call frees capacity when it finishes.
-        keyed: This is the limit of a concurrency key.
+        of_key: This is the limit of a concurrency key.
         of_tenant: This is the limit of a tenant.
     """
 
@@ -79,7 +79,7 @@ class Limiter:
         self.frees_on_finish = False
         self.capacities: dict[str, int] = {}
         self._max_calls = MANY
-        self.keyed = name.startswith("key:")
+        self.of_key = name.startswith("key:")
         self.of_tenant = name.startswith("tenant:")
 
     def change(self, limit: Limit, stored: Callable[[str], Used | None]) -> None:
@@ -229,7 +229,7 @@ class Limiter:
 
     def release(self, reservation: Reservation) -> None:
         """Free a call's count and resources if its last attempt has finished."""
-        if reservation.left or reservation not in self.reservations:
+        if reservation.unfinished or reservation not in self.reservations:
             return
         self.running -= _counted(self, reservation)
         self._below_interactive -= reservation.shard.priority_class < _INTERACTIVE
@@ -274,12 +274,12 @@ def _counted(limiter: Limiter, reservation: Reservation) -> int:
     # A call that awaits other tasks must leave room for them, even while it keeps its slot.
     if reservation.blocked and limiter.of_tenant:
         return 0
-    if limiter.keyed or not reservation.away:
+    if limiter.of_key or not reservation.released_for:
         return 1
     # A call that lends its slot to a model stops counting too, because the model's call may fall under the same
     # limit. Only the limit of the call's own handler cannot cover the model.
     released_by = AWAITING if limiter.name.startswith("handler:") else AWAITING | LENT
-    return 0 if reservation.away & released_by else 1
+    return 0 if reservation.released_for & released_by else 1
 
 
 def with_micro_batch_costs(limiter: Limiter, options: Effective, rows: int) -> Effective:

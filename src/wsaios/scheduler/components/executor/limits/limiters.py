@@ -139,7 +139,7 @@ class Limiters:
         limit = self._declared.get(f"handler:{handler}")
         return self.has_reserve(handler) and limit is not None and limit.learn is not None
 
-    def timed(self, shard: Shard, lane: str) -> bool:
+    def depends_on_start_time(self, shard: Shard, lane: str) -> bool:
         """Return whether a rate or an adaptive limit applies to the shard, so that the start time of a call matters."""
         return any(limiter.rates or limiter.adaptive is not None for limiter in self.of(shard, lane))
 
@@ -173,20 +173,20 @@ class Limiters:
 
     def leave(self, reservation: Reservation, now_us: int | None) -> None:
         """Release one attempt of a call. Pass `now_us=None` if it never started."""
-        if reservation.delayed and not reservation.left:
+        if reservation.delayed and not reservation.unfinished:
             self._end_delay(reservation, None)
         for limiter in self.of(reservation.shard, reservation.lane):
             limiter.release(reservation)
-            if limiter.rates and not reservation.left and limiter.settle(reservation, now_us):
+            if limiter.rates and not reservation.unfinished and limiter.settle(reservation, now_us):
                 self.usage.changed[limiter.name] = None
             if limiter.queue and (limiter.frees_on_finish or now_us is None or reservation.spent):
                 self.dirty[limiter.name] = None
 
-    def set_waiting(self, reservation: Reservation, *, away: int, blocked: bool) -> None:
+    def set_waiting(self, reservation: Reservation, *, released_for: int, blocked: bool) -> None:
         """Record why a call waits (see `Reservation`), and update the running count of each of its limits."""
         limiters = self.of(reservation.shard, reservation.lane) if self.any else ()
         counted = [limiter.counts(reservation) for limiter in limiters]
-        reservation.away = away
+        reservation.released_for = released_for
         reservation.blocked = blocked
         for limiter, before in zip(limiters, counted, strict=True):
             change = limiter.counts(reservation) - before
@@ -194,7 +194,7 @@ class Limiters:
             if change < 0 and limiter.queue and limiter.frees_on_finish:
                 self.dirty[limiter.name] = None
 
-    def learning(self, reservation: Reservation) -> Iterator[tuple[Limiter, AdaptiveLimit]]:
+    def adaptive_limits(self, reservation: Reservation) -> Iterator[tuple[Limiter, AdaptiveLimit]]:
         """Yield the adaptive limits of a finished call, for the caller to update. Their waiters are checked again."""
         for limiter in self.of(reservation.shard, reservation.lane):
             if limiter.adaptive is not None:

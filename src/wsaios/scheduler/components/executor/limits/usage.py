@@ -66,7 +66,7 @@ class Usage:
         stored = self.stored.pop(key, None)
         return None if stored is None else stored[1]
 
-    def kept(self, now_us: int) -> list[tuple[str, str, Any]]:
+    def facts_to_store(self, now_us: int) -> list[tuple[str, str, Any]]:
         """Return the facts for the next commit: changed usage, and None for expired usage."""
         facts: dict[str, Any] = {key: self._usage_of(key, now_us) for key in self._inherited}
         self._inherited.clear()

@@ -91,7 +91,7 @@ class WaitList:
         """Remove woken shards that have nothing left to start from the limiter's queue."""
         for shard_id in list(limiter.unparked):
             window = self._windows.get(shard_id)
-            if window is None or window.place() is None:
+            if window is None or window.position() is None:
                 self._forget(limiter, shard_id)
 
     def _in_start_order(self, lane: str, tenants: dict[str, list[Waiter]]) -> Iterator[ShardWindow]:
@@ -99,7 +99,7 @@ class WaitList:
         for tenant in tenants if self.counters is None else sorted(sorted(tenants), key=self.counters(lane)):
             for indexed_position, shard_id in tenants[tenant]:
                 window = self._windows.get(shard_id)
-                position = window.place() if window is not None and window.parked is Parked.LIMIT else None
+                position = window.position() if window is not None and window.parked is Parked.LIMIT else None
                 if position != indexed_position:
                     self.changed(shard_id)
                 if window is not None and position is not None:
@@ -109,7 +109,7 @@ class WaitList:
         """Sort a parked shard into the wait group for its first task, or drop it if it no longer waits."""
         self._unindex(limiter, shard_id)
         window = self._windows.get(shard_id)
-        if window is None or (position := window.place()) is None:
+        if window is None or (position := window.position()) is None:
             self._forget(limiter, shard_id)
             return
         if window.parked is not Parked.LIMIT:

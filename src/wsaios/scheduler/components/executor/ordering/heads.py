@@ -25,7 +25,7 @@ class Heads:
 
     def push(self, window: ShardWindow) -> None:
         """Queue a window that was unparked or whose head may have moved forward."""
-        position = window.place()
+        position = window.position()
         if position is None or (window.queued is not None and window.queued <= position):
             return
         window.queued = position
@@ -44,7 +44,7 @@ class Heads:
             if window is None or window.queued != (key, task_id) or window.lane != self._lane:
                 heappop(heap)
                 continue
-            position = None if window.parked else window.place()
+            position = None if window.parked else window.position()
             if position is None:
                 window.queued = None
                 heappop(heap)
@@ -75,7 +75,7 @@ class Heads:
             window = self._windows.get(shard_id)
             if window is None or window.parked or window.lane != self._lane:
                 continue
-            if window.queued == (key, task_id) == window.place():
+            if window.queued == (key, task_id) == window.position():
                 yield head
 
     def __len__(self) -> int:

@@ -135,7 +135,7 @@ class ShardWindow:
         self._start = 0
         return None
 
-    def place(self) -> tuple[int, int] | None:
+    def position(self) -> tuple[int, int] | None:
         """Return the position of the first task, or None if the shard has no ready task.
 
         If the first task is not in memory, return `bound`, which is a lower bound on its position.
@@ -181,7 +181,9 @@ class ShardWindow:
         self._compact()
         return taken
 
-    def run(self, most: int, until: tuple[int, int] | None, now_us: int, *, lasting: bool = False) -> list[Task]:
+    def take_before(
+        self, most: int, until: tuple[int, int] | None, now_us: int, *, lasting: bool = False
+    ) -> list[Task]:
         """Remove and return up to `most` tasks from the front that come before `until`, whatever their options.
 
         Stop before an expired task. With `lasting`, also stop before a task that has an expiry time, has other options

@@ -31,7 +31,7 @@ class HeadsMachine(RuleBasedStateMachine):
 
     def expected(self) -> list[tuple[int, int, int]]:
         able = {number: each for number, each in self.windows.items() if not each.parked and each.lane == LANE}
-        places = {number: window.place() for number, window in able.items()}
+        places = {number: window.position() for number, window in able.items()}
         return sorted((*place, number) for number, place in places.items() if place is not None)
 
     @rule(shard=SHARDS, key=st.integers(0, 9))

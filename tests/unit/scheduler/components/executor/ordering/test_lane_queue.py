@@ -33,7 +33,7 @@ class Rig:
         for _ in range(count):
             self.number += 1
             body = Body(at_us, history=[(State.READY, at_us, 1, None)])
-            key = self.executor.place(shard, body, at_us)
+            key = self.executor.sort_key(shard, body, at_us)
             self.executor.offer(Task(self.number, shard.id, State.READY, 1, key, None, None, body), shard)
 
     def start(self, now_us: int) -> list[tuple[str, int]]:
@@ -45,7 +45,7 @@ class Rig:
                 break
             until, most = self.executor.span(LANE, "work")
             free = self.executor.slots.free(LANE)
-            for task in window.run(free if most is None else min(free, most), until, now_us):
+            for task in window.take_before(free if most is None else min(free, most), until, now_us):
                 task.state = State.RUNNING
                 self.executor.slots.take(LANE, window.shard, [(task.id, 1)], effective(None, None), now_us)
                 self.running.append(((task.id, 1), window.shard.tenant, window.shard.priority_class))

@@ -76,7 +76,7 @@ class WindowMachine(RuleBasedStateMachine):
     @rule(most=st.integers(1, 4), until=st.none() | st.tuples(KEYS, st.integers(0, 60)))
     def some_start_one_by_one(self, most: int, until: tuple[int, int] | None) -> None:
         best = [task for task in self.held() if until is None or place(task) <= until]
-        taken = self.window.run(most, until, now_us=0)
+        taken = self.window.take_before(most, until, now_us=0)
 
         assert taken == [task for task in best if until is None or place(task) < until][:most]
         self.start(taken)
@@ -93,7 +93,7 @@ class WindowMachine(RuleBasedStateMachine):
     @rule(most=st.integers(1, 4))
     def some_that_last_start_one_by_one(self, most: int) -> None:
         held = self.held()
-        taken = self.window.run(most, None, now_us=0, lasting=True)
+        taken = self.window.take_before(most, None, now_us=0, lasting=True)
 
         alike = takewhile(lambda task: task.expires_us is None and task.body.options == held[0].body.options, held)
         assert taken == list(alike)[:most]
@@ -128,7 +128,7 @@ class WindowMachine(RuleBasedStateMachine):
         assert self.window.ready(len(held) + 1) == len(held)
         assert self.window.head() == (held[0] if held else None)
         nothing = None if self.window.complete else self.window.bound
-        assert self.window.place() == (place(held[0]) if held else nothing)
+        assert self.window.position() == (place(held[0]) if held else nothing)
 
     def start(self, taken: list[Task]) -> None:
         for task in taken:
@@ -145,7 +145,11 @@ def test_what_has_expired_never_starts_behind_a_head(rows: list[tuple[int, int |
     window = ShardWindow(SHARD, complete=True)
     for number, (key, expires_us) in enumerate(rows, start=1):
         window.add(ready(number, key, expires_us=expires_us))
-    over = [task for task in window.run(99, None, now_us) if task.expires_us is not None and task.expires_us <= now_us]
+    over = [
+        task
+        for task in window.take_before(99, None, now_us)
+        if task.expires_us is not None and task.expires_us <= now_us
+    ]
     behind = window.take(99, now_us)[1:]
 
     assert over == []
