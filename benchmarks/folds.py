@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from statistics import mean
 
-from wsaios.batches.folds.split import split, with_every_label
+from wsaios.batches.trial.fold_split import split, with_every_label
 from wsaios.definitions.examples import Example, check_examples, encode_examples, prompt_key
 from wsaios.inference.models import resolve
 from wsaios.inference.nearest_label import LabelSet, Vector

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from wsaios.batches.costs.abbreviation import abbreviated, count_attachments
 from wsaios.batches.costs.earlier_texts.dry_run import choose_texts, choose_texts_alone
 from wsaios.batches.costs.reusable_rows import answered_rows, answered_rows_on
-from wsaios.batches.folds.plans import plan_folds
+from wsaios.batches.plan.folds import plan_folds
 from wsaios.batches.plan.own_loop import on_own_loop
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.reader import Ask

@@ -1,1 +1,1 @@
-"""The option ``folds``: grade a model on its own examples, by cross-validation."""
+"""Run the folds that grade a model on its own examples, and sum up their grades. `plan.folds` plans them."""

@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
-from wsaios.batches.folds.plans import grader_of
 from wsaios.batches.folds.run import FoldRun
+from wsaios.batches.plan.folds import grader_of
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.results.error_counts import one_line
 from wsaios.batches.trial.report import grade_lines, share_text, shortened
@@ -52,23 +52,22 @@ class CrossValidation(msgspec.Struct, frozen=True):
 
 def cross_validation_of(run: FoldRun) -> CrossValidation | None:
     """Return the figures of a run; None unless it has folds, and all of them have finished."""
-    if not run.folds or len(run.finished) < len(run.folds):
+    if not run.folds or len(run.batches) < len(run.folds):
         return None
     grader = grader_of(run.folds[0].plan)
     score = Score(grader)
     disagreements = []
     errors = []
-    for fold, _, results in run.finished:
-        for at, (row, (prompt, label)) in enumerate(fold.examples.items()):
-            result = results.values[at]
-            error = results.errors[at]
-            margin = results.margins.get(at)
-            is_right = score.add(label, result, failed=error is not None, margin=margin)
-            if error is not None:
-                errors.append(one_line(error))
+    for fold in run.folds:
+        for number, (prompt, label) in fold.examples.items():
+            row = run.results[number]
+            margin = row.outcome.margin
+            is_right = score.add(label, row.value, failed=row.error is not None, margin=margin)
+            if row.error is not None:
+                errors.append(one_line(row.error))
             elif not is_right:
-                answer = as_text(grader.shown(grader.answer(result)))
-                disagreements.append(Disagreement(row, prompt, as_text(grader.shown(label)), answer, margin))
+                answer = as_text(grader.shown(grader.answer(row.value)))
+                disagreements.append(Disagreement(number, prompt, as_text(grader.shown(label)), answer, margin))
     if (accuracy := score.accuracy()) is None:
         return None
     disagreements.sort(key=lambda wrong: (-(wrong.margin or 0), wrong.row))

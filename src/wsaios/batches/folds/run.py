@@ -2,55 +2,39 @@
 
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
-from typing import Any, NamedTuple
+from typing import Any
 
-from msgspec.structs import replace
-
-from wsaios.batches.folds.plans import FoldPlan
 from wsaios.batches.hosts.driver import BatchDriver, BatchListener, Host, Phase, describe_cap
-from wsaios.batches.map.frames import DictRows
-from wsaios.batches.map.results import Results
-from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.folds import FoldPlan
+from wsaios.batches.progress.displays import SilentProgress
+from wsaios.batches.results.reader import ResultRow
 from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
-from wsaios.kernel.usage import BILLION, NOTHING, Cap, Spend, Usage
+from wsaios.kernel.usage import NOTHING, Spend, Usage
+from wsaios.scheduler.api.requests import BatchProgressOf
 
 Lock = Callable[[], AbstractAsyncContextManager[Any]]
 
 
-class FinishedFold(NamedTuple):
-    """A fold with its batch, and the results of its examples in their order."""
-
-    fold: FoldPlan
-    batch: Batch
-    results: Results
-
-
 class FoldRun:
-    """One run of the `folds` of a request. Call `go` only once. `handler_wait_s` is as in `BatchDriver`.
+    """One run of some `folds`. Call `go` only once. `handler_wait_s` is as in `BatchDriver`.
 
     Attributes:
-        finished: The folds that have all their results.
-        spent: What the folds have used, including their earlier runs.
+        batches: The batches of the folds that have finished.
+        results: The results of their examples, by the numbers that those have in their table.
         ran: The examples that finished in this run.
         stopped: Why a fold stopped by itself.
     """
 
-    def __init__(
-        self,
-        request: BatchRequest,
-        folds: list[FoldPlan],
-        listener: BatchListener,
-        *,
-        handler_wait_s: float | None = None,
-    ) -> None:
+    def __init__(self, folds: list[FoldPlan], listener: BatchListener, *, handler_wait_s: float | None = None) -> None:
         self.folds = folds
-        self._request = request
         self._progress = _FoldProgress(listener, sum(len(fold.examples) for fold in folds))
         self._handler_wait_s = handler_wait_s
         self._driver: BatchDriver | None = None
-        self.finished: list[FinishedFold] = []
-        self.spent = NOTHING
+        self._spent_by_fold: dict[str, Spend] = {}
+        self.batches: list[Batch] = []
+        self.results: dict[int, ResultRow] = {}
         self.ran = 0
         self.stopped: Stop | None = None
 
@@ -59,58 +43,55 @@ class FoldRun:
         """The batch of the latest fold, which the caller pauses if it is interrupted."""
         return None if self._driver is None else self._driver.batch
 
+    @property
+    def spent(self) -> Spend:
+        """What the folds are known to have used, including their earlier runs."""
+        return sum(self._spent_by_fold.values(), NOTHING)
+
+    async def spent_earlier(self, host: Host) -> Spend:
+        """Return what the folds have used before, if that limits the failed rows that a run asks again.
+
+        Otherwise no batch runs after a later one has, so each only needs to know what those before it have used.
+        """
+        for plan, _ in self.folds:
+            if plan.request.retry_failed and (stored := await BatchDriver(plan, host, SilentProgress()).find()):
+                self._spent_by_fold[plan.key] = (await host.ask(BatchProgressOf(stored.batch.id))).spent
+        return self.spent
+
     async def go(self, host: Host, spent_before: Spend, alone: Lock = nullcontext) -> None:
         """Run the folds until all have finished or one stops. Each is resumed or submitted inside `alone`.
 
-        The request's caps cover the folds together with `spent_before`.
+        The caps cover the folds together with `spent_before`.
         """
         for fold in self.folds:
-            if (stop := await self._run(fold, host, spent_before + self.spent, alone)) is not None:
-                self.stopped = self._explained(stop, spent_before + self.spent)
+            self.stopped = await self._run(fold, host, spent_before, alone)
+            if self.stopped is not None:
                 return
 
-    def _explained(self, stop: Stop, spent: Spend) -> Stop:
-        """Return a stop in the terms of the request's caps. The fold's own are only what was left of them."""
-        if stop.reason == "cap" and _is_used_up(self._request, spent):
-            return replace(stop, message=describe_cap(self._request, spent, "with its folds, the run") or stop.message)
-        return stop
-
     async def _run(self, fold: FoldPlan, host: Host, spent_before: Spend, alone: Lock) -> Stop | None:
-        plan = replace(fold.plan, request=_with_caps_left(fold.plan.request, spent_before))
+        plan = fold.plan
+        request = plan.request
         driver = BatchDriver(plan, host, self._progress, handler_wait_s=self._handler_wait_s)
+        own = self._spent_by_fold.pop(plan.key, NOTHING)
+        driver.spent_elsewhere = spent_before + self.spent
         async with alone():
             stored = await driver.find()
-            needs_calls = stored is None or stored.has_work or plan.request.retry_failed
-            if needs_calls and _is_used_up(self._request, spent_before):
-                return Stop("cap", "")
+            has_failed_rows = stored is not None and stored.batch.ended.get(State.SUCCEEDED, 0) < stored.batch.rows
+            needs_calls = stored is None or stored.has_work or (request.retry_failed and has_failed_rows)
+            if needs_calls and request.cap is not None and request.cap.reached(driver.spent_elsewhere):
+                return Stop("cap", describe_cap(request, own, driver.spent_elsewhere) or "")
             self._driver = driver
             batch = await driver.start(stored)
         await driver.follow(batch)
-        self.spent += driver.spent
+        self._spent_by_fold[plan.key] = driver.spent
         if driver.stopped is not None:
             return driver.stopped
-        results = Results()
-        await results.read(plan, host.ask, batch.id, self._progress, DictRows([]))
-        self.finished.append(FinishedFold(fold, batch, results))
+        rows = [row async for page in plan.reader(host.ask, batch.id).pages() for row in page]
+        self.results.update(zip(fold.examples, rows, strict=True))
+        self.batches.append(batch)
         self.ran += batch.rows - driver.before
-        self._progress.add_finished(batch.rows, batch.rows - results.errors.count(None))
+        self._progress.add_finished(batch.rows, sum(row.error is not None for row in rows))
         return None
-
-
-def _is_used_up(request: BatchRequest, spent: Spend) -> bool:
-    cap = Cap.of(request.token_budget, request.max_cost)
-    return cap is not None and cap.reached(spent)
-
-
-def _with_caps_left(request: BatchRequest, spent: Spend) -> BatchRequest:
-    """Return the request with caps that are lower by what has been `spent`."""
-    if (cap := Cap.of(request.token_budget, request.max_cost)) is None:
-        return request
-    # A finished fold is still read when nothing is left, and a cap must be positive.
-    left = cap.minus(spent)
-    token_budget = None if left.tokens is None else max(left.tokens, 1)
-    max_cost = None if left.nanocost is None else max(left.nanocost, 1) / BILLION
-    return replace(request, token_budget=token_budget, max_cost=max_cost)
 
 
 class _FoldProgress:

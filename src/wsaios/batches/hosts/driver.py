@@ -33,7 +33,7 @@ from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.reuse import ANSWERED_BY, FRESH, PAYS_AGAIN, REUSED, pays_again_note
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch
-from wsaios.kernel.usage import NOTHING, Spend, Usage, format_cost
+from wsaios.kernel.usage import BILLION, NOTHING, Spend, Usage, format_cost
 from wsaios.kernel.views import BatchView, amount
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.scheduler.api.blob_upload import upload_blob
@@ -176,6 +176,7 @@ class BatchDriver:
         batch: The batch with its latest counts; None until it has been found or accepted.
         before: The rows that had finished when this run began.
         spent: What the batch has used, including its earlier runs.
+        spent_elsewhere: What the other batches of a run with folds have used of its caps. Set it before `start`.
         stopped: Why the batch stopped by itself, in the terms of the request's options.
     """
 
@@ -194,6 +195,7 @@ class BatchDriver:
         self.batch: Batch | None = None
         self.before = 0
         self.spent = NOTHING
+        self.spent_elsewhere = NOTHING
         self.stopped: Stop | None = None
         self._texts = EarlierTexts(plan, host.ask, self._answered) if plan.may_have_earlier_texts else None
         self._kept_caps: dict[str, Any] = {}
@@ -278,7 +280,7 @@ class BatchDriver:
             self._listener.note(f"running {amount(int(replayed), 'failed row')} again")
         elif stored.has_work:
             self._listener.note(f"resuming {encode(stored.batch.id, 'batch')}")
-        options = None if accepted else plan.request.changeable()
+        options = None if accepted else self._changeable()
         out = plan.meta().get("out", "")
         self.batch = await self._host.ask(BatchResume(self._key, options, out, bool(out) and not plan.request.fresh))
         if is_moved(plan, self.batch.meta):
@@ -296,6 +298,20 @@ class BatchDriver:
         self.before = 0 if accepted else sum(self.batch.ended.values())
         return self.batch
 
+    def _changeable(self) -> dict[str, Any]:
+        """Return the options that say how the batch runs, with what is left of the caps."""
+        request = self._plan.request
+        options = request.changeable()
+        if request.cap is None or self.spent_elsewhere == NOTHING:
+            return options
+        # A finished batch is still resumed when nothing is left, and a cap must be positive.
+        left = request.cap.minus(self.spent_elsewhere)
+        if left.tokens is not None:
+            options["token_budget"] = max(left.tokens, 1)
+        if left.nanocost is not None:
+            options["max_cost"] = max(left.nanocost, 1) / BILLION
+        return options
+
     async def _end_pause(self, batch: Batch) -> None:
         """Undo the pause with which a running scheduler keeps the batch of an interrupted run for its next one."""
         view = await self._host.ask(BatchStatusOf(batch.id))
@@ -305,8 +321,8 @@ class BatchDriver:
     def _keep_operator_caps(self, batch: Batch) -> None:
         """Note the caps that are in effect in place of the request's, because an operator has set them."""
         caps = operator_caps(batch.meta)
-        request = self._plan.request
-        self._kept_caps = {name: value for name, value in caps.items() if value != getattr(request, name)}
+        requested = self._changeable()
+        self._kept_caps = {name: value for name, value in caps.items() if value != requested.get(name)}
         if not is_finished(batch):
             for name, value in self._kept_caps.items():
                 note = "an operator has set " + option(name, value) + ", which only an operator can change"
@@ -345,7 +361,7 @@ class BatchDriver:
         checked = await self._host.checked(plan, self._listener, self._handler_wait_s)
         self._listener.phase("accept", plan.checked.rows)
         rows = partial(self._counted, checked)
-        options = {"then": plan.request.stored_stages, **checked.definition(), **plan.request.changeable()}
+        options = {"then": plan.request.stored_stages, **checked.definition(), **self._changeable()}
         options |= {"reuse": True} if plan.reuses or plan.reuses_after_function else {}
         meta = plan.meta() | ({FRESH: True} if plan.request.fresh and not plan.request.cache else {})
         try:
@@ -443,7 +459,7 @@ class BatchDriver:
         elif self._kept_caps:
             message = f"{stop.message}; ask an operator for a higher cap"
         else:
-            message = describe_cap(request, self.spent, "the batch") or stop.message
+            message = describe_cap(request, self.spent, self.spent_elsewhere) or stop.message
         return Stop(stop.reason, message)
 
     def take_counts(self, batch: Batch, progress: BatchProgress) -> None:
@@ -503,8 +519,10 @@ def _caps(definition: BatchDefinition) -> tuple[float | None, int | None]:
     return definition.max_cost, definition.token_budget
 
 
-def describe_cap(request: BatchRequest, spent: Spend, work: str) -> str | None:
-    """Say which of the request's caps some `work` has reached by what it has `spent`; None if it has no such cap."""
+def describe_cap(request: BatchRequest, own: Spend, elsewhere: Spend) -> str | None:
+    """Say which of the request's caps a batch has reached, with the other batches of its run; None without a cap."""
+    work = "the batch" if elsewhere == NOTHING else "with its folds, the run"
+    spent = own + elsewhere
     if request.token_budget is not None and spent.tokens >= request.token_budget:
         cap = option("token_budget", request.token_budget)
         return f"{work} has used {amount(spent.tokens, 'token')}, which reaches " + cap

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from wsaios.batches.costs.changes import describe_no_work, describe_usage, how_to_ask_again, is_related
 from wsaios.batches.costs.projection import project
-from wsaios.batches.folds.plans import plan_folds
 from wsaios.batches.folds.report import cross_validation_of, estimate_lines, ungraded_lines
 from wsaios.batches.folds.run import FoldRun, Lock
 from wsaios.batches.hosts.driver import BatchDriver, Host
@@ -18,6 +17,7 @@ from wsaios.batches.map.frames import DictRows, Frame
 from wsaios.batches.map.inputs import frame_of
 from wsaios.batches.map.options import parse
 from wsaios.batches.map.results import Results, replaced_beside, result_column
+from wsaios.batches.plan.folds import plan_folds
 from wsaios.batches.plan.planner import BatchPlan, prepare
 from wsaios.batches.plan.supplied import InputRows, Supplied
 from wsaios.batches.progress.displays import SilentProgress, progress_for, reading_progress
@@ -126,7 +126,7 @@ class MapJob:
         elif plan.table.only is not None:
             self._frame = self._frame.take([number - 1 for number in plan.numbers])
         self._check_result_column()
-        self._folds = FoldRun(plan.request, plan_folds(plan), listener, handler_wait_s=HANDLER_WAIT_S)
+        self._folds = FoldRun(plan_folds(plan), listener, handler_wait_s=HANDLER_WAIT_S)
         for warning in call.warnings():
             self.warn(warning)
         return plan
@@ -170,6 +170,7 @@ class MapJob:
     async def run(self, host: Host, alone: Lock = nullcontext) -> None:
         """Resume or submit the batch inside `alone`, wait until it ends or stops, read its rows, and run its folds."""
         self._driver = driver = BatchDriver(self.plan, host, self.listener, handler_wait_s=HANDLER_WAIT_S)
+        driver.spent_elsewhere = await self._folds.spent_earlier(host)
         async with alone():
             stored = await driver.find()
             await driver.announce(stored, await self._previous(host), self.call.run.ledger)

@@ -42,6 +42,7 @@ from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.task import MAX_BATCH_SIZE, MODEL
+from wsaios.kernel.usage import Cap
 from wsaios.tables.files.documents import PATH_COLUMN
 from wsaios.tables.files.opening import Named, names_of, open_source
 from wsaios.tables.input_file import STANDARD_INPUT
@@ -158,6 +159,11 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     def results_have_fields(self) -> bool:
         """Whether the option `fields` describes the results, and no later stage replaces them."""
         return self.fields is not None and not self.then
+
+    @property
+    def cap(self) -> Cap | None:
+        """Both caps as one, or None if there is neither."""
+        return Cap.of(self.token_budget, self.max_cost)
 
     @property
     def overwrites(self) -> bool:

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from wsaios.batches.costs.changes import earlier_revisions
 from wsaios.batches.costs.projection import project
 from wsaios.batches.costs.reusable_rows import answered_rows_on
-from wsaios.batches.folds.plans import plan_folds
 from wsaios.batches.folds.report import cross_validation_of
 from wsaios.batches.folds.run import FoldRun
 from wsaios.batches.hosts.driver import BatchDriver, BatchListener, CommandHost, is_finished
+from wsaios.batches.plan.folds import plan_folds
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.error_counts import ErrorCount, top_errors
 from wsaios.batches.results.files import Paths, free_name, refuse_held, why_held
@@ -76,7 +76,7 @@ class BatchRun:
         self._projection: Projection | None = None
         self._scheduler = host or OwnerOrJoinedHost(self._url, grace_s)
         self._driver = BatchDriver(plan, self._scheduler, listener)
-        self._folds = FoldRun(plan.request, plan_folds(plan), listener)
+        self._folds = FoldRun(plan_folds(plan), listener)
         self._records = WrittenFiles(self._scheduler, plan.paths.results, plan.file.path)
 
     async def go(self) -> Summary:
@@ -145,6 +145,7 @@ class BatchRun:
                 plan, self._records, batches, self._wrote_files, partial(answered_rows_on, plan, host.ask)
             )
             await guard.load()
+            driver.spent_elsewhere = await self._folds.spent_earlier(host)
             stored = await self._find(guard)
             await guard.check_start(None if stored is None else stored.batch)
             of_my_input = (view for view in batches if view.meta.get("input") == str(plan.file.path))

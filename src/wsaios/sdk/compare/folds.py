@@ -3,12 +3,13 @@
 from collections.abc import Callable
 
 from wsaios.batches.costs.projection import project
-from wsaios.batches.folds.plans import LABEL, grader_of, plan_folds, trial_with_examples
 from wsaios.batches.folds.report import cross_validation_of
-from wsaios.batches.folds.run import FinishedFold, FoldRun
+from wsaios.batches.folds.run import FoldRun
 from wsaios.batches.map.job import HANDLER_WAIT_S
 from wsaios.batches.map.results import Results
+from wsaios.batches.plan.folds import LABEL, grader_of, plan_folds, trial_with_examples
 from wsaios.batches.progress.displays import SilentProgress
+from wsaios.batches.results.reader import ResultRow
 from wsaios.batches.trial.method import with_batch
 from wsaios.batches.trial.order import random_order
 from wsaios.definitions.examples import prompt_key
@@ -71,9 +72,10 @@ class FoldRounds(Rounds):
         candidate = self.candidates[at]
         answers = self.answers[at]
         async with self._planned(candidate, self.request.sample) as (plan, host):
-            run = FoldRun(plan.request, plan_folds(plan, set(rows)), listener, handler_wait_s=HANDLER_WAIT_S)
+            run = FoldRun(plan_folds(plan, set(rows)), listener, handler_wait_s=HANDLER_WAIT_S)
             await host.start(plan, WHO, listener)
             try:
+                await run.spent_earlier(host)
                 await run.go(host, self.spent)
             except BaseException:
                 if run.batch is not None:
@@ -82,7 +84,7 @@ class FoldRounds(Rounds):
                 raise
             await host.finish()
             whole_input = trial_with_examples(plan)
-            for fold, batch, _ in run.finished:
+            for fold, batch in zip(run.folds, run.batches, strict=False):
                 if projection := await project(fold.plan, host.ask, batch, whole_input):
                     answers.projections.append(projection)
                 answers.method = with_batch(answers.method, await host.ask(BatchStatusOf(batch.id)))
@@ -91,21 +93,17 @@ class FoldRounds(Rounds):
             self._last_batch = encode(run.batch.id, "batch")
         if run.stopped is None:
             answers.cross_validation = cross_validation_of(run)
-            return _in_order(rows, run.finished)
+            return _as_results([run.results[row] for row in rows])
         if run.stopped.reason == "cap":
             return None
         raise self._stopped(run.stopped.reason, f"{candidate.name}: " + run.stopped.message)
 
 
-def _in_order(rows: list[int], folds: list[FinishedFold]) -> Results:
-    """Return the results of all folds in the order of these rows."""
-    places = {row: (results, at) for fold, _, results in folds for at, row in enumerate(fold.examples)}
-    merged = Results()
-    for position, row in enumerate(rows):
-        results, at = places[row]
-        merged.values.append(results.values[at])
-        merged.errors.append(results.errors[at])
-        merged.correct.append(results.correct[at])
-        if at in results.margins:
-            merged.margins[position] = results.margins[at]
-    return merged
+def _as_results(rows: list[ResultRow]) -> Results:
+    """Return rows of several batches as the results of one round."""
+    results = Results()
+    results.values = [row.value for row in rows]
+    results.errors = [row.error for row in rows]
+    results.correct = [row.correct for row in rows]
+    results.margins = {at: row.outcome.margin for at, row in enumerate(rows) if row.outcome.margin is not None}
+    return results

@@ -4,8 +4,8 @@ from collections import Counter
 
 import pytest
 
-from wsaios.batches.folds.split import Fold, split, with_every_label
 from wsaios.batches.trial.figures import surest_rows
+from wsaios.batches.trial.fold_split import Fold, split, with_every_label
 from wsaios.definitions.examples import check_examples
 from wsaios.kernel.errors import InvalidInput
 

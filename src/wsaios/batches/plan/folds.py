@@ -1,16 +1,15 @@
 """Plan an ordinary batch for each fold. Its rows are the fold's examples, and it has all others as its examples."""
 
 import hashlib
-from collections.abc import Container
-from typing import Final, NamedTuple
+from collections.abc import Collection, Container, Sequence
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from wsaios.batches.folds.split import split, with_every_label
-from wsaios.batches.map.frames import DictRows
 from wsaios.batches.plan.planner import BatchPlan, prepare
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.supplied import InputRows, Supplied
+from wsaios.batches.trial.fold_split import split, with_every_label
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.trial import Trial
 from wsaios.definitions.batch_definitions import no_effect
@@ -36,6 +35,21 @@ class FoldPlan(NamedTuple):
 
     plan: BatchPlan
     examples: dict[int, Example]
+
+
+class _ExampleRows:
+    """Examples as the `Records` of a batch."""
+
+    names: Sequence[str] = (TEXT, LABEL)
+    widens_integers = False
+
+    def __init__(self, label: str, examples: list[Example]) -> None:
+        self.label = label
+        self._rows = [{TEXT: prompt, LABEL: answer} for prompt, answer in examples]
+
+    def records(self, names: Collection[str]) -> list[dict[str, Any]]:
+        """Return a new dict for each example, with its values in these columns."""
+        return [{name: row[name] for name in names} for row in self._rows]
 
 
 def plan_folds(plan: BatchPlan, only: Container[int] | None = None) -> list[FoldPlan]:
@@ -72,9 +86,7 @@ def _plan_fold(whole: BatchPlan, name: str, graded: list[Example], training: lis
         sample=len(graded),  # a sample records the length of its prompts, which a projection of the cost needs
         **whole.request.given(_INHERITED),
     )
-    rows = InputRows(DictRows([{TEXT: prompt, LABEL: label} for prompt, label in graded]))
-    rows.path = rows.path.with_name(name)
-    supplied = Supplied(rows=rows, registry=whole.registry, revisions=whole.revisions)
+    supplied = Supplied(rows=InputRows(_ExampleRows(name, graded)), registry=whole.registry, revisions=whole.revisions)
     plan = prepare(request, whole.folder, lambda _: None, lambda _: None, supplied=supplied)
 
     def key_under(run_key: str) -> str:
