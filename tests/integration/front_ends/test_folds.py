@@ -147,18 +147,20 @@ def test_a_failed_example_counts_as_wrong_until_it_is_asked_again(provider, caps
     label(quiet=True)
     assert re.search(r"9 of the 11 examples.*\n.*1 failed example.*not n1", capsys.readouterr().err)
     provider.script = answer
+    provider.requests.clear()
     label(retry_failed=True)
     assert "10 of the 11 examples" in capsys.readouterr().err
-    assert len(provider.requests) == 14
+    assert list(map(text_of, provider.requests)) == ["n1"]
 
 
 def test_failed_rows_that_are_asked_again_get_only_what_the_folds_have_left_of_the_cap(provider):
     provider.script = lambda request: error(400, "not n8") if text_of(request) == "n8" else answer(request)
     label(max_cost=0.18)
     provider.script = answer
+    provider.requests.clear()
     with pytest.raises(BatchStopped, match=r"with its folds, the run has cost 0\.18"):
         label(max_cost=0.18, retry_failed=True)
-    assert len(provider.requests) == 13
+    assert not provider.requests
 
 
 @pytest.mark.parametrize(
