@@ -20,14 +20,14 @@ from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.examples import decode_examples, with_examples
 from wsaios.definitions.model_inputs import model_input
 from wsaios.inference.backend import Backend
-from wsaios.inference.formats.requests import is_request, request_input
+from wsaios.inference.formats.requests import EMBEDDINGS, is_request, request_input
 from wsaios.inference.serving.cost_estimates import Candidate, CostEstimator, Preview
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.sent_requests import SentRequests
 from wsaios.inference.system_one.protocol import shown_request
 from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL
+from wsaios.kernel.model_kinds import EMBEDDING_MODEL, ModelKind
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.kernel.prices import PriceList, format_price
 from wsaios.kernel.task import MODEL, ModelSpec
@@ -91,7 +91,7 @@ def estimate(
             raise error.in_row(count) from error
         if count <= _SHOWN_ROWS:
             shown = model.input_of(row, shown=True) if isinstance(model, DescribedModel) else given
-            first.append(abbreviated(as_sent(shown)))
+            first.append(abbreviated(as_sent(shown) | _embedded_input(shown, facts.kind)))
         if count - 1 in reused:
             skipped += 1
             continue
@@ -162,6 +162,12 @@ def _estimate_plans(
     return replace(
         together, rows=rows, first=together.first[:rows], fold_rows=len(fold_calls), unrecognised_pages=pages
     )
+
+
+def _embedded_input(given: ModelInput, kind: ModelKind) -> dict[str, Any]:
+    """Return the `input` of a request for vectors, and nothing for any other request."""
+    asks_for_vectors = kind is EMBEDDING_MODEL if given.request is None else given.request.url == EMBEDDINGS
+    return {"input": [message["content"] for message in given.messages]} if asks_for_vectors else {}
 
 
 def _calls(plan: BatchPlan, progress: ReadingProgress) -> Iterable[Mapping[str, object]]:

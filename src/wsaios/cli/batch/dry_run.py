@@ -91,7 +91,7 @@ def _lines(estimate: Preview, model: str, *, price_hint: str | None) -> Iterator
         yield f"row {number}"
         for message in row["messages"]:
             first, *rest = _text_of(message.get("content")).split("\n")
-            yield f"  {message['role']}: {first}"
+            yield f"  {'input' if 'input' in row else message['role']}: {first}"
             yield from (f"    {line}" for line in rest)
     if estimate.first and (params := estimate.first[0]["params"]):
         yield f"parameters: {json.dumps(params, ensure_ascii=False)}"

@@ -35,7 +35,8 @@ class Preview(msgspec.Struct, frozen=True):
     """What a batch would send to its model.
 
     Attributes:
-        first: The `messages` and `params` of the first rows, as they are sent.
+        first: The `messages` and `params` of the first rows, as they are sent. A request for vectors also has `input`,
+            which is sent in place of its `messages`.
         estimated_input_tokens: An estimate from the number of characters in all rows.
         max_output_tokens: The sum of the rows' token limits; None if there is no limit.
         estimated_input_cost, max_output_cost: What those tokens cost; None without a price, or without a limit.
