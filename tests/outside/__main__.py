@@ -18,6 +18,7 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 from tests.outside import servers
+from tests.outside.own_servers import own_server_problems
 from tests.outside.servers import MODEL
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
@@ -144,6 +145,7 @@ def main():
             configure(folder, url)
             found = batch_problems(folder)
             found += agent_problems(name, folder / "agents", url)
+            found += own_server_problems(name, folder / "own", url)
             found += suite_problems(langchain_results(name, folder, url, whole=arguments.all))
         problems += [f"{name}: {each}" for each in found]
         print(f"  {time.monotonic() - begun_s:.0f} s", flush=True)

@@ -18,6 +18,7 @@ PYTHON = ROOT / ".venv-outside" / "bin" / "python"
 MODEL = "smol"
 _INSTALLED = ROOT / "build" / "outside"
 _GGUF = _INSTALLED / "smol.gguf"
+_RERANKER_GGUF = _INSTALLED / "reranker.gguf"
 _LLAMA, _OLLAMA = "llama.cpp=9222", "ollama=0.24.0"
 _START_S = 120
 
@@ -35,6 +36,8 @@ def install():
             _obtain(package, ["micromamba", "create", "-q", "-y", *place, f"{package}=cpu*"])
     if not _GGUF.exists():
         _obtain("the model", [PYTHON, HERE / "write_gguf.py", _GGUF])
+    if not _RERANKER_GGUF.exists():
+        _obtain("the reranker", [PYTHON, HERE / "write_reranker_gguf.py", _RERANKER_GGUF])
 
 
 def _obtain(what, command):
@@ -50,6 +53,16 @@ def llama_cpp(folder, slots=1, port=None):
     command += ["-t", 1, "-np", slots, "-c", 4096, "--seed", 1, "--temp", 0, "--cache-ram", 512, "--no-webui"]
     command += ["--chat-template-file", HERE / "tools.jinja"]
     with _running(command, {}, folder / "llama.log", f"http://127.0.0.1:{port}/health"):
+        yield f"http://127.0.0.1:{port}/v1"
+
+
+@contextmanager
+def llama_cpp_reranker(folder):
+    """Yield the base URL of a server with a cross-encoder."""
+    port = free_port()
+    command = [_program(_LLAMA, "llama-server"), "-m", _RERANKER_GGUF, "--reranking", "--host", "127.0.0.1"]
+    command += ["--port", port, "-t", 1, "--no-webui"]
+    with _running(command, {}, folder / "reranker.log", f"http://127.0.0.1:{port}/health"):
         yield f"http://127.0.0.1:{port}/v1"
 
 

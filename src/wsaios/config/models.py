@@ -15,6 +15,7 @@ from wsaios.config.secrets import add_settings
 from wsaios.definitions.json_schema import check_schema
 from wsaios.definitions.model_inputs import check_params
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.model_kinds import KIND_OF_API
 from wsaios.kernel.task import MAX_BATCH_SIZE
 
 OPENAI: Final = "openai"
@@ -27,7 +28,7 @@ LOCAL_FORM: Final = "hf:"
 """The prefix of a name that needs no declaration: ``hf:NAME_OR_FOLDER``."""
 KEY_SOURCES: Final = ("api_key_env", "api_key_file", "api_key_command")
 """The settings that say where a key comes from. A model or an endpoint has at most one."""
-Api = Literal["chat", "completions", "embeddings"]
+Api = Literal["chat", "completions", "embeddings", "rerank"]
 _Name = Annotated[str, msgspec.Meta(min_length=1)]
 _Mib = Annotated[int, msgspec.Meta(ge=1, le=10**9)]
 _CLASS: Final = re.compile(r"[\w.]+:[\w.]+")
@@ -122,6 +123,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         api_key_command: A program that prints a key that expires, as a list of words, in place of `api_key_env`. It
             runs without a shell, every 5 minutes and after status 401 or 403. Only a node's own configuration file can
             set it.
+        context_window: The tokens of prompt and answer that ``/v1/models`` shows as the model's limit. By default what
+            its servers list. WSAIOS does not enforce it.
     """
 
     backend: str = OPENAI
@@ -160,6 +163,7 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     online_model: _Name | None = None
     family: _Name | None = None
     api_key_command: tuple[str, ...] | None = None
+    context_window: Annotated[int, msgspec.Meta(ge=1, le=10**9)] | None = None
 
 
 class PoolConfig(msgspec.Struct, frozen=True):
@@ -189,8 +193,11 @@ def model_config(path: str, table: object) -> ModelConfig:
         raise InvalidInput(key_path(path, "base_url"), "give either base_url or endpoints")
     if config.endpoints and not any(endpoint.weight for endpoint in config.endpoints):
         raise InvalidInput(key_path(path, "endpoints"), "at least one must have a weight above 0")
-    if config.api == "embeddings" and config.system is not None:
-        raise InvalidInput(key_path(path, "system"), "an embedding model takes no system text")
+    kind = KIND_OF_API[config.api or "chat"]
+    if "system" in kind.refused_options and config.system is not None:
+        raise InvalidInput(key_path(path, "system"), f"{kind.noun} takes no system text")
+    if "schema" in kind.refused_options and config.schema is not None:
+        raise InvalidInput(key_path(path, "schema"), f"{kind.noun} takes no schema")
     _check_schema(key_path(path, "schema"), config)
     try:
         json.dumps(check_params(key_path(path, "params"), config.params), allow_nan=False)
@@ -256,8 +263,6 @@ def _endpoint(path: str, table: object) -> EndpointConfig:
 
 
 def _check_schema(path: str, config: ModelConfig) -> None:
-    if config.api == "embeddings" and config.schema is not None:
-        raise InvalidInput(path, "an embedding model takes no schema")
     if config.backend == SYSTEM_ONE and config.schema is not None:
         raise InvalidInput(path, "a decision model takes no schema; give the batch labels")
     if isinstance(config.schema, dict):
@@ -289,6 +294,15 @@ def _check_header(path: str, name: str) -> None:
         raise InvalidInput(path, f"the header {name} cannot be given, because WSAIOS sets it")
 
 
+def _check_api(path: str, backend: str, api: Api | None) -> None:
+    if backend == ANTHROPIC and api not in {None, "chat"}:
+        raise InvalidInput(path, 'must be "chat", because Anthropic has no other API')
+    if backend == SYSTEM_ONE and api not in {None, "chat"}:
+        raise InvalidInput(path, "a decision model has only one API; leave this out")
+    if backend != OPENAI and api == "rerank":
+        raise InvalidInput(path, "a reranker needs the openai backend, and a server with /v1/rerank")
+
+
 def _check_backend(path: str, config: ModelConfig, given: Mapping[str, object]) -> None:
     kind = _OWN_CLASS if _CLASS.fullmatch(config.backend) else config.backend
     if kind not in {*ON_SERVER, TRANSFORMERS, _OWN_CLASS}:
@@ -298,10 +312,7 @@ def _check_backend(path: str, config: ModelConfig, given: Mapping[str, object]) 
         raise InvalidInput(key_path(path, "backend"), reason)
     if kind != OPENAI and kind in ON_SERVER and any(endpoint.online_model for endpoint in config.endpoints):
         raise InvalidInput(key_path(path, "endpoints"), "online_model applies only to the openai backend")
-    if kind == ANTHROPIC and config.api not in {None, "chat"}:
-        raise InvalidInput(key_path(path, "api"), 'must be "chat", because Anthropic has no other API')
-    if kind == SYSTEM_ONE and config.api not in {None, "chat"}:
-        raise InvalidInput(key_path(path, "api"), "a decision model has only one API; leave this out")
+    _check_api(key_path(path, "api"), kind, config.api)
     if kind in ON_SERVER and config.options:
         raise InvalidInput(key_path(path, "options"), "applies only to a local model; request parameters go in params")
     for key, kinds in _ONLY_FOR.items():

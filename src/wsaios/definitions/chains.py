@@ -13,7 +13,7 @@ from wsaios.definitions.rendering import RESULT
 from wsaios.definitions.template import path_from, template_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.model_kinds import EMBEDDING_MODEL
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.task import HandlerSpec, kind_of
 
 _TYPES: Final[dict[type, str]] = {str: "string", dict: "object", list: "array"}
 _MAX_DEPTH: Final = 4
@@ -48,6 +48,9 @@ class Chain:
         self._specs = specs
         self._names = names
         self._checked: object = ()
+        for name in prompts:
+            if (kind := kind_of(specs(name))) is not None and kind.only_whole_requests:
+                raise InvalidInput(field, f"{name} is {kind.noun}, which takes a whole request and no template")
         for before, after in pairwise(names[1:]):
             self._check(before, after, {})
 
@@ -72,7 +75,7 @@ class Chain:
                     )
         elif (spec := self._specs(after)) is not None and not any(_takes(spec, form) for form in forms):
             remedy = "put a function between them that converts the answer"
-            if spec.model is not None:
+            if spec.model is not None and not spec.model.kind.only_whole_requests:
                 option = f"{self._field}-prompt" if self._field.startswith("-") else "then_prompt"
                 remedy = f"give it a template with {option}, or {remedy}"
             raise InvalidInput(
@@ -137,12 +140,13 @@ def _takes(handler: HandlerSpec, answer: _Answer) -> bool:
         # Otherwise the answer's fields are passed by name. An object that declares none may have any.
         has_required = not answer.fields or answer.fields.issuperset(handler.required)
         return is_object and has_required and (handler.accepts is None or answer.required <= handler.accepts)
+    kind = handler.model.kind
     if not is_object:
-        return answer.kind == "string"
+        return answer.kind == "string" and not kind.only_whole_requests
     if answer.fields == {"url", "body"}:
         return True
-    if not handler.model.kind.writes_text:
-        return handler.model.kind.input_name in answer.fields
+    if not kind.writes_text:
+        return kind.input_name in answer.fields and not kind.only_whole_requests
     return not answer.fields.isdisjoint({"prompt", "messages"}) and answer.required.issubset(GENERATION_ARGUMENTS)
 
 
@@ -151,5 +155,7 @@ def _wanted(handler: HandlerSpec) -> str:
         names = ", ".join(sorted(handler.accepts or handler.required))
         return f"the arguments {names}" if names else "no single argument"
     kind = handler.model.kind
+    if kind.only_whole_requests:
+        return f"only whole requests to {kind.urls[0]}"
     fields = "`prompt` or `messages` and no fields of its own" if kind.writes_text else f"`{kind.input_name}`"
     return f"text, or an object with {fields}"

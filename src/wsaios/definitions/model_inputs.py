@@ -37,6 +37,7 @@ def model_input(
         InvalidInput: an argument is missing, is unknown or has the wrong type.
         MissingExtra: there is a schema, and jsonschema-rs is not installed.
     """
+    check_takes_rows(kind)
     main = kind.input_name
     if isinstance(row, str):
         row = {main: row}
@@ -62,6 +63,13 @@ def model_input(
         return ModelInput(messages, merged)
     checked = check_schema("schema", schema)
     return ModelInput(with_instruction(messages, checked), merged, schema=checked)
+
+
+def check_takes_rows(kind: ModelKind) -> None:
+    """Raise `InvalidInput` if this kind of model answers only whole requests."""
+    if kind.only_whole_requests:
+        reason = f"must be a whole request to {kind.urls[0]}, with `url` and `body`, because the model is {kind.noun}"
+        raise InvalidInput("arguments", reason)
 
 
 def _text_input(row: Mapping[str, Any], kind: ModelKind, params: dict[str, Any]) -> ModelInput:

@@ -44,6 +44,9 @@ def check_url(url: object) -> None:
     if url == "/v1/responses":
         reason = f"does not apply to requests to {url}; use chat completions, or send them directly"
         raise InvalidInput(option("provider_batch"), reason, code="no_effect")
+    if url == "/v1/rerank":
+        reason = f"does not apply to requests to {url}; send them directly"
+        raise InvalidInput(option("provider_batch"), reason, code="no_effect")
 
 
 def check_provider_batch(

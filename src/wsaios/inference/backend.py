@@ -124,6 +124,10 @@ class Backend(ABC):
         """Return ``healthy``, ``unhealthy`` or ``unchecked`` for each endpoint."""
         return []
 
+    async def context_window(self) -> int | None:
+        """Return how many tokens a request may have according to the model's servers; None if they do not say."""
+        return None
+
     def stores_responses(self) -> bool:
         """Return whether a server of the model is known to have the Responses API."""
         return False

@@ -13,6 +13,7 @@ class ModelKind(msgspec.Struct, frozen=True, kw_only=True):
         apis: The values of a model's setting ``api`` that make it one of this kind. The first is the usual one.
         urls: The whole requests that it answers. The first is the usual one.
         forwards_any_url: Whether a model on a server is also sent requests for other URLs, for its server to judge.
+        only_whole_requests: Whether it refuses a row that is not a whole request, because one text is not enough.
         input_name: The argument that has a row's text.
         method: The method of the `Model` port that answers its inputs.
         output: What it computes, as messages name it. Only a model that writes text takes conversations.
@@ -23,6 +24,7 @@ class ModelKind(msgspec.Struct, frozen=True, kw_only=True):
     apis: tuple[str, ...]
     urls: tuple[str, ...]
     forwards_any_url: bool = False
+    only_whole_requests: bool = False
     input_name: str
     method: str
     output: str
@@ -54,4 +56,14 @@ EMBEDDING_MODEL: Final = ModelKind(
     output="vectors",
     refused_options=("system", "fields", "schema", "attach", "multi_label"),
 )
-KIND_OF_API: Final = {api: kind for kind in (LANGUAGE_MODEL, EMBEDDING_MODEL) for api in kind.apis}
+RERANKER: Final = ModelKind(
+    noun="a reranker",
+    apis=("rerank",),
+    urls=("/v1/rerank",),
+    only_whole_requests=True,
+    input_name="query",
+    method="generate",
+    output="relevance scores",
+    refused_options=("system", "fields", "schema", "labels", "multi_label", "attach", "prompt", "provider_batch"),
+)
+KIND_OF_API: Final = {api: kind for kind in (LANGUAGE_MODEL, EMBEDDING_MODEL, RERANKER) for api in kind.apis}

@@ -18,7 +18,7 @@ from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.server.access.caller import is_offered
 from wsaios.server.access.gate import Access
-from wsaios.server.models import model_api, online_wait_s, prepare_models
+from wsaios.server.models import context_window, model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
 from wsaios.server.rest.activity import Activity
 from wsaios.server.rest.input_ids import InputIds
@@ -79,6 +79,7 @@ class Server:
             endpoint_health=registry.models.endpoint_health,
             price_of=lambda name: registry.specs[name].price if name in registry.specs else None,
             model_api=partial(model_api, registry),
+            context_window=partial(context_window, registry.models),
             models_listed_last=models_listed_last,
             online=OnlineCalls(view.chunk_queues, responder),
             leader=LeaderLink(responder, view.role, access.authentication, view.log),

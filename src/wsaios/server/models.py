@@ -50,3 +50,11 @@ def online_wait_s(models: Models, handler: str) -> float:
     name = handler.removeprefix(MODEL)
     model = models.served.get(name)
     return (models.config.models.get(name, ModelConfig()) if model is None else model.config).online_wait_s
+
+
+async def context_window(models: Models, name: str) -> int | None:
+    """Return how many tokens a request to a model may have, as configured or else as its servers say."""
+    model = models.served.get(name)
+    if model is None:
+        return models.config.models.get(name, ModelConfig()).context_window
+    return model.config.context_window or await model.backend.context_window()

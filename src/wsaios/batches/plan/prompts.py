@@ -7,6 +7,7 @@ from wsaios.definitions.batch_definitions import asked_by, no_effect
 from wsaios.definitions.batch_options import BatchOptions
 from wsaios.definitions.decision_models import refusal
 from wsaios.definitions.template import Template
+from wsaios.inference.formats.requests import check_answers
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
@@ -49,6 +50,8 @@ def prompts_of(
         if options.params:
             raise no_effect("params", "the built-in model takes no parameters")
         return Prompts(kind, asked, template) if asked.renders else None
+    if lines is not None and not kind.forwards_any_url:
+        check_answers(kind, lines.url)
     if attaches and model.backend.text_only:
         raise no_effect(attaches, "a local Hugging Face model reads only text; use a model on a server")
     max_labels = {

@@ -11,6 +11,7 @@ from wsaios.definitions.decision_models import check_decision_row
 from wsaios.definitions.labels import labels_in
 from wsaios.definitions.model_inputs import (
     TOKEN_LIMITS,
+    check_takes_rows,
     check_text,
     conversation_of,
     merge_params,
@@ -138,6 +139,7 @@ class Prompts(msgspec.Struct, frozen=True):
                 return arguments | {"body": body}
             if self.task_rows and is_request(row.values):
                 return row.values
+            check_takes_rows(self.kind)
             arguments = self._input(row, source)
         except InvalidInput as error:
             raise _in_row(error, row, source) from None

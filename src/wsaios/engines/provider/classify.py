@@ -29,6 +29,7 @@ KEY_REFUSALS: Final = (401, 403)
 _ERRORS_FROM: Final = 400
 _PAYMENT_REQUIRED: Final = 402
 _NOT_FOUND: Final = 404
+_SERVER_ERROR: Final = 500
 _BY_STATUS: Final = {
     400: Cause.REQUEST,
     401: Cause.ACCOUNT,
@@ -61,14 +62,21 @@ _BY_AWS_CODE: Final = {
     "unrecognizedclientexception": Cause.ACCOUNT,
 }
 """AWS reports many of these with status 400, or inside a stream."""
+_TOO_LONG_FOR_SGLANG: Final = (
+    r"tokens\) (is longer than the model\S* context length|exceeds the maximum allowed length)"
+)
 _TOO_LONG: Final = _any_of(
+    _TOO_LONG_FOR_SGLANG,
     r"context_length_exceeded|maximum context length|exceeds the (available context size|context window)",
     r"prompt is too long",  # Anthropic
     r"input is too long",  # Bedrock
     r"input token count .{0,40}exceeds the maximum",  # Gemini
     r"range of input length should be",  # Qwen
 )
+_UNREADABLE_INPUT: Final = _any_of(r"(image|audio) input is not supported|Failed to parse tool call arguments as JSON")
+"""llama.cpp refuses such a request with status 500, before it reaches the model."""
 _BAD_INPUT: Final = _any_of(
+    _TOO_LONG_FOR_SGLANG,
     r"context_length_exceeded|maximum context length|exceeds the available context size|request too large",
     r"content_filter|content_policy_violation|data_inspection_failed|requires moderation",
     r"input (\(\d+ tokens\) )?is too large to process",  # llama.cpp, with status 500
@@ -188,6 +196,11 @@ def blames_input(error: BaseException) -> bool:
     return _BAD_INPUT.search(str(error)) is not None
 
 
+def cannot_read_input(error: BaseException) -> bool:
+    """Return whether a model's server has refused, with status 500, an input that another server may read."""
+    return isinstance(error, ErrorResponse) and _refuses_input(error.status_code, str(error.body))
+
+
 def exceeds_context(text: str) -> bool:
     """Return whether the text of a provider's error says that the prompt does not fit into the model's context."""
     return _TOO_LONG.search(text) is not None
@@ -222,6 +235,8 @@ def _classify_response(error: BaseException, response: Response) -> ProviderErro
 def _cause(error: BaseException, response: Response) -> Cause | None:
     rejected = response.status >= _ERRORS_FROM
     text = f"{response.body} {error}" if rejected else response.body
+    if _refuses_input(response.status, text):
+        return Cause.REQUEST
     patterns = _BY_TEXT if rejected else (*_BY_TEXT, *_IN_STREAM)
     cause = (
         next((cause for cause, pattern in patterns if pattern.search(text)), None)
@@ -231,6 +246,10 @@ def _cause(error: BaseException, response: Response) -> Cause | None:
     )
     final = rejected and response.headers.get("x-should-retry", "").lower() == "false"
     return Cause.REQUEST if final and cause != Cause.ACCOUNT else cause
+
+
+def _refuses_input(status: int, text: str) -> bool:
+    return status == _SERVER_ERROR and _UNREADABLE_INPUT.search(text) is not None
 
 
 def _is_from_model_client(error: BaseException) -> bool:

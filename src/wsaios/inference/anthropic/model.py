@@ -33,7 +33,7 @@ class AnthropicModel(OpenAiModel):
         self, name: str, config: ModelConfig, warn: Warn, cause_of: CauseOf, key_function: KeyFunction | None = None
     ) -> None:
         super().__init__(name, config, warn, cause_of, key_function)
-        self._responses = ResponsesApi(configured=False, for_claude=True)
+        self._responses = ResponsesApi(warn, configured=False, for_claude=True)
         self._params = config.params
         # Parameters that Anthropic lacks may be meant for the other reading of the declaration.
         self._is_certain = as_written(config) is None

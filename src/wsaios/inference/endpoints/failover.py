@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Final, TypeVar
@@ -14,7 +14,7 @@ from wsaios.config.health import HealthConfig
 from wsaios.config.models import EndpointConfig
 from wsaios.engines.health.checker import Checker
 from wsaios.engines.health.probe import Target
-from wsaios.engines.provider.classify import is_budget_spent
+from wsaios.engines.provider.classify import cannot_read_input, is_budget_spent
 from wsaios.inference.endpoints.api_key import hide_credentials
 from wsaios.inference.endpoints.balancer import FAILURES_TO_OPEN, Balancer
 from wsaios.inference.endpoints.server import Server
@@ -38,6 +38,7 @@ on_unanswered: Final[ContextVar[Callable[[Sequence[ModelInput], Exception], None
 _TRY_LATER: Final = frozenset({408, 429, 503, 529})
 _BUSY: Final = frozenset({Cause.OVERLOAD, Cause.RATE_LIMIT})
 _DOWN: Final = frozenset({Cause.OUTAGE, Cause.OVERLOAD})
+_PERMANENT: Final = frozenset({Cause.ACCOUNT, Cause.REQUEST})
 _SERVER_ERRORS: Final = (ApiError, ConnectionError, TimeoutError)
 OUTAGES_TO_REPORT: Final = 3
 """A model's only endpoint is unhealthy after this many calls in a row have met an outage."""
@@ -94,6 +95,7 @@ class Failover:
     ) -> T:
         """Return the first result of `send`. An error that the request itself causes, such as 400, is raised at once.
 
+        An input that one server cannot read, such as an image, goes on to the next, whose model may be able to.
         If every endpoint fails, a temporary error is raised in preference to an account error, because the request can
         still succeed later. For the same reason, open circuits are tried if there is no temporary error to raise.
         Unhealthy endpoints are skipped, unless all are. No other endpoint is tried once the answer `has_begun`.
@@ -167,27 +169,24 @@ class Failover:
         available, unavailable = self._balancer.order(skipped)
         errors: dict[Cause, Exception] = {}
         for index in (*available, *unavailable):
-            if available and index in unavailable and errors.keys() - {Cause.ACCOUNT}:
+            if available and index in unavailable and errors.keys() - _PERMANENT:
                 break
             try:
                 return await self._call_endpoint(index, send, has_begun, at_most_once=at_most_once)
             except _SERVER_ERRORS as error:
                 cause = self._cause_of(error)
-                if has_begun() or _is_request_error(error, cause):
+                if has_begun() or (_is_request_error(error, cause) and not cannot_read_input(error)):
                     raise
                 if at_most_once and not _was_not_processed(error, cause):
                     raise
                 if cause not in errors or is_budget_spent(errors[cause]):
                     errors[cause] = error
-        if skipped and errors.keys() == {Cause.ACCOUNT}:
-            # The account's error is left out, because its words would classify this one too.
+        if skipped and errors.keys() <= _PERMANENT:
+            # The refusal is left out, because its words would classify this error too.
             label = self._servers[skipped[0]].label
-            raise ConnectionFailed(f"{label} fails its health checks, and the other endpoints refuse the account")
-        # One endpoint's account or budget must not stop work that another endpoint will take after a wait.
-        is_waiting = Cause.OVERLOAD in errors
-        raise errors[
-            min(errors, key=lambda cause: (cause == Cause.ACCOUNT, is_waiting and is_budget_spent(errors[cause])))
-        ]
+            refused = "the input" if Cause.REQUEST in errors else "the account"
+            raise ConnectionFailed(f"{label} fails its health checks, and the other endpoints refuse {refused}")
+        raise _most_temporary(errors)
 
     async def _call_endpoint(
         self, index: int, send: Callable[[Server], Awaitable[T]], has_begun: Callable[[], bool], *, at_most_once: bool
@@ -252,6 +251,16 @@ class Failover:
             self._warn("a model endpoint is healthy again", endpoint=self._servers[index].label)
 
 
+def _most_temporary(errors: Mapping[Cause, Exception]) -> Exception:
+    """Return the error to raise. One endpoint's refusal must not stop work that another will take after a wait."""
+    is_waiting = Cause.OVERLOAD in errors
+
+    def permanence(cause: Cause) -> tuple[bool, bool, bool]:
+        return cause == Cause.ACCOUNT, cause == Cause.REQUEST, is_waiting and is_budget_spent(errors[cause])
+
+    return errors[min(errors, key=permanence)]
+
+
 def _is_request_error(error: Exception, cause: Cause) -> bool:
     if cause != Cause.NONE:
         return cause == Cause.REQUEST
@@ -276,7 +285,7 @@ def _was_not_processed(error: Exception, cause: Cause) -> bool:
     if isinstance(error, ApiError):
         # Inside a stream, Anthropic reports an overload without a status.
         is_busy = error.status_code == HTTPStatus.OK and cause in _BUSY
-        return is_busy or _is_4xx(error) or error.status_code in _TRY_LATER
+        return is_busy or _is_4xx(error) or error.status_code in _TRY_LATER or cannot_read_input(error)
     return isinstance(error, ConnectionFailed)
 
 

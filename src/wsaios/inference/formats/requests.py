@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from wsaios.definitions.model_inputs import check_messages, merge_params, with_system
 from wsaios.inference.formats.collected_streams import marked_to_collect
 from wsaios.inference.formats.instruction import instruction_first
+from wsaios.inference.formats.rerank import RERANK, check_rerank, rerank_messages
 from wsaios.inference.formats.responses_api.messages import approximate_messages, plain_messages
 from wsaios.inference.formats.responses_api.requests import chat_defaults, check_body, with_defaults
 from wsaios.inference.formats.responses_api.to_chat import chat_body
@@ -20,7 +21,13 @@ CHAT: Final = "/v1/chat/completions"
 COMPLETIONS: Final = "/v1/completions"
 EMBEDDINGS: Final = "/v1/embeddings"
 RESPONSES: Final = "/v1/responses"
-INPUT_FIELDS: Final = {CHAT: "messages", COMPLETIONS: "prompt", EMBEDDINGS: "input", RESPONSES: "input"}
+INPUT_FIELDS: Final = {
+    CHAT: "messages",
+    COMPLETIONS: "prompt",
+    EMBEDDINGS: "input",
+    RESPONSES: "input",
+    RERANK: "documents",
+}
 """The field of the body that holds the input, for each supported URL."""
 _MAX_CHOICES: Final = 128
 _MAX_OUTPUTS: Final = 2048
@@ -65,6 +72,8 @@ def check_request(url: object, body: object) -> ApiRequest:
     choices = body.get("n")
     if url == CHAT:
         check_messages("body.messages", value)
+    elif url == RERANK:
+        check_rerank(body)
     elif not isinstance(value, str | list) or value == []:
         raise InvalidInput(f"body.{field}", "must be a string or a non-empty list")
     if url == RESPONSES:
@@ -89,6 +98,8 @@ def request_input(row: Mapping[str, Any], *, system: str | None, params: Mapping
     body = _sent(merge_params(params, request.body))
     if request.url == CHAT:
         messages = body[field] = with_system(body[field], system)
+    elif request.url == RERANK:
+        messages = rerank_messages(body)
     else:
         messages = [{"role": "user", "content": content} for content in _items(body[field])]
     own = {name: value for name, value in body.items() if name != field}
@@ -104,6 +115,11 @@ def plain_request(given: ModelInput, api: str) -> tuple[str, dict[str, Any]]:
     if api == "completions":
         return "/completions", {**given.params, "prompt": given.text}
     return "/chat/completions", {**given.params, "messages": given.messages}
+
+
+def is_rerank(given: ModelInput) -> bool:
+    """Return whether an input is a request to rank documents."""
+    return given.request is not None and given.request.url == RERANK
 
 
 def is_responses(given: ModelInput) -> bool:
@@ -137,6 +153,8 @@ def parts_of(given: ModelInput, kind: ModelKind) -> list[ModelInput]:
     if request is None:
         return [given]
     url = request.url
+    if url == RERANK:
+        raise InvalidInput("model", f"this model is not on a server, and only a server answers {RERANK}")
     check_answers(kind, url)
     conversations = [given.messages] if url == CHAT else [[message] for message in given.messages]
     if url != CHAT and not all(isinstance(message["content"], str) for message in given.messages):

@@ -12,7 +12,7 @@ _WRONG_URL: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
 _VERSION: Final = re.compile(r"/v\d|/openai/deployments/")
 
 
-def advice_for(server: Server, status: int, body: object) -> str:
+def advice_for(server: Server, status: int, body: object, path: str = "") -> str:
     """Return a text to append to the message of an error response, which is empty if no setting is suspect."""
     # Without TLS, a proxy can answer in the server's place. It does so with a page, not with JSON.
     may_be_proxy = bool(server.proxy) and server.tls is None and not isinstance(body, dict)
@@ -24,6 +24,8 @@ def advice_for(server: Server, status: int, body: object) -> str:
         advice.append(f"check the model's name, {server.model!r}")
     elif status in _WRONG_URL and lacks_version(server):
         advice.append(f"{server.url_setting} usually ends in /v1, so try {server.label}/v1")
+    elif status in _WRONG_URL and path.endswith("/rerank"):
+        advice.append(f"check that this server can rerank, which Ollama cannot, and check {server.url_setting}")
     elif status in _WRONG_URL:
         advice.append(f"check the model's name, {server.model!r}, and {server.url_setting}")
     elif wants_key and server.lacks_key:

@@ -1,4 +1,4 @@
-"""Extract outputs from the responses of the chat, completions and embeddings APIs."""
+"""Extract outputs from the responses of the chat, completions, embeddings and rerank APIs."""
 
 import base64
 import struct
@@ -143,6 +143,26 @@ def whole_response(document: dict[str, Any]) -> ModelOutput:
         message = "the response is not in the OpenAI format: it has neither choices nor data"
         raise UnusableAnswer(message, _paid(document))
     return output
+
+
+def ranking_of(document: dict[str, Any] | list[Any]) -> ModelOutput:
+    """Return an output whose value is the response to a rerank request. SGLang's is a list, and has no total usage.
+
+    Raises:
+        UnusableAnswer: the response has another format.
+    """
+    if isinstance(document, list):
+        return ModelOutput(document)
+    # Voyage AI calls the results `data`.
+    if not isinstance(document.get("results", document.get("data")), list):
+        raise UnusableAnswer("the response is not a ranking: it has no list of results", _paid(document))
+    match document:
+        case {"usage": dict(usage)} | {"meta": {"tokens": dict(usage)}} | {"meta": {"billed_units": dict(usage)}}:
+            # Cohere and LiteLLM have the counts under `meta`.
+            output = counted(document, None, usage)
+        case _:
+            output = ModelOutput(document)
+    return replace(output, origin=_Completion(model=document.get("model")).origin)
 
 
 def summary_of(document: dict[str, Any]) -> ModelOutput:

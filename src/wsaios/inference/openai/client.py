@@ -29,7 +29,7 @@ from wsaios.inference.openai.errors import (
 )
 from wsaios.inference.openai.pdf_parts import FILE_PART_REFUSED, reads_pdfs_as_images, with_pdfs_as_images
 from wsaios.inference.openai.rate_limit_headers import allowance_of
-from wsaios.inference.openai.response_body import NOT_SUCCESSFUL, document_of, event_of
+from wsaios.inference.openai.response_body import NOT_SUCCESSFUL, document_of, event_of, list_or_document_of
 from wsaios.inference.openai.server_events import EventReader
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.message import CERTIFICATE_ADVICE
@@ -37,6 +37,7 @@ from wsaios.kernel.ports.trace_context import current_trace
 from wsaios.kernel.version import __version__
 from wsaios.system import sockets
 
+_RERANK: Final = "/rerank"
 _CONNECT_S: Final = 10.0
 _LIST_MODELS_S: Final = 3.0
 _KEEP_ALIVE_S: Final = 4.0
@@ -78,7 +79,8 @@ class HttpClient:
                 data = await response.read()
         except (aiohttp.ClientError, TimeoutError) as error:
             raise self._translated(server, error) from None
-        return document_of(server, response, data)
+        read = list_or_document_of if path == _RERANK else document_of
+        return read(server, response, data)
 
     async def list_models(self, server: Server) -> bytes:
         """Return the body of ``GET /models``; empty after any failure.

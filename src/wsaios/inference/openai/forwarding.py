@@ -1,7 +1,7 @@
 """Send whole OpenAI requests to one of a model's servers, streamed or not."""
 
-from collections.abc import Awaitable
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any, Final
 
 from wsaios.inference.backend import OnChunk
 from wsaios.inference.endpoints.server import Server
@@ -9,8 +9,9 @@ from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.model_rules import Rules, apply_rules
 from wsaios.inference.formats.native_messages import NATIVE_REQUEST
 from wsaios.inference.formats.requests import RESPONSES
+from wsaios.inference.formats.rerank import RERANK
 from wsaios.inference.openai.adapter import Adapters
-from wsaios.inference.openai.answers import whole_response
+from wsaios.inference.openai.answers import ranking_of, whole_response
 from wsaios.inference.openai.relay import relay
 from wsaios.inference.openai.response_events import output_of, relay_events
 from wsaios.inference.openai.responses import ResponsesApi
@@ -19,6 +20,10 @@ from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 
 if TYPE_CHECKING:
     from wsaios.inference.openai.client import HttpClient
+
+_Reader = Callable[[Any], ModelOutput]
+_READERS: Final[dict[str, _Reader]] = {RESPONSES: output_of, RERANK: ranking_of}
+"""What reads the response to a URL, unless it has choices or vectors."""
 
 
 class Forwarder:
@@ -63,7 +68,8 @@ class Forwarder:
 
     async def _post(self, request: ApiRequest, server: Server) -> ModelOutput:
         document = await self._client.post(server, request.url.removeprefix("/v1"), request.body)
-        return (output_of if request.url == RESPONSES else whole_response)(server.key.redact_response(document))
+        read: _Reader = _READERS.get(request.url, whole_response)
+        return read(server.key.redact_response(document))
 
     async def _stream(self, on_chunk: OnChunk, request: ApiRequest, server: Server) -> ModelOutput:
         path = request.url.removeprefix("/v1")

@@ -18,9 +18,10 @@ from wsaios.inference.endpoints.failover import CauseOf, Failover, Warn, answere
 from wsaios.inference.endpoints.providers import PROVIDERS
 from wsaios.inference.endpoints.server import Server, endpoints_of, for_online_calls, server_of
 from wsaios.inference.formats.model_rules import EFFORT, apply_rules, will_reason
-from wsaios.inference.formats.requests import plain_request
+from wsaios.inference.formats.requests import is_rerank, plain_request
 from wsaios.inference.openai.adapter import Adapters, Body
 from wsaios.inference.openai.answers import is_void, piece_of, rejected_answer, vectors_of, void_answer
+from wsaios.inference.openai.context_window import ContextWindow
 from wsaios.inference.openai.cut_prompts import CutPrompts, may_cut
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.forwarding import Forwarder
@@ -62,6 +63,8 @@ class OpenAiModel(Backend, Instance):
         self.names = sorted({str(endpoint.model) for endpoint in self.endpoints})
         self._api: Api = config.api or ("embeddings" if "embed" in str(self.endpoints[0].model).lower() else "chat")
         self.batch_size = BATCH_SIZE if self.api == "embeddings" else 1
+        if self.api == "rerank":
+            self.batch_api = False
         self.chat_model = f"{config.backend}:{config.family or self.endpoints[0].model}" if self.api == "chat" else ""
         self.on_allowance = lambda _: None
         self._batch_tokens = config.batch_tokens or ENDPOINT_TOKENS
@@ -74,8 +77,9 @@ class OpenAiModel(Backend, Instance):
         self._cause_of = cause_of
         self.adapters = Adapters(name, config, self.endpoints, warn)
         self._cut_prompts = CutPrompts(name, warn, compares=any(map(may_cut, self.endpoints)))
-        self._responses = ResponsesApi(configured=config.responses_api)
+        self._responses = ResponsesApi(warn, configured=config.responses_api)
         self._servers: list[Server] = []
+        self._context_window = ContextWindow(lambda: self._servers or self.servers())
         self._client: HttpClient
         self._streams: CountedStreams
         self._forwarder: Forwarder
@@ -157,6 +161,10 @@ class OpenAiModel(Backend, Instance):
         if self._checking is None:
             return ["unchecked"] * len(self.endpoints)
         return [self._failover.health(index) for index in range(len(self.endpoints))]
+
+    async def context_window(self) -> int | None:
+        """Return the smallest context window in its servers' lists of models."""
+        return await self._context_window.tokens()
 
     def warn_of_shutdowns(self) -> None:
         """Warn once for each model behind the endpoints."""
@@ -276,6 +284,9 @@ class OpenAiModel(Backend, Instance):
         else:
             path, body = plain_request(given, self.api)
             output = await self.adapters.of(server).send(partial(self._ask, given, server, path), body)
+        if is_rerank(given):
+            # The checks below are for generated texts.
+            return answered_by(output, server.origin)
         # A client that waits for the response to its own request gets it as it is.
         if not (given.request is not None and given.at_most_once) and is_void(output):
             raise void_answer(server.label)

@@ -51,6 +51,15 @@ def document_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -
     return document
 
 
+def list_or_document_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -> dict[str, Any] | list[Any]:
+    """Return the list of ranked documents with which SGLang answers, or else what `document_of` returns."""
+    if response.status < NOT_SUCCESSFUL and data.lstrip().startswith(b"["):
+        ranked = _decode(data)
+        if isinstance(ranked, list) and all(isinstance(result, dict) and "index" in result for result in ranked):
+            return ranked
+    return document_of(server, response, data)
+
+
 def _error_for_non_object(server: Server, response: aiohttp.ClientResponse, data: bytes, document: object) -> Exception:
     """Return the error for a successful response whose `data` is not a JSON object, but decodes to `document`."""
     if not data.strip():
@@ -128,7 +137,7 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
     status = response.status if response.status >= NOT_SUCCESSFUL else "with an error"
     text = f"{server.route} answered {status}: {message.strip()[:_MESSAGE_CHARS] or 'no message'}"
     status_code = response.status if response.status >= NOT_SUCCESSFUL else _status_of(body, response.status)
-    if advice := advice_for(server, status_code, body):
+    if advice := advice_for(server, status_code, body, response.url.path):
         text = text.removesuffix(".") + advice
     error = ApiError(text, status_code, headers, body)
     error.is_json = not isinstance(document, str)

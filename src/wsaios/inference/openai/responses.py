@@ -14,15 +14,22 @@ from msgspec.structs import replace
 
 from wsaios.inference.backend import OnChunk
 from wsaios.inference.conversation_memory import current_caller
+from wsaios.inference.endpoints.failover import Warn
 from wsaios.inference.endpoints.server import Server
 from wsaios.inference.errors import InvalidField
 from wsaios.inference.formats.requests import as_chat
 from wsaios.inference.formats.responses_api.from_chat import translated
+from wsaios.inference.formats.responses_api.tools import hosted_tools, without_hosted_tools
 from wsaios.inference.openai.distinct_ids import DistinctIds
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.ollama_stream import OllamaStream
+from wsaios.inference.openai.partial_responses import (
+    is_incomplete_on_llama_cpp,
+    is_incomplete_on_ollama,
+    with_developer_as_system,
+)
 from wsaios.inference.openai.response_events import NotAResponse
-from wsaios.inference.openai.server_software import ListModels, ServerSoftware
+from wsaios.inference.openai.server_software import ListModels, ServerSoftware, Software
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.model import ApiRequest, ModelOutput
 
@@ -32,6 +39,7 @@ _NO_ROUTE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPSta
 _BAD_PARAMETER: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 _ONLY_CHAT: Final = re.compile(r"\bmessages\b|/responses|responses api|OperationNotSupported", re.IGNORECASE)
 """In a refusal by a server that reads every request as chat, or that has the API only for other models."""
+_MAX_WARNINGS: Final = 10
 _THINKING_FIELDS: Final = ("reasoning_content", "reasoning")
 """The names that servers give to the thinking in a chat message. A translation writes the first."""
 
@@ -66,7 +74,9 @@ class ResponsesApi:
     A translation `for_claude` keeps what only the anthropic backend can read.
     """
 
-    def __init__(self, *, configured: bool | None, for_claude: bool = False) -> None:
+    def __init__(self, warn: Warn, *, configured: bool | None, for_claude: bool = False) -> None:
+        self._warn = warn
+        self._reported_tools: set[str] = set()
         self._for_claude = for_claude
         self._configured = configured
         self._dialects = defaultdict[tuple[str, str], _Dialect](lambda: _Dialect(has_api=configured))
@@ -94,10 +104,12 @@ class ResponsesApi:
         dialect = self._dialects[server.base_url, server.model]
         may_pass_on = dialect.has_api is not False
         chat = None
-        if may_pass_on and not self._configured and await dialect.software.is_llama_cpp(server, list_models):
-            # Its own API ignores schemas and calls a cut answer completed, so that gets only what chat cannot express.
+        if may_pass_on and not self._configured:
+            software = await dialect.software.find(server, list_models)
+            if software is Software.OLLAMA:
+                request = ApiRequest(request.url, with_developer_as_system(request.body))
             with suppress(InvalidField):
-                chat = self._as_chat(request, params)
+                chat = self._preferred_chat(software, request, params)
         tries_api = may_pass_on and chat is None
         if tries_api:
             try:
@@ -112,6 +124,32 @@ class ResponsesApi:
         unique = secrets.token_hex(12)
         now_s = int(time.time())
         return translated(request.body, output, model=server.model, unique=unique, created_s=now_s)
+
+    def _preferred_chat(self, software: Software, request: ApiRequest, params: Mapping[str, Any]) -> ApiRequest | None:
+        """Return a translation if the server's own API would answer worse. Raises `InvalidField` if there is none.
+
+        A request that is answered rightly is not translated without need, since both servers call a cut answer
+        ``completed``, and the Agents SDK raises for one that is ``incomplete``.
+        """
+        body = request.body
+        if software is Software.OLLAMA and is_incomplete_on_ollama(body):
+            return self._as_chat(request, params)
+        if software is not Software.LLAMA_CPP:
+            return None
+        if not (hosted := hosted_tools(body)):
+            # Its own API ignores schemas, and its streams break the openai package.
+            return self._as_chat(request, params)
+        self._report_left_out(hosted)
+        if not is_incomplete_on_llama_cpp(body):
+            return None
+        return self._as_chat(ApiRequest(request.url, without_hosted_tools(body)), params)
+
+    def _report_left_out(self, tools: list[str]) -> None:
+        for tool in tools:
+            name = f"{tool:.64}"
+            if name not in self._reported_tools and len(self._reported_tools) < _MAX_WARNINGS:
+                self._reported_tools.add(name)
+                self._warn("llama.cpp lacks a hosted tool, so the model does not get it; turn it off", tool=name)
 
     def _as_chat(self, request: ApiRequest, params: Mapping[str, Any]) -> ApiRequest:
         may_store = current_caller.get().memory is not None

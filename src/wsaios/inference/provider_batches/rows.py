@@ -18,7 +18,7 @@ from wsaios.inference.endpoints.api_key import hide_credentials
 from wsaios.inference.endpoints.failover import answered_by
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.model_rules import apply_rules
-from wsaios.inference.formats.requests import INPUT_FIELDS, RESPONSES, plain_request
+from wsaios.inference.formats.requests import RESPONSES, plain_request
 from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.openai.adapter import Adapter, explained, outline_of
 from wsaios.inference.openai.answers import (
@@ -294,7 +294,7 @@ def _is_about_the_rest(error: ApiError, reading: Reading) -> bool:
     """Return whether a refusal blames a line's messages or one of its own parameters. A wrong guess may cost a day."""
     if isinstance(error, UnsupportedAttachment) or blames_input(error):
         return True
-    params = {*reading.outline, *reading.added} - {*INPUT_FIELDS.values(), "response_format"}
+    params = {*reading.outline, *reading.added} - {"messages", "prompt", "input", "response_format"}
     return not params.isdisjoint(re.findall(r"\w+", str(error)))
 
 

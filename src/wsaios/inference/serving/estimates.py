@@ -25,8 +25,8 @@ def estimate_input(given: ModelInput) -> int:
 def estimate_output(value: object) -> int:
     """Estimate the output tokens of a text, a whole response or a chunk. A vector has none."""
     if isinstance(value, dict):
-        # An embeddings response has only `data`, which is large and holds no text.
-        return estimate_text_tokens("".join(_texts({**value, "data": None}, "", _MAX_DEPTH)))
+        # The `data` of embeddings is large and holds no text. The `results` of a reranker may repeat its documents.
+        return estimate_text_tokens("".join(_texts({**value, "data": None, "results": None}, "", _MAX_DEPTH)))
     return estimate_text_tokens(value) if isinstance(value, str) else 0
 
 

@@ -91,7 +91,7 @@ class ServedModel:
 
     def trace(self, emit: Emit) -> None:
         """Record the calls of sampled attempts as spans."""
-        operation = {"embeddings": "embeddings", "completions": "text_completion"}.get(self.backend.api, "chat")
+        operation = "text_completion" if self.backend.api == "completions" else self.backend.api
         model = self.config.model or name_on_server(self.name, self.config.backend)
         self._spans = ModelSpans(emit, operation, model, self.config.backend)
 

@@ -109,6 +109,7 @@ class Gateway:
         endpoint_health: Returns the state of each endpoint of a model, by the model's name.
         price_of: Returns the price of a model's handler, if it has one.
         model_api: Returns which of OpenAI's APIs a model has, such as ``embeddings``, by the model's name.
+        context_window: Returns how many tokens a request to a model may have, if that is known, by the model's name.
         models_listed_last: The names of the models that ``/v1/models`` lists after all others.
         body_bytes: The size of the JSON bodies that are in memory, by tenant.
         logged_left_out: The names that the log has given as left out of requests to ``/v1/messages``.
@@ -137,6 +138,7 @@ class Gateway:
     price_of: Callable[[str], PriceList | None]
     input_ids: InputIds
     model_api: Callable[[str], str]
+    context_window: Callable[[str], Awaitable[int | None]]
     models_listed_last: frozenset[str]
     model_bytes: int = MODEL_BYTES
     body_bytes: Counter[str] = field(default_factory=Counter)

@@ -46,10 +46,20 @@ def tools_of(body: dict[str, Any]) -> dict[str, Tool]:
 
 
 def known_tools(body: dict[str, Any]) -> dict[str, Tool]:
-    """Return what `tools_of` does, or nothing for a request that cannot be translated."""
+    """Return what `tools_of` does for the tools that no server hosts, or nothing if those cannot be translated."""
     with suppress(InvalidInput):
-        return tools_of(body)
+        return tools_of(without_hosted_tools(body))
     return {}
+
+
+def hosted_tools(body: dict[str, Any]) -> list[str]:
+    """Return the type of each tool that a server has to provide, such as ``web_search``. Raises `InvalidInput`."""
+    return [str(tool.get("type")) for _, tool in objects("tools", body.get("tools")) if _is_hosted(tool)]
+
+
+def without_hosted_tools(body: dict[str, Any]) -> dict[str, Any]:
+    """Return a request with only the tools that its caller defines. Raises `InvalidInput`."""
+    return body | {"tools": [tool for _, tool in objects("tools", body.get("tools")) if not _is_hosted(tool)]}
 
 
 def function_name(path: str, owner: dict[str, Any]) -> str:
@@ -72,6 +82,10 @@ def text_of(arguments: str) -> str:
     with suppress(msgspec.MsgspecError, KeyError):
         return msgspec.json.decode(arguments, type=dict[str, str])["input"]
     return arguments
+
+
+def _is_hosted(tool: dict[str, Any]) -> bool:
+    return tool.get("type") not in (None, "function", "custom", "namespace")
 
 
 def _tool(path: str, tool: dict[str, Any], namespace: dict[str, Any]) -> Tool:

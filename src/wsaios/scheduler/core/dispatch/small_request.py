@@ -24,6 +24,7 @@ def small_request(job: Batch, model: ModelSpec | None, serial: int) -> bytes:
         _EMBEDDINGS: {"input": text},
         "/v1/completions": {"prompt": text, "max_tokens": 1},
         "/v1/responses": {"input": text, "max_output_tokens": _LOWEST_RESPONSES_LIMIT, "store": False},
+        "/v1/rerank": {"query": text, "documents": [text]},
     }
     url = str(job.meta[OPENAI_JOB])
     if url not in bodies:

@@ -45,6 +45,8 @@ class BatchRequest(msgspec.Struct):
         "/completions",
         "/embeddings",
         "/responses",
+        "/v1/rerank",
+        "/rerank",
     ]
     completion_window: str
     metadata: Metadata | None = None

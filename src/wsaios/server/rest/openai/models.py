@@ -1,5 +1,6 @@
 """The models that a caller can name."""
 
+import asyncio
 from typing import Final, Literal
 
 import msgspec
@@ -14,12 +15,14 @@ routes: Final = openai_routes()
 
 
 class ModelObject(msgspec.Struct):
-    """A declared model."""
+    """A declared model. If its context window is known, it stands under both names that clients look for."""
 
     id: str
     object: Literal["model"] = "model"
     created: int = 0
     owned_by: str = "wsaios"
+    context_length: int | msgspec.UnsetType = msgspec.UNSET
+    max_model_len: int | msgspec.UnsetType = msgspec.UNSET
 
 
 class ModelList(msgspec.Struct):
@@ -42,11 +45,16 @@ async def openai_list_models(call: Call) -> ModelList:
     handlers = (name for name in call.guard.specs if name.startswith(MODEL) and call.guard.offers(name))
     names = [handler.removeprefix(MODEL) for handler in handlers]
     names.sort(key=lambda name: (name in call.gateway.models_listed_last, name))
-    return ModelList([ModelObject(name) for name in names])
+    return ModelList(await asyncio.gather(*(_described(call, name) for name in names)))
 
 
 @routes.add("GET", "/models/{model:path}", Role.VIEWER)
 async def openai_get_model(call: Call, model: str) -> ModelObject:
     """Get a declared model."""
     handler_of(call, model)
-    return ModelObject(model)
+    return await _described(call, model)
+
+
+async def _described(call: Call, name: str) -> ModelObject:
+    tokens = await call.gateway.context_window(name) or msgspec.UNSET
+    return ModelObject(name, context_length=tokens, max_model_len=tokens)

@@ -1,4 +1,4 @@
-"""Chat completions, responses, completions and embeddings, answered while the caller waits."""
+"""Chat completions, responses, completions, embeddings and rankings, answered while the caller waits."""
 
 import asyncio
 import time
@@ -12,6 +12,7 @@ from starlette.types import Receive, Scope, Send
 
 from wsaios.inference.formats import responses
 from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS, INPUT_FIELDS, RESPONSES, check_request
+from wsaios.inference.formats.rerank import RERANK
 from wsaios.kernel.errors import InvalidInput, TaskFailed, WsaiosError
 from wsaios.kernel.online_failures import QUOTA_FULL
 from wsaios.kernel.stored_response import stored_response
@@ -58,6 +59,12 @@ async def openai_create_completion(call: Call, body: dict[str, Any]) -> Response
 async def openai_create_embeddings(call: Call, body: dict[str, Any]) -> Response:
     """Compute the vectors of one or more texts."""
     return await _answer(call, EMBEDDINGS, body)
+
+
+@routes.add("POST", "/rerank", Role.SUBMITTER, model_request=True, produces=_PRODUCES)
+async def openai_rerank(call: Call, body: dict[str, Any]) -> Response:
+    """Rank documents by their relevance to a query, on a server that has this route."""
+    return await _answer(call, RERANK, body)
 
 
 async def _answer(call: Call, url: str, body: dict[str, Any]) -> Response:
@@ -115,6 +122,8 @@ def checked_call(call: Call, url: str, body: dict[str, Any]) -> OnlineCall:
     check_request(url, body)
     if url == EMBEDDINGS:
         _check_embeddings(body, streamed=streamed)
+    if url == RERANK and streamed:
+        raise InvalidInput("stream", "a ranking cannot be streamed")
     priority = BULK_TO if body.get("service_tier") == "flex" else PRIORITY_MAX
     call.guard.online = True
     wait_s = call.gateway.online_wait_s(handler)

@@ -6,6 +6,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS
+from wsaios.inference.formats.rerank import RERANK
 from wsaios.kernel.run import Published
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.api import requests
@@ -15,7 +16,7 @@ from wsaios.server.rest.routing import API, Call, Routes
 
 routes: Final = Routes("services")
 Kind = Literal["handler", "model", "workflow"]
-_OPENAI_PATHS: Final = {"embeddings": EMBEDDINGS, "completions": COMPLETIONS}
+_OPENAI_PATHS: Final = {"embeddings": EMBEDDINGS, "completions": COMPLETIONS, "rerank": RERANK}
 
 
 class Address(msgspec.Struct, omit_defaults=True):

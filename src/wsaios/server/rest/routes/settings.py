@@ -29,7 +29,7 @@ class Model(msgspec.Struct):
     `price` describes what its tokens cost, and where that price came from. `currency` is null if the price has none.
     `embeds` says that it computes vectors, `batch_api` that a batch may use `provider_batch`, and `reuse` that it may
     use `reuse`. `load` has its slots, those in use and its waiting calls. It covers all tenants, so it is null for a
-    caller who sees only one. It is also null on a standby.
+    caller who sees only one. It is also null on a standby. `reranks` says that it is declared as a reranker.
     """
 
     name: str
@@ -43,6 +43,7 @@ class Model(msgspec.Struct):
     batch_api: bool
     reuse: bool
     load: ModelLoad | None
+    reranks: bool = False
 
 
 class NewLimits(Body):
@@ -106,6 +107,7 @@ def _model(call: Call, handler: HandlerView, loads: dict[str, ModelLoad]) -> Mod
         batch_api=spec.model is not None and spec.model.batch_api,
         reuse=bool(spec.fingerprints),
         load=loads.get(name),
+        reranks=call.gateway.model_api(name) == "rerank",
     )
 
 

@@ -122,7 +122,8 @@ const noChatModel = () =>
   );
 
 export async function uploadPage({ root, query, signal }) {
-  const models = await items("/models");
+  // A reranker takes no prompts.
+  const models = (await items("/models")).filter((model) => !model.reranks);
   // The first model is preselected, and an embedding model would answer a prompt with numbers.
   const embeds = (model) => model.embeds || ["all-MiniLM-L6-v2", "multilingual-MiniLM"].includes(model.name);
   models.sort((a, b) => embeds(a) - embeds(b));
