@@ -12,7 +12,7 @@ from wsaios.tables.documents.ocr.pictures import MAX_SIDE
 
 _MIN_SCORE: Final = 0.5
 _UPRIGHT_SCORE: Final = 0.95
-"""Clean print has a mean score of about 0.99, and under 0.9 if it is upside down."""
+"""Clean print has a mean score of about 0.99, and 0.5 to 0.85 if it is upside down."""
 _TALL: Final = 1.5
 _MODELS: Final = {"Det.model_path": "PP-OCRv6_det_small.onnx", "Rec.model_path": "PP-OCRv6_rec_small.onnx"}
 _SETTINGS: Final = {
@@ -22,6 +22,8 @@ _SETTINGS: Final = {
     "Global.use_cls": False,
     # Boxes with a low score show that a page is turned.
     "Global.text_score": 0.0,
+    # By default it drops all boxes after the first 1,000, and a dense table has more.
+    "Det.max_candidates": 100_000,
     "EngineConfig.onnxruntime.intra_op_num_threads": 1,
     "EngineConfig.onnxruntime.inter_op_num_threads": 1,
 }
