@@ -55,13 +55,20 @@ class PageBatches:
 
     async def recognise(self, pages: Sequence[ScannedPage]) -> list[tuple[str, Document]]:
         """Do what `Recognise` says. Raises `ModelUnavailable` if the task of a page fails."""
-        self._display.note(f"recognising {amount(len(pages), 'page')}, which takes some seconds each")
+        self._display.note(f"recognising {amount(len(pages), 'page')}, at some seconds for each")
         self._display.phase("recognise", len(pages))
         texts: list[tuple[str, Document]] = []
         for first in range(0, len(pages), _PAGES_PER_BATCH):
-            drawn = await asyncio.to_thread(list, pictures_of(pages[first : first + _PAGES_PER_BATCH]))
-            texts += ((page.key, Document(failure=picture.failure)) for page, picture in drawn if picture.failure)
-            if pictures := {page: picture.data for page, picture in drawn if not picture.failure}:
+            pictures = {}
+            drawing = pictures_of(pages[first : first + _PAGES_PER_BATCH])
+            # One page at a time, so that Ctrl-C does not wait for all.
+            while drawn := await asyncio.to_thread(next, drawing, None):
+                page, picture = drawn
+                if picture.failure:
+                    texts.append((page.key, Document(failure=picture.failure)))
+                else:
+                    pictures[page] = picture.data
+            if pictures:
                 texts += await self._run(pictures, _PageProgress(self._display, len(texts)))
         return texts
 

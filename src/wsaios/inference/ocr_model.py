@@ -31,7 +31,7 @@ def ocr_settings(config: Config) -> ModelConfig:
     budget_mib = config.model_pool.memory_mib or usable_memory_mib() // 2
     instances = max(1, min(len(usable_cpus()), budget_mib // _INSTANCE_MIB, _MAX_INSTANCES))
     return ModelConfig(
-        backend=OCR_BACKEND, process=True, pool_size=instances, memory_mib=_INSTANCE_MIB, price=Price(input=0)
+        backend=OCR_BACKEND, process=True, pool_size=instances, memory_mib=_INSTANCE_MIB, price=Price(input=0.0)
     )
 
 

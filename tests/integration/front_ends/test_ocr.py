@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from threading import Event
 
 import pytest
 from pypdf import PdfWriter
@@ -79,6 +80,34 @@ async def test_the_scheduler_that_owns_the_ledger_recognises_the_pages(monkeypat
         pages = [view.rows for view in await scheduler.batches() if view.handler == "model/wsaios.ocr"]
     assert sorted(pages) == [1, 1, 1, 2]
     assert recognised() == [10, 20, 30, 40, 50]
+
+
+def test_a_command_recognises_its_pages_on_the_scheduler_of_another(provider):
+    answered = Event()
+
+    def hold(request):
+        if request.body["messages"][-1]["content"] == "wait":
+            answered.wait()
+
+    provider.script = hold
+    write({"rows.csv": "text\nwait\n"})
+    with subprocess.Popen([sys.executable, "-m", "wsaios", "batch", "run", "rows.csv", *RUN[3:]]):
+        try:
+            until(lambda: provider.requests)
+            assert texts_of(ask()) == TEXTS
+        finally:
+            answered.set()
+
+
+def test_a_function_gets_the_text_and_an_export_has_the_mark(command):
+    rows = ask(model=None, prompt=None, handler=lambda **columns: sorted(columns))
+    assert [(row["result"], row.get("prompt_warning")) for row in rows[:2]] == [
+        (["path", "text"], "ocr"),
+        (["path", "text"], None),
+    ]
+    command("batch", "export", command(*RUN, "--ocr", "--json")["id"], "--keep-columns", "--out", "export.csv")
+    assert read("export.csv", "text", "prompt_warning") == list(zip(TEXTS, ["ocr", "", "ocr"], strict=True))
+    assert "$ocr" not in Path("export.csv").read_text()
 
 
 def test_a_comparison_recognises_its_sample_once(command, provider):
@@ -190,5 +219,10 @@ def test_a_service_refuses_the_option(command, server, monkeypatch):
     monkeypatch.setenv("WSAIOS_LEDGER", server.url)
     monkeypatch.setenv("WSAIOS_API_KEY", server.new_key(secrets.token_hex(8), "submitter"))
     assert "--ocr: a service" in command(*RUN, "--ocr", status=2)
+    assert "--ocr: a service" in command(*FLOW, "--ocr", status=2)
     with pytest.raises(InvalidInput, match="ocr: a service"):
         ask()
+    form = {"handler": "model/chat", "options": json.dumps({"ocr": True})}
+    refused = server.http.post("/batches/upload", files={"file": ("in.csv", "prompt\none\n")}, data=form)
+    assert refused.is_client_error
+    assert "ocr" in refused.text

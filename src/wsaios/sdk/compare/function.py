@@ -74,7 +74,8 @@ def run_comparison(data: Any, options: Mapping[str, Any], spelling: Spelling) ->
         with closing(display):
             await rounds.check(notes.note)
         await check_files(rounds)
-        await rounds.run(SilentProgress() if quiet else notes)
+        with closing(display):  # rows that are chosen by label may have further scans
+            await rounds.run(SilentProgress() if quiet else notes)
         for warning in await write_files(rounds, result_of(rounds), spelling):
             notes.note(warning)
 

@@ -2,8 +2,6 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
-from itertools import groupby
-from operator import attrgetter
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -33,15 +31,14 @@ Recognise = Callable[[Sequence[ScannedPage]], Iterable[tuple[str, Document]]]
 def pictures_of(pages: Iterable[ScannedPage]) -> Iterator[tuple[ScannedPage, Picture]]:
     """Yield the picture of each page. A child process draws them, so that a library's crash fails only that page."""
     with closing(_Renderer()) as renderer:
-        for (path, digest), of_file in groupby(pages, attrgetter("path", "digest")):
-            pictures = [(page, renderer.render(page)) for page in of_file]
-            is_unchanged = _has_digest(path, digest)
-            yield from ((page, picture if is_unchanged else _CHANGED) for page, picture in pictures)
+        for page in pages:
+            picture = renderer.render(page)
+            yield page, picture if _is_unchanged(page) else _CHANGED
 
 
-def _has_digest(path: Path, digest: str | None) -> bool:
+def _is_unchanged(page: ScannedPage) -> bool:
     with suppress(InputError):
-        return Content(path, path.name).digest() == digest
+        return Content(page.path, page.path.name).digest() == page.digest
     return False
 
 
