@@ -27,6 +27,7 @@ from wsaios.tables.formats.rows import MAX_ROW_BYTES, Findings, Kind, Row
 from wsaios.tables.formats.tagged_records import tag_style, tagged_rows
 from wsaios.tables.options import DETECT, FORMATS, TableOptions
 from wsaios.tables.progress import UNREPORTED, ReadingProgress
+from wsaios.tables.recordings import SIGNATURE_BYTES, check_not_recording
 
 MAX_DOCUMENT_BYTES: Final = 256 << 20
 SUFFIXES: Final = {f".{name}": name for name in FORMATS if name not in {"tagged", "documents"}} | {
@@ -229,11 +230,12 @@ class Table:
             raise InvalidInput(option("format"), "documents can only be read from files that a batch names")
         named = given or SUFFIXES.get(PurePath(self.name.lower().removesuffix(".gz")).suffix)
         with self._content.open() as stream:
-            start = stream.read(8)
+            start = stream.read(SIGNATURE_BYTES)
         if given == "xlsx" or (given is None and start.startswith(b"PK\x03\x04")):
             return "xlsx"
         if given == "parquet" or (given is None and (named == "parquet" or start.startswith(b"PAR1\x15"))):
             return "parquet"
+        check_not_recording(start, self.name)
         for magic, reason in _UNSUPPORTED.items():
             if start.startswith(magic):
                 raise InputError(self.name, "", reason)

@@ -18,6 +18,7 @@ from wsaios.tables.documents.media import PDF, media_type
 from wsaios.tables.documents.ocr.pages import pages_of_image, pending
 from wsaios.tables.documents.plain_text import declared_encoding, decoded
 from wsaios.tables.formats.rows import Findings
+from wsaios.tables.recordings import check_not_recording
 
 MAIL_SUFFIX: Final = ".eml"
 HTML_SUFFIXES: Final = frozenset({".html", ".htm", ".xhtml"})
@@ -129,6 +130,8 @@ def read_document(content: Content, options: ReadingOptions) -> Document:
 def _bytes_of(content: Content) -> bytes:
     data = bytearray()
     for chunk in content.chunks():
+        if not data:
+            check_not_recording(chunk, content.name)
         data += chunk
         check_size(len(data), content.name)
     return bytes(data)

@@ -113,6 +113,8 @@ export const CHINESE_MESSAGES = {
   "save it as .xlsx or CSV, or extract it from its archive": "请另存为 .xlsx 或 CSV，或先从压缩包中解压",
   "this is an .xls or password-protected workbook": "这是 .xls 工作簿，或设有密码的工作簿",
   "save it as .xlsx without a password": "请另存为不带密码的 .xlsx",
+  "this is an audio or video recording, which cannot be read": "这是音频或视频文件，无法读取",
+  "transcribe it, and give the transcript": "请先转写为文字，再提供转写文本",
   "this is a PDF document": "这是 PDF 文档",
   "save the table as CSV or .xlsx": "请将表格另存为 CSV 或 .xlsx",
   "this is not a readable Parquet file": "无法读取此 Parquet 文件",
