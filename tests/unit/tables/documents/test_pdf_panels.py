@@ -94,3 +94,41 @@ def test_a_line_above_the_headings_of_two_columns_stays_whole():
     lines = lines_of([*contact, *career, *column(LABELS, 40, 14, 546), *side, icon, typed("p", 30, 740, size=8)])
     assert "Ann Lee" in lines[0]
     assert "lee.example" in lines[0]
+
+
+QUESTIONS = [f"Does the vessel carry {cargo}?" for cargo in ("fuel", "cattle", "cars", "mail", "timber", "gas")]
+ANSWERS = ["Yes", "No", "Twice a week", "No", "Yes", "No"]
+
+
+@pytest.mark.parametrize("drops", [[1.2, 4.4, 4.2, 2.6, 4.5, 3.9], [-4.2, 4.4, -2, 4.1, 1.5, -4]])
+@pytest.mark.parametrize("second_line", ["Give details", "or has it done so before"])
+def test_typed_answers_stay_beside_questions_in_small_print(drops, second_line):
+    commands = [typed(text, 400, 700 - 36 * row - drops[row], size=11) for row, text in enumerate(ANSWERS)]
+    for row, question in enumerate(QUESTIONS):
+        commands += [typed(question, 40, 700 - 36 * row, size=7), typed(second_line, 40, 690 - 36 * row, size=7)]
+    table = column(LABELS[:3], 40, 14, 400) + column(["1.50", "2.50", "3.50"], 380, 14, 400)
+    rows = {f"{question} {answer}" for question, answer in zip(QUESTIONS, ANSWERS, strict=True)}
+    assert rows < set(lines_of(commands + table))
+
+
+def test_a_list_in_small_print_stays_apart_from_one_in_larger_letters():
+    small = [typed(text, 40, 700 - 10 * row, size=7) for row, text in enumerate(LABELS * 2)]
+    assert lines_of(small + column(SIDE, 380, 17)) == LABELS * 2 + SIDE
+
+
+def test_two_addresses_in_letters_of_almost_one_size_stay_apart():
+    sender = ["Coast Ferries", "Quay 4", "Oban", "Argyll", "Scotland", "coast.example"]
+    recipient = ["Pier Hotel", "Ann Lee", "Shore Road", "Tiree", "Scotland"]
+    commands = [typed(text, 380, 706 - 12.65 * row, size=11) for row, text in enumerate(recipient)]
+    assert " ".join(sender) in " ".join(lines_of(column(sender, 40, 11.5) + commands))
+
+
+@pytest.mark.parametrize("columns", [4, 5, 7])
+def test_boxes_above_a_wide_table_leave_its_headings_above_its_rows(columns):
+    lefts = [40 + 460 * index // (columns - 1) for index in range(columns)]
+    headings = [column([label, "count"], left, 12, 530) for label, left in zip(LABELS, lefts, strict=False)]
+    rows = [typed(f"{row}{left}", left, 500 - 15 * row, size=10) for row in range(3) for left in lefts]
+    table = [command for heading in reversed(headings) for command in heading] + rows
+    lines = lines_of(column(CAREER[:3] * 3, 340, 15) + table + column(SIDE, 40, 17.4, 699))
+    assert lines[-5:-3] == [" ".join(LABELS[:columns]), " ".join(["count"] * columns)]
+    assert " ".join(SIDE) in " ".join(lines)

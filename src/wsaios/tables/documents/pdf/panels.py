@@ -15,6 +15,7 @@ _TEXT: Final = re.compile(r"[^\W_]|^[-\u2013\u2014]$")
 """Bullets and icons are drawn at any time, so they are ignored. A dash may stand for a table's value."""
 _DIGIT: Final = re.compile(r"\d")
 _AMOUNT: Final = re.compile(r"\d[.,]\d\d\b(?![.,]\d)")
+_QUESTION_ENDS: Final = ("?", "\uff1f", *COLONS)
 _MIN_LINES: Final = 4
 _MIN_ROWS: Final = 3
 _MIN_ROW_CELLS: Final = 4
@@ -26,6 +27,13 @@ _MAX_SWITCHES_PER_LINE: Final = 0.4
 """How often the drawing may change sides. Some programs draw all headings first."""
 _SECTION_GAP: Final = 2.5
 """A multiple of the font's size."""
+_MAX_HEADING_GAP: Final = 3
+"""Likewise, between a table's headings and its first row."""
+_MAX_HEADING_SPACING: Final = 1.5
+"""Likewise, between two lines of headings."""
+_MAX_HEADING_LINES: Final = 3
+_MIN_TYPED_SIZE: Final = 1.2
+"""A multiple of the size of small print."""
 _LEVEL_POINTS: Final = 1.0
 _MIN_GUTTER_POINTS: Final = 6
 _NEAR_POINTS: Final = 3.5
@@ -46,11 +54,47 @@ def panels_of(cells: list[Span], depth: int = 0) -> list[list[Span]]:
     returns_upwards = any(cell.baseline - following.baseline > 2 * cell.size for cell, following in pairwise(cells))
     if not returns_upwards or depth == _MAX_DEPTH or len(cells) > _MAX_CELLS:
         return [cells]
-    divisions = list(_divisions([cell for cell in cells if _TEXT.search(cell.text)]))
+    texts = [cell for cell in cells if _TEXT.search(cell.text)]
+    divisions = list(_divisions(texts))
     if not divisions:
         return [cells]
     largest = max(divisions, key=lambda division: (len(division.left) + len(division.right), -division.switches))
-    return [panel for part in _parts(cells, largest) if part for panel in panels_of(part, depth + 1)]
+    parts = _parts(cells, _without_headings(largest, _levels(texts)))
+    return [panel for part in parts if part for panel in panels_of(part, depth + 1)]
+
+
+def _without_headings(division: _Division, lines: list[Line]) -> _Division:
+    """Leave out the headings of a wide table, if both sides end with some of them. They may be drawn in any order."""
+    bottom = max(cell.baseline for cell in (*division.left, *division.right))
+    below = [index for index, line in enumerate(lines) if line[0].baseline > bottom][:_MAX_HEADING_LINES]
+    row = next((index for index in below if _is_wide_row(lines[index])), None)
+    if row is None or not (headings := _headings_above(lines[:row], lines[row])):
+        return division
+    top = min(cell.baseline for cell in headings)
+    left = [cell for cell in division.left if cell.baseline < top]
+    right = [cell for cell in division.right if cell.baseline < top]
+    if 0 < len(left) < len(division.left) and 0 < len(right) < len(division.right):
+        return _Division(left, right, division.switches)
+    return division
+
+
+def _is_wide_row(line: Line) -> bool:
+    return len(line) >= _MIN_ROW_CELLS and 4 * sum(cell.is_value for cell in line) >= len(line)
+
+
+def _headings_above(lines: list[Line], row: Line) -> list[Span]:
+    """Return the cells of the few closely spaced lines right above a row, if they can be its headings."""
+    headings: list[Span] = []
+    limit = row[0].baseline - _MAX_HEADING_GAP * row[0].size
+    for count, line in enumerate(reversed(lines)):
+        if line[0].baseline < limit:
+            break
+        if count == _MAX_HEADING_LINES:
+            return []
+        headings += line
+        limit = line[0].baseline - _MAX_HEADING_SPACING * line[0].size
+    are_words = 2 * sum(cell.is_value or is_phrase(cell) for cell in headings) < len(headings)
+    return headings if are_words and len(headings) >= len(row) else []
 
 
 def _parts(cells: list[Span], division: _Division) -> list[list[Span]]:
@@ -185,7 +229,9 @@ def _are_independent(left: list[Line], right: list[Line]) -> bool:
         return level <= max(1, _MAX_NEAR_SHARE * len(fewer))
     labels = sum(line[-1].text.endswith(COLONS) or all(cell.is_value for cell in line) for line in left)
     values = sum(line[0].is_value for line in right)
-    if 2 * labels >= len(left) or 2 * values >= len(right) or _fill_template(left, right):
+    if 2 * labels >= len(left) or 2 * values >= len(right):
+        return False
+    if _fill_template(left, right) or _answer_small_print(left, right):
         return False
     if min(len(left), len(right)) >= 2 * _MIN_LINES and (_runs_past(left, right) or _runs_past(right, left)):
         return True
@@ -205,6 +251,30 @@ def _fill_template(labels: list[Line], values: list[Line]) -> bool:
     pairs = zip(rows, values, strict=True)
     are_level = all(abs(label.baseline - line[0].baseline) <= label.size / 2 for label, line in pairs)
     return are_level and len({label.baseline for label in rows}) == len(rows)
+
+
+def _answer_small_print(printed: list[Line], typed: list[Line]) -> bool:
+    """Return whether the lines on the right are short answers in larger letters, each about level with a question."""
+    if len(typed) < _MIN_LINES or 2 * sum(any(map(is_phrase, line)) for line in typed) >= len(typed):
+        return False
+    answers = [line[0] for line in typed]
+    tolerance = max(answer.size for answer in answers) / 2
+    # `_regions` may have cut off the first and the last question.
+    if answers[0].baseline < printed[0][0].baseline:
+        del answers[0]
+    if answers[-1].baseline > printed[-1][0].baseline + tolerance:
+        del answers[-1]
+    questions = [line for line in printed if not line[0].text[0].islower() or line[-1].text.endswith(_QUESTION_ENDS)]
+    if not questions:
+        return False
+    rows = [min(questions, key=lambda line: abs(line[0].baseline - answer.baseline)) for answer in answers]
+    offsets = [answer.baseline - row[0].baseline for answer, row in zip(answers, rows, strict=True)]
+    if any(answer.size < _MIN_TYPED_SIZE * row[0].size for answer, row in zip(answers, rows, strict=True)):
+        return False
+    if max(map(abs, offsets)) > tolerance or len({row[0].baseline for row in rows}) < len(rows):
+        return False
+    # Any line is near to one of a closely printed list, but then the distances vary.
+    return max(offsets) - min(offsets) <= tolerance or all(row[-1].text.endswith(_QUESTION_ENDS) for row in rows)
 
 
 def _is_prose(lines: list[Line]) -> bool:
