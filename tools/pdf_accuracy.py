@@ -24,7 +24,6 @@ _SENTENCE_END = re.compile(r"(?<=[.!?])\s")
 _MIN_LINE_WORDS = 4
 _READERS = {
     "drawing order": ReadingOptions(release="0.6.0"),
-    "0.7.0": ReadingOptions(release="0.7.0"),
     "today": ReadingOptions(),
 }
 

@@ -100,8 +100,8 @@ def test_right_to_left_text_is_never_replaced():
     def spans():
         return [Span(text, 60 * at, 60 * at + 20, 0, 10, at) for at, text in enumerate(["14", "25", "םולש"])]
 
-    assert corrected("שלום 25 14", spans()) == "שלום 25 14"
-    assert corrected("שלום 2514", spans()) is None
+    assert corrected("שלום 25 14", spans()).text == "שלום 25 14"
+    assert corrected("שלום 2514", spans()).text is None
 
 
 @pytest.mark.parametrize("reason", ["is not installed", "could not place"])

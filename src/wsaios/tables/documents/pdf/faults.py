@@ -70,7 +70,7 @@ class DrawnText:
         for index, row in enumerate(table):
             if squeezed("".join(cell.text for cell in row)) in self._lines:
                 continue
-            is_grid = any(_aligned_cells(row, other) >= _MIN_TEXT_COLUMNS for other in _nearby(table, index))
+            is_grid = any(aligned_cells(row, other) >= _MIN_TEXT_COLUMNS for other in _nearby(table, index))
             is_grid = is_grid and not all(map(is_phrase, row))
             if any(self._separates(*pair) for pair in pairwise(row) if is_grid or _is_labelled(*pair)):
                 return True
@@ -154,7 +154,7 @@ def _tables(blocks: list[list[Line]]) -> Iterator[list[Line]]:
 
 def _are_rows(line: Line, other: Line) -> bool:
     is_near = abs(line[0].baseline - other[0].baseline) < _MAX_ROW_DISTANCE * line[0].size
-    return len(other) > 1 and _aligned_cells(line, other) > (0 if is_near else 1)
+    return len(other) > 1 and aligned_cells(line, other) > (0 if is_near else 1)
 
 
 def _is_justified(line: Line) -> bool:
@@ -181,7 +181,7 @@ def _is_labelled(label: Span, value: Span) -> bool:
     return value.is_value and not (value.text.endswith((".", ")")) and _LIST_MARK.fullmatch(value.text))
 
 
-def _aligned_cells(row: Line, other: Line) -> int:
+def aligned_cells(row: Line, other: Line) -> int:
     """Count the cells that share their left edge, right edge or centre with a cell of another row."""
     return sum(any(_is_aligned(cell, above) for above in other) for cell in row)
 
@@ -206,7 +206,7 @@ def _skips_a_cell(row: Line, other: Line) -> bool:
             # A heading need not stand right above its values, so a gap alone shows nothing.
             has_fewer = len(row) < len(other)
             if cell.is_value and (has_fewer or skipped.is_value) and len(other) > 1:
-                return _aligned_cells(row, other) > 0
-            if has_fewer and (not is_phrase(cell) or _aligned_cells([cell], other)):
-                return _aligned_cells(row, other) > 1
+                return aligned_cells(row, other) > 0
+            if has_fewer and (not is_phrase(cell) or aligned_cells([cell], other)):
+                return aligned_cells(row, other) > 1
     return False

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from copy import copy
 from itertools import groupby
 from statistics import median
-from typing import Final
+from typing import Final, NamedTuple
 
 from wsaios.tables.documents.formatting import RAISED, with_formatting
 from wsaios.tables.documents.pdf.characters import in_drawing_order
@@ -32,15 +32,30 @@ _MAX_LINE_CHARS: Final = 400
 _CELL_GAP_CHARS: Final = 2
 
 
+class Correction(NamedTuple):
+    """A page's text, and its upright lines in reading order. The text is None if it is wrong and cannot be mended."""
+
+    text: str | None
+    blocks: Sequence[list[Line]] = ()
+
+
+class Section(NamedTuple):
+    """A table or a single line. Its text starts at `margin`, and a character stands for `char_width` points."""
+
+    lines: list[Line]
+    margin: float
+    char_width: float
+
+
 def corrected(
     drawn: str, words: list[Span], values: Sequence[FieldValue] = (), *, finds_panels: bool = True
-) -> str | None:
-    """Return a page's text: `drawn` if that is right, and None if it is wrong and the words are no better.
+) -> Correction:
+    """Correct a page's text, which stays `drawn` if that is right.
 
     `values` are put beside their labels. Without them and `finds_panels`, the text is that of release 0.7.0.
     """
     if not words:
-        return drawn
+        return Correction(drawn)
     [(angle, _)] = Counter(word.angle for word in words).most_common(1)
     is_right_to_left = RIGHT_TO_LEFT.search(drawn) is not None
     filled = value_words(values, words, angle) if values and not is_right_to_left else []
@@ -49,7 +64,7 @@ def corrected(
     if filled and not needs_columns:
         with_values = in_drawing_order(words)
         if loses_text(drawn, with_values):
-            return None
+            return Correction(None)
         drawn = with_values
     cells = without_overprints(cells_of(words))
     upright = [cell for cell in cells if cell.angle == angle]
@@ -57,14 +72,14 @@ def corrected(
     # `blocks_of` joins the cells that it is given.
     blocks = [block for panel in panels for block in blocks_of(list(map(copy, panel)))]
     if is_right_to_left:  # pdfium reverses some of its letters
-        return None if DrawnText(drawn).glues_numbers(blocks) else drawn
+        return Correction(None if DrawnText(drawn).glues_numbers(blocks) else drawn)
     is_wrong = DrawnText(drawn).misrepresents(blocks)
     if len(panels) > 1:
         # Dividing a page can also produce what looks like a table.
         is_wrong = is_wrong and DrawnText(drawn).misrepresents(list(blocks_of(upright)))
         is_wrong = is_wrong or is_drawn_out_of_order(blocks)
     if not (is_wrong or needs_columns) and (text := _with_powers(drawn, blocks)) is not None:
-        return text
+        return Correction(text, blocks)
     lines = [line for block in blocks for line in block_lines(block)]
     for turn, group in groupby((cell for cell in cells if cell.angle != angle), lambda cell: cell.angle):
         if turn % 90:
@@ -72,7 +87,7 @@ def corrected(
         else:
             lines += (line for block in blocks_of(list(group)) for line in block_lines(block))
     text = with_surrogates_joined("\n".join(lines))
-    return None if loses_text(drawn, text) else text
+    return Correction(None) if loses_text(drawn, text) else Correction(text, blocks)
 
 
 def _with_powers(drawn: str, blocks: list[list[Line]]) -> str | None:
@@ -90,16 +105,23 @@ def _with_powers(drawn: str, blocks: list[list[Line]]) -> str | None:
 
 def block_lines(block: list[Line]) -> Iterator[str]:
     """Yield the text of each line, with the cells of a table in their columns."""
+    for section in scaled_sections(block):
+        yield from padded(section)
+
+
+def scaled_sections(block: list[Line]) -> Iterator[Section]:
+    """Yield the tables and the other lines of a block."""
     cells = [cell for line in block for cell in line]
     margin = min(cell.left for cell in cells)
     least_width = (max(cell.right for cell in cells) - margin) / _MAX_LINE_CHARS
     for section in sections_of(with_centred_values(block)):
         widths = ((cell.right - cell.left) / len(cell.text) for line in section for cell in line)
-        yield from _padded(section, margin, max(median(widths), least_width, 1.0))
+        yield Section(section, margin, max(median(widths), least_width, 1.0))
 
 
-def _padded(table: list[Line], margin: float, char_width: float) -> list[str]:
+def padded(section: Section) -> list[str]:
     """Write each cell at its position. If a text needs more room than it has, all columns after it move right."""
+    table, margin, char_width = section
     texts = [""] * len(table)
     ends: list[tuple[float, int]] = []  # where cells of rows end, on the page and in the text
     shift = 0

@@ -1,15 +1,16 @@
 """Check the pages that pypdf has read against pdfium's characters and positions, and say when that is not possible."""
 
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
 from functools import partial
 from typing import Final, NamedTuple
 
 from wsaios.tables.documents.document import ReadingOptions
 from wsaios.tables.documents.pdf.characters import Reading, best_reading, lacks_characters
+from wsaios.tables.documents.pdf.continued_tables import ContinuedTables
 from wsaios.tables.documents.pdf.forms import FieldValue
 from wsaios.tables.documents.pdf.layout import corrected
-from wsaios.tables.documents.pdf.lines import Span
+from wsaios.tables.documents.pdf.lines import Line, Span
 from wsaios.tables.documents.pdf.pages import is_garbled
 
 _MISSING: Final = "tables may be scrambled, because pypdfium2 is not installed (pip install pypdfium2)"
@@ -22,6 +23,7 @@ class PageText(NamedTuple):
     text: str
     is_garbled: bool = False
     lacks_characters: bool = False
+    has_unseen_amount: bool = False
     note: str = ""
     is_provisional: bool = False
 
@@ -38,14 +40,26 @@ def with_positions(
         from wsaios.tables.documents.pdf.words import WordReader  # noqa: PLC0415 - it may be missing
     except (ImportError, OSError):
         return [_unchecked(text, _MISSING) for text in drawn]
+    is_current = options.release is None
+    seeks_unseen = is_current  # one such page is enough for the note
     pages = []
+    tables = ContinuedTables()
     with closing(WordReader(data)) as reader:
         for index, text in enumerate(drawn):
             try:
-                pages.append(_checked(text, partial(reader.words, index), values[index], options))
+                page, blocks = _checked(text, partial(reader.words, index), values[index], options)
             except Exception:  # noqa: BLE001 - whatever the cause, pypdf's text is still of use
-                pages.append(_unchecked(text, _FAILED))
-    return pages
+                page = _unchecked(text, _FAILED)
+                blocks = ()
+            if seeks_unseen:
+                with suppress(Exception):  # as above
+                    if reader.has_unseen_amount(index, page.text):
+                        page = page._replace(has_unseen_amount=True)
+                        seeks_unseen = False
+            pages.append(page)
+            tables.add_page(page.text, blocks if is_current else ())
+    tables.end_table()
+    return [page._replace(text=text) for page, text in zip(pages, tables.texts, strict=True)]
 
 
 def _unchecked(drawn: str, note: str) -> PageText:
@@ -54,19 +68,21 @@ def _unchecked(drawn: str, note: str) -> PageText:
 
 def _checked(
     drawn: str, read_words: Callable[..., list[Span]], values: list[FieldValue], options: ReadingOptions
-) -> PageText:
+) -> tuple[PageText, Sequence[list[Line]]]:
+    """Return a page, and the blocks of its words if they have been compared with its text."""
     if not drawn:
-        return PageText("")
+        return PageText(""), ()
     is_current = options.release is None
     if is_current:
         reading = best_reading(drawn, read_words(), partial(read_words, marks_unknown=True))
     else:
         reading = Reading(drawn, read_words(), is_garbled(drawn))
     if reading.is_garbled:
-        return PageText(drawn, is_garbled=True)
-    placed = corrected(reading.text, reading.words, values, finds_panels=is_current)
-    return PageText(
+        return PageText(drawn, is_garbled=True), ()
+    placed, blocks = corrected(reading.text, reading.words, values, finds_panels=is_current)
+    page = PageText(
         placed or reading.text,
         lacks_characters=is_current and lacks_characters(reading.text),
         note=_FAILED if placed is None else "",
     )
+    return page, blocks

@@ -70,10 +70,17 @@ def read_pdf(data: bytes, name: str, options: ReadingOptions) -> Document:
         "\n\n".join(texts),
         unread=unread_parts(unread_pages, unread),
         is_scan=not _UNREADABLE.isdisjoint(unread_pages),
-        note=next((page_text.note for page_text in page_texts if page_text.note), ""),
+        note=_note(page_texts),
         is_provisional=any(page_text.is_provisional for page_text in page_texts),
         pages=Pages(texts, scans, dict(unread_pages), unread) if options.ocr and scans else None,
     )
+
+
+def _note(page_texts: list[PageText]) -> str:
+    notes = [page_text.note for page_text in page_texts if page_text.note][:1]
+    if any(page_text.has_unseen_amount for page_text in page_texts):
+        notes.append("the text includes amounts that are invisible or off the page, so check the answers")
+    return "; ".join(notes)
 
 
 def _unread_text(page: Any, drawn: str, page_text: PageText) -> str:

@@ -5,13 +5,14 @@ import math
 import re
 import threading
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from typing import Any, Final
 
 import pypdfium2
 from pypdfium2 import raw
 
 from wsaios.tables.documents.pdf.lines import UNKNOWN, Span
+from wsaios.tables.documents.pdf.unseen_amounts import AMOUNT, has_unseen_amount
 
 MAX_PAGE_CHARS: Final = 200_000
 PDFIUM_LOCK: Final = threading.Lock()
@@ -44,11 +45,15 @@ class WordReader:
         """
         if index % _PAGES_PER_OPENING == 0:
             self.close()
-        with PDFIUM_LOCK:
-            if self._document is None:
-                self._document = pypdfium2.PdfDocument(self._data)
-            with closing(self._document[index]) as page, closing(page.get_textpage()) as text_page:
-                return list(_Characters(text_page, marks_unknown=marks_unknown).words())
+        with self._opened(index) as (_, text_page):
+            return list(_Characters(text_page, marks_unknown=marks_unknown).words())
+
+    def has_unseen_amount(self, index: int, text: str) -> bool:
+        """Return whether a page with this text has an amount that it does not show. Raises whatever pdfium raises."""
+        if not AMOUNT.search(text):
+            return False
+        with self._opened(index) as (page, text_page):
+            return has_unseen_amount(page, text_page, _text_of(text_page))
 
     def close(self) -> None:
         """Release pdfium's memory."""
@@ -57,18 +62,33 @@ class WordReader:
                 self._document.close()
                 self._document = None
 
+    @contextmanager
+    def _opened(self, index: int) -> Iterator[tuple[Any, Any]]:
+        """Yield a page and its characters, while no other thread uses pdfium."""
+        with PDFIUM_LOCK:
+            if self._document is None:
+                self._document = pypdfium2.PdfDocument(self._data)
+            with closing(self._document[index]) as page, closing(page.get_textpage()) as text_page:
+                yield page, text_page
+
+
+def _text_of(text_page: Any) -> str:
+    """Return a page's characters, each at pdfium's index."""
+    count = text_page.count_chars()
+    if count > MAX_PAGE_CHARS:
+        raise ValueError("the page has too many characters")
+    text: str = text_page.get_text_range()
+    if len(text) == count:
+        return text
+    return "".join(chr(raw.FPDFText_GetUnicode(text_page.raw, index)) for index in range(count))
+
 
 class _Characters:
     """The characters of one page. Calls of pdfium are slow, so a plain word is measured only at its ends."""
 
     def __init__(self, text_page: Any, *, marks_unknown: bool) -> None:
         self._page = text_page.raw
-        count = text_page.count_chars()
-        if count > MAX_PAGE_CHARS:
-            raise ValueError("the page has too many characters")
-        text = text_page.get_text_range()
-        if len(text) != count:  # it lacks some, so the indexes would not match
-            text = "".join(chr(raw.FPDFText_GetUnicode(self._page, index)) for index in range(count))
+        text = _text_of(text_page)
         if marks_unknown:
             text = "".join(UNKNOWN if self._is_unknown(index, sign) else sign for index, sign in enumerate(text))
         self._text: str = text.translate(_HYPHENS)
