@@ -191,7 +191,7 @@ class DocumentTable(InputTable):
             document = self._document(index, is_attached=is_attached)
             is_unread = not (is_attached or self._use.ocr)
             can_attach = self._use.can_attach and is_unread and self._is_attachable_scan(index, document)
-            can_recognise = is_unread and is_for_ocr(self.texts.names[index], document)
+            can_recognise = is_unread and not self.attaches_files and is_for_ocr(self.texts.names[index], document)
             self._notes.add(
                 index, document, is_attached=is_attached, can_attach=can_attach, can_recognise=can_recognise
             )
