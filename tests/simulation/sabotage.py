@@ -164,7 +164,7 @@ def _whole_after_a_trim() -> Iterator[None]:
 
 
 def _wakes_though_held(self: Any) -> int | None:
-    return min(self.parking.fills.values(), default=None)
+    return min(self.parking.fill_deadlines_us.values(), default=None)
 
 
 @contextmanager
@@ -283,7 +283,7 @@ SABOTAGE: Final[dict[str, tuple[set[Check], str, Broken]]] = {
     "what was never sent runs on through a rebuild": (
         {Check.DRAIN},
         "lossy",
-        _patched(Handover, "runs_on", lambda self, task: (task.id, task.fence) in self.alive | self.never),
+        _patched(Handover, "runs_on", lambda self, task: (task.id, task.fence) in self.alive | self.never_sent),
     ),
     "a key counts one too few": (
         {Check.KEYS},

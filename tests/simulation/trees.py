@@ -20,7 +20,7 @@ from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec
 from wsaios.kernel.usage import BILLION, BY_BATCH, Spend, Subtotal
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.dispatch.account_book import records_of, total_of
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 from wsaios.sdk.workflows import plan_in
 
 MODEL, NODE, ACTION = "model/m", "node", "action"
@@ -122,7 +122,7 @@ class Trees(Rig):
         if kind == "run":
             return not self.core.runs.is_unfinished(number)
         if kind == "batch":
-            return number not in table.batches or over(table.batches[number])
+            return number not in table.batches or is_over(table.batches[number])
         return number not in self.ledger.tables.live
 
     def holds(self, attempt):

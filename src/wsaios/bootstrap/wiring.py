@@ -48,7 +48,7 @@ from wsaios.scheduler.components.rules import RuleEngine
 from wsaios.scheduler.components.state import StateStore
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.core.dispatch.limits import unlike
+from wsaios.scheduler.core.dispatch.limits import changed_limits
 from wsaios.scheduler.core.dispatch.reorder import ORDER
 from wsaios.scheduler.expressions import Cel
 from wsaios.scheduler.runtime.call_thread import CallThread
@@ -361,7 +361,7 @@ class Wiring:
         if wanted != stored and not self.settings.only_client:
             core.wanted = wanted
         if not self.settings.only_client:
-            core.wanted_limits = unlike(self.settings.bounds, opening.facts)
+            core.wanted_limits = changed_limits(self.settings.bounds, opening.facts)
             core.cycle.caps.set_quotas(self.settings.quotas)
             self.report_unpriced(self.settings.quotas)
             core.wanted_triggers = self._declared

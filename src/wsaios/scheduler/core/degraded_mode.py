@@ -10,7 +10,7 @@ from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Degrade, Route
 from wsaios.kernel.views import moment
 from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
-from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
+from wsaios.scheduler.core.state.task_table import TaskTable, wake_key_waiters
 from wsaios.scheduler.core.workflows.catalog import ALL, Catalog
 from wsaios.scheduler.core.workflows.risky_steps import HELD
 from wsaios.scheduler.core.workflows.runs import Runs
@@ -76,7 +76,7 @@ class DegradedMode:
         self._set_holds(wanted if wanted is not None and table.now_us < wanted.until_us else None)
         if self._cycle.pauses.bulk_held:
             table.effects.recalls = True
-            free_keys(table)
+            wake_key_waiters(table)
         self._store()
         table.reply(event.token)
 

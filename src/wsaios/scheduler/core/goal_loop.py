@@ -42,6 +42,8 @@ class GoalLoop:
 
     A goal is reviewed only when something concerns it: it was changed, its work ended, its metric changed, its timer
     fired or a sampler answered. A goal without a feasible strategy is reviewed after any change to a component.
+
+    A *setting* is a strategy with a value for each parameter, and a *plan* is the work of the cycle that tries it.
     """
 
     def __init__(
@@ -85,7 +87,7 @@ class GoalLoop:
         }
         self._plans.recover(facts)
         self.budgets.recover()
-        self._to_review.update(dict.fromkeys([*(goal.id for goal in self._goals.open()), *self._plans.of]))
+        self._to_review.update(dict.fromkeys([*(goal.id for goal in self._goals.open()), *self._plans.by_goal]))
 
     def run(self) -> list[Fact]:
         """Advance the plans whose work finished in this step, and start those that are due.
@@ -149,7 +151,7 @@ class GoalLoop:
 
     def stop_at_budget(self, goal: str, reason: str) -> None:
         """Cancel the cycle of a goal whose budget has refused a call. The goal then expires."""
-        if (plan := self._plans.of.get(goal)) is not None and not plan.ended_us:
+        if (plan := self._plans.by_goal.get(goal)) is not None and not plan.ended_us:
             plan.cycle.interruption = "budget"
             self._plans.cancel(plan, reason)
         self._to_review[goal] = None
@@ -205,20 +207,20 @@ class GoalLoop:
         goal = self._goals.find(goal_id)
         now_us = self._table.now_us
         self._without_strategy.pop(goal_id, None)
-        if goal is None or (goal.done and goal_id not in self._tracked and goal_id not in self._plans.of):
+        if goal is None or (goal.done and goal_id not in self._tracked and goal_id not in self._plans.by_goal):
             return
         tracked = self._track(goal)
         if not tracked.loaded:
             return
         tracked.measure()
-        wake_us = self._review_plan(tracked, self._plans.of[goal_id]) if goal_id in self._plans.of else None
+        wake_us = self._review_plan(tracked, self._plans.by_goal[goal_id]) if goal_id in self._plans.by_goal else None
         if not goal.done:
             # The end of the cycle may have changed the goal's reason.
             tracked.goal = self._goals.find(goal_id) or goal
             self._update_state(tracked)
         self._decisions.note_exclusion(tracked)
         state = tracked.goal.state
-        between_cycles = goal_id not in self._plans.of
+        between_cycles = goal_id not in self._plans.by_goal
         if between_cycles and state != "active":
             tracked.question = None
             self._shares.release(goal_id)
@@ -236,9 +238,9 @@ class GoalLoop:
     def _update_state(self, tracked: TrackedGoal) -> None:
         """Mark a goal as reached, expired or active, if its state has changed."""
         goal = tracked.goal
-        state, reason = tracked.state(self._table.now_us, in_cycle=goal.id in self._plans.of)
+        state, reason = tracked.state(self._table.now_us, in_cycle=goal.id in self._plans.by_goal)
         # Do not mark a goal as reached during a cycle, because the metric may move back before the cycle ends.
-        if state != goal.state and not (state == "reached" and goal.id in self._plans.of):
+        if state != goal.state and not (state == "reached" and goal.id in self._plans.by_goal):
             self._goals.mark(goal.id, state, reason)
             tracked.goal = self._goals.find(goal.id) or goal
             tracked.store(self._table.commit)
@@ -376,7 +378,7 @@ class GoalLoop:
             self._shares.release(goal_id)
             self._without_strategy[goal_id] = None
             self._goals.mark(goal_id, "active", reason)
-        elif goal_id in self._plans.of:
+        elif goal_id in self._plans.by_goal:
             if not tracked.cycles or not tracked.cycles[-1].error:
                 self._goals.mark(goal_id, "active", tracked.mistakes)
             # Review the goal again, which sets the timer for the new plan's timeout.
@@ -402,7 +404,7 @@ class GoalLoop:
         slots = self._table.executor.slots
         if lane not in table.executor.lanes or len(admitted) < slots.slots(lane):
             return True
-        plans = [self._plans.of[key] for key in admitted if key in self._plans.of]
+        plans = [self._plans.by_goal[key] for key in admitted if key in self._plans.by_goal]
         tasks = [table.tasks[plan.task] for plan in plans if plan.task in table.tasks]
         running = sum(task.state == State.RUNNING for task in tasks)
         ready = [task for task in tasks if task.state == State.READY]

@@ -23,7 +23,7 @@ class Handover:
 
     Attributes:
         alive: Attempts for which no final report has been committed.
-        never: Attempts that were scheduled but never sent to the engine.
+        never_sent: Attempts that were scheduled but never sent to the engine.
         sizes: Micro-batch sizes of the attempts whose slots were freed in a commit that failed.
         adopted: The lane and attempts of each call on a worker that has no reservation yet.
         resumed: Suspended attempts whose resumption may not have reached the engine.
@@ -32,7 +32,7 @@ class Handover:
 
     def __init__(self) -> None:
         self.alive: set[Ref] = set()
-        self.never: set[Ref] = set()
+        self.never_sent: set[Ref] = set()
         self.sizes: dict[AttemptRef, int] = {}
         self.resumed: list[Ref] = []
         self.suspended_calls: tuple[Yields, Preemption] | None = None
@@ -41,7 +41,7 @@ class Handover:
     def adopt(self, lane: str, calls: Sequence[list[Ref]]) -> None:
         """Take over calls that the workers of a remote lane are still running. Call this before the first step.
 
-        Each item of `suspended_calls` lists the attempts of one call.
+        Each item of `calls` lists the attempts of one call.
         """
         self.adopted += [(lane, refs) for refs in calls]
         self.alive.update(ref for refs in calls for ref in refs)
@@ -70,12 +70,12 @@ class Handover:
         for ref in never_sent:
             executor.slots.leave(ref, None)
         # Until a commit succeeds, it is unknown whether the previous core recorded the attempts that never ran.
-        self.never = never_sent | previous.never
+        self.never_sent = never_sent | previous.never_sent
         self.alive = {
             *executor.slots,
             *previous.alive,
             *(ref for report in reports for ref in _ended_by(report)),
-        } - self.never
+        } - self.never_sent
         self.resumed = [*previous.resumed, *(resumed.ref for effects in lost_effects for resumed in effects.resumes)]
         self.sizes = dict(previous.sizes)
         for effects in lost_effects:
@@ -96,7 +96,7 @@ class Handover:
             reservation = executor.slots.reservation(ref)
             if task is None or task.state != State.RUNNING or task.fence != fence:
                 effects.cancels.append(AttemptRef(*ref))
-                if reservation is not None and reservation.released_for & SUSPENDED and not table.served(ref):
+                if reservation is not None and reservation.released_for & SUSPENDED and not table.tasks_of_call(ref):
                     self.resumed.append(reservation.refs[0])
         for ref in dict.fromkeys(self.resumed):
             effects.resumes.append(Resumed(AttemptRef(*ref), executor.yields.resume(ref, table.now_us)))
@@ -128,8 +128,8 @@ class Handover:
 
     def landed(self) -> None:
         """Forget the attempts that never ran, now that a durable commit has recorded them."""
-        if self.never and not self.alive:
-            self.never = set()
+        if self.never_sent and not self.alive:
+            self.never_sent = set()
 
 
 def _ended_by(report: Report) -> list[Ref]:

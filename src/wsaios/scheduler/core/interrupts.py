@@ -9,7 +9,7 @@ from wsaios.kernel.ports.events import Act, Interrupt, Scope
 from wsaios.kernel.run import RunState
 from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 from wsaios.scheduler.core.workflows.runs import Runs
 
 _STOP: Final = Stop(INTERRUPTED, "its command was interrupted")
@@ -34,7 +34,7 @@ class Interrupts:
             # This replies once the run is paused, for which it may first have to be loaded.
             self._runs.act(Act(event.token, "pause", scope))
             return
-        if batch is not None and not (over(batch) or stops.stopped(batch) or scope.key in table.paused):
+        if batch is not None and not (is_over(batch) or stops.stopped(batch) or scope.key in table.paused):
             stops.stop(batch, _STOP)
             table.commands.set_interrupted(_name_of(scope), interrupted=True)
         table.reply(event.token)

@@ -17,7 +17,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task
 from wsaios.scheduler.core.accounts.spared import MarkChange, SparedWork, calls_model, has_model, reason_for
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.control import TaskControl, replayed_since
 from wsaios.scheduler.core.workflows.runs import Runs
@@ -140,7 +140,7 @@ class Cancellations:
         for run, lineage in self._runs.lineages():
             if cause := self._cause(encode(run.id, "run"), lineage, run.created_us):
                 self._note_if_routine(encode(run.id, "run"), cause)
-                self._runs.end(run.id, cause.reason)
+                self._runs.cancel(run.id, cause.reason)
         if self._spared.pending:
             self._spared.change_batches_and_runs(self.pending)
         if not self._scanning and not self._runs.loading:
@@ -174,7 +174,7 @@ class Cancellations:
                 if name in self._table.lineages.replaced:
                     self._table.lineages.replaced.add(work)
                 if kind_of(work) == "run":
-                    self._runs.end(decode(work, "run"), reason)
+                    self._runs.cancel(decode(work, "run"), reason)
                 else:
                     kind: Literal["task", "batch"] = "task" if kind_of(work) == "task" else "batch"
                     self._control.act(Act(None, "cancel", Scope(kind, decode(work, kind)), reason))
@@ -265,7 +265,7 @@ class Cancellations:
         """Cancel the batches that a cancellation reaches. `ancestor_states` is as in `_cancel_tasks`."""
         undecided: set[int] = set()
         for batch in list(self._table.batches.values()):
-            if LINEAGE not in batch.meta or over(batch) or batch.id in self._cancelled_batches:
+            if LINEAGE not in batch.meta or is_over(batch) or batch.id in self._cancelled_batches:
                 continue
             cause = self._cause(encode(batch.id, "batch"), lineage_in(batch.meta), batch.created_us)
             if cause is None:

@@ -16,7 +16,7 @@ from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.task import MODEL, Batch, BatchState, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.runs import Runs
 
@@ -136,7 +136,7 @@ class SparedWork:
 
     def change_batches_and_runs(self, cancellations: PendingCancellations) -> None:
         """Apply the pending changes to all unfinished batches and runs."""
-        for batch in [batch for batch in self._table.batches.values() if LINEAGE in batch.meta and not over(batch)]:
+        for batch in [batch for batch in self._table.batches.values() if LINEAGE in batch.meta and not is_over(batch)]:
             mark = self._changed_mark(encode(batch.id, "batch"), lineage_in(batch.meta), cancellations)
             if mark is not None:
                 self._mark_batch(batch, mark)

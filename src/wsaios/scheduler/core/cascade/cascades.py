@@ -19,7 +19,7 @@ from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, Proced
 from wsaios.scheduler.core.cascade.rows import CascadeRows
 from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 
 _NO_ANSWER: Final = QueryResult()
 
@@ -62,7 +62,7 @@ class Cascades:
     def holds(self, shard: Shard) -> bool:
         """Return whether a shard's rows must not start, because their cascade has yet to put them on hold.
 
-        If so, the shard is remembered, and the next `running` puts its ready rows on hold.
+        If so, the shard is remembered, and the next `run` puts its ready rows on hold.
         """
         batch = self._table.batches.get(shard.batch)
         if batch is None or DEFINITION not in batch.meta or not batch.meta[DEFINITION].get("cheap_model"):
@@ -116,7 +116,7 @@ class Cascades:
         rows = self.rows
         for batch_id in sorted(rows.active):
             batch = self._table.batches.get(batch_id)
-            cascade = None if batch is None or over(batch) else cascade_of(batch.meta)
+            cascade = None if batch is None or is_over(batch) else cascade_of(batch.meta)
             if batch is None or cascade is None or (cascade.phase == "decided" and not cascade.held):
                 rows.active.discard(batch_id)
                 self._procedures.pop(batch_id, None)

@@ -175,11 +175,10 @@ class Procedure:
         if pays_off(agreements, remaining, definition.agreement, definition.confidence, price_ratio):
             self._enter("scoring")
             return
+        always_agrees = [True] * len(agreements)
         if price_ratio >= 1:
             cascade.abandoned = "it is not cheaper"
-        elif not pays_off(
-            [True] * len(agreements), remaining, definition.agreement, definition.confidence, price_ratio
-        ):
+        elif not pays_off(always_agrees, remaining, definition.agreement, definition.confidence, price_ratio):
             cascade.abandoned = _TOO_SMALL
         elif not compared:
             cascade.abandoned = "no row got a usable answer from both models"
@@ -213,9 +212,8 @@ class Procedure:
 
         # Check the price before the pool is paid for, assuming a classifier that always agrees.
         expensive_nanocost = cascade.expensive_nanocost(cascade.asked)
-        if expensive_nanocost and not training.pays(
-            [True] * len(random_rows), cascade.cheap_nanocost / expensive_nanocost
-        ):
+        always_agrees = [True] * len(random_rows)
+        if expensive_nanocost and not training.pays(always_agrees, cascade.cheap_nanocost / expensive_nanocost):
             return "it is not cheap enough"
         pool = trainable[:POOL_ROWS]
         yield from self._ask_cheap(pool)
@@ -410,9 +408,8 @@ class Procedure:
         while self._cascade.held:
             if next_queue is not None:
                 yield lambda: next_queue.room > 0
-            if not (
-                chunk := list(islice(ids, _CHUNK_ROWS if next_queue is None else min(_CHUNK_ROWS, next_queue.room)))
-            ):
+            chunk_rows = _CHUNK_ROWS if next_queue is None else min(_CHUNK_ROWS, next_queue.room)
+            if not (chunk := list(islice(ids, chunk_rows))):
                 break
             yield from self._change_held(chunk, give)
 

@@ -202,9 +202,8 @@ class CascadeRows:
         if spend.truncated or spend.cut_prompts:
             body.spend = replace(spend, truncated=0, cut_prompts=0)
         table.stage_counts.add_incoming(cheap_shard, -1)
-        table.transfer(
-            task, self._shard_for(task, batch.handler), State.PENDING, f"{cheap_shard.handler} {outcome_text}; {WAITS}"
-        )
+        reason = f"{cheap_shard.handler} {outcome_text}; {WAITS}"
+        table.transfer(task, self._shard_for(task, batch.handler), State.PENDING, reason)
         self._count_held(task, 1)
 
     def _release(self, task: Task, row: CascadeRow, place: int) -> None:

@@ -180,10 +180,9 @@ class _Test:
         self._draws += 1
         self._agreed += loss <= 0
         self._credit += max(0.0, -loss)
-        self.passed = (
-            self._log_wealth >= self._log_wealth_to_pass
-            or self._agreed + self._credit >= self._rows - self._bound.allowed
-        )
+        # With so many agreements, the bound holds even if all undrawn rows are errors.
+        is_certain = self._agreed + self._credit >= self._rows - self._bound.allowed
+        self.passed = is_certain or self._log_wealth >= self._log_wealth_to_pass
 
     def draws_needed(self) -> float:
         """Estimate how many more draws the test needs to pass, if the agreement is at the upper end of its range."""

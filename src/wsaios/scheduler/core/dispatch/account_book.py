@@ -139,13 +139,13 @@ class Book:
             table.ask(BatchById(decode(name, "batch")), batch_answers.append)
             table.ask(records_of(BY_BATCH, Subtotal.prefix(decode(name, "batch"))), batch_answers.append)
         if kind != "goal":
-            table.ask(
-                records_of(ACCOUNTS, prefix_of(name)), partial(self._account_loaded, name, account, batch_answers)
-            )
+            query = records_of(ACCOUNTS, prefix_of(name))
+            table.ask(query, partial(self._account_loaded, name, account, batch_answers))
 
     def _account_loaded(
         self, name: str, account: CapAccount, batch_answers: list[QueryResult], answer: QueryResult
     ) -> None:
+        """Set an account's usage and cap from the ledger's answers, unless it has left memory meanwhile."""
         if self.loaded.get(name) is not account:
             return
         statement = statement_of(answer.records)

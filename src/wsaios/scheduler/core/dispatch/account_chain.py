@@ -17,11 +17,11 @@ from wsaios.kernel.task import COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, Failure
 from wsaios.kernel.usage import NOTHING, Cap, Spend
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.account_book import Book, GoalAccounts
-from wsaios.scheduler.core.dispatch.cap_account import CapAccount, reached
+from wsaios.scheduler.core.dispatch.cap_account import CapAccount, reached_cap_reason
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 
 _MIN_LOADED_ACCOUNTS: Final = 64
 """Unused accounts are evicted when more than this many are loaded, and their number has doubled since the last time."""
@@ -96,9 +96,8 @@ class AccountChain:
             most = self._rows_at_cap(window, reached_cap)
         elif self._may_spend(shard.handler):
             self._warn_if_uncounted(shard.handler, capped)
-            most = min(
-                [most, *(self._rows_under_cap(name, account, cap, shard.handler) for name, account, cap in capped)]
-            )
+            for name, account, cap in capped:
+                most = min(most, self._rows_under_cap(name, account, cap, shard.handler))
         if not most:
             self.waiting.add(shard.id)
         return most
@@ -150,9 +149,8 @@ class AccountChain:
     def explain(self, shard: Shard) -> str | None:
         """Return the reason if a shard's tasks wait because a cap above them has been reached."""
         accounts = self._table.lineages.accounts_of(shard)
-        reached_cap = self._reached_cap(
-            shard.handler, self._capped_accounts(tuple(filter(self.book.loaded.get, accounts))) or []
-        )
+        loaded_accounts = tuple(filter(self.book.loaded.get, accounts))
+        reached_cap = self._reached_cap(shard.handler, self._capped_accounts(loaded_accounts) or [])
         return None if reached_cap is None else reached_cap.reason
 
     def running(self, name: str) -> Counter[str]:
@@ -189,7 +187,7 @@ class AccountChain:
         The cap of a task stops all work below it. The other caps let a handler run that can spend nothing.
         """
         reached_caps = [
-            Reached(name, reached(name, cap, account.spent or NOTHING), not self._can_pause(name))
+            Reached(name, reached_cap_reason(name, cap, account.spent or NOTHING), not self._can_pause(name))
             for name, account, cap in capped
             if cap.reached(account.spent or NOTHING)
             and (handler is None or kind_of(name) == "task" or self._may_spend(handler))
@@ -220,7 +218,7 @@ class AccountChain:
     def _can_pause(self, name: str) -> bool:
         if kind_of(name) == "batch":
             batch = self._table.batches.get(decode(name, "batch"))
-            return batch is not None and not over(batch)
+            return batch is not None and not is_over(batch)
         return kind_of(name) == "run" and self._runs.can_continue(decode(name, "run"))
 
     def _may_spend(self, handler: str) -> bool:
@@ -274,9 +272,8 @@ class AccountChain:
                 return
             if head.state == State.READY:
                 window.take(1, table.now_us)
-                table.close(
-                    head, State.FAILED, reached_cap.reason, failure=Failure(MAX_COST_REACHED, reached_cap.reason)
-                )
+                failure = Failure(MAX_COST_REACHED, reached_cap.reason)
+                table.close(head, State.FAILED, reached_cap.reason, failure=failure)
             table.executor.touch(window)
 
     def _evict_unused_accounts(self) -> None:

@@ -23,9 +23,9 @@ class BatchBudget:
         """Charge a task to the budget and return True if it fits and its options differ from the first only in cost."""
         options = self._executor.options(task, self._handler)
         spent = self._spent_by_unit
-        if replace(options, costs=()) != self._options_without_costs or any(
-            unit not in spent for unit, _ in options.costs
-        ):
+        if replace(options, costs=()) != self._options_without_costs:
+            return False
+        if any(unit not in spent for unit, _ in options.costs):
             return False
         if any(spent[unit] + cost > self._budget_by_unit[unit] for unit, cost in options.costs):
             return False

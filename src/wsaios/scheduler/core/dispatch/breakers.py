@@ -3,7 +3,7 @@
 Two kinds of calls test a failing provider. While a breaker is open, one waiting row at a time runs as a *probe*. Just
 before the batch would stop, a *check* sends a request that is known to be good; see `Probes`.
 
-A *job* here is a batch that was submitted through ``/v1/batches`` of the gateway, and a *line* is one of its rows.
+A *job* here is a batch that was submitted through ``/v1/batches`` of the gateway.
 """
 
 from collections.abc import Callable
@@ -23,7 +23,7 @@ from wsaios.scheduler.core.dispatch.probes import Probes, ProviderCheck
 from wsaios.scheduler.core.dispatch.screening import Screening
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 
 OPENING_FAILURES: Final = 3
 """Consecutive failures that open a breaker."""
@@ -91,9 +91,9 @@ class _Breaker(msgspec.Struct):
         no_route_us: When a proxy began to answer every call with status 404, or 0.
         check: Whether another request works. It is asked for just before a stop.
         check_until_us: When the batch stops without the outcome of that check.
-        repeats_line: Whether a job's check repeats an answered line, in place of a small request.
-        was_checked: Whether a job's model has been checked since a line succeeded.
-        screening: Set from when a job's model passes a check, until a line succeeds or a check fails.
+        repeats_row: Whether a job's check repeats an answered row, in place of a small request.
+        was_checked: Whether a job's model has been checked since a row succeeded.
+        screening: Set from when a job's model passes a check, until a row succeeds or a check fails.
         passed_check: Whether a job's model has passed its latest check.
     """
 
@@ -114,7 +114,7 @@ class _Breaker(msgspec.Struct):
     no_route_us: int = 0
     check: ProviderCheck | None = None
     check_until_us: int = 0
-    repeats_line: bool = False
+    repeats_row: bool = False
     was_checked: bool = False
     screening: Screening | None = None
     passed_check: bool = False
@@ -149,8 +149,8 @@ class Breakers:
     the outage timeout stops the batch. Breakers are not stored in the ledger, so a new core has to detect an outage
     again. Only the stop of a batch is stored.
 
-    A job of the OpenAI API has no option for outages. If its model is known to work, it waits until its window ends.
-    In place of each stop its model is checked, and an answer starts a `Screening` of its lines.
+    A job has no option for outages. If its model is known to work, it waits until its completion window ends. Whenever
+    another batch would stop, the job's model is checked instead, and an answer starts a `Screening` of its rows.
 
     Attributes:
         answered_us: By handler, when its model last gave an answer.
@@ -175,7 +175,7 @@ class Breakers:
         return outage_wait(shard.handler, batch, submitter, model_has_answered=shard.handler in self.answered_us)
 
     def is_screening(self, shard: Shard) -> bool:
-        """Return whether a shard is of a job whose lines keep failing, although its model has passed a check."""
+        """Return whether a shard is of a job whose rows keep failing, although its model has passed a check."""
         breaker = self.active.get(shard.id)
         return breaker is not None and breaker.screening is not None
 
@@ -202,6 +202,7 @@ class Breakers:
         now_us = self._table.now_us
         breaker = self.active.setdefault(task.shard, _Breaker(shard, fault))
         breaker.no_route_us = (breaker.no_route_us or now_us) if fault.no_route else 0
+        # A proxy may answer with status 404 while its server restarts, so at first that counts as an outage.
         if fault.no_route and wait.no_route_s and now_us < breaker.no_route_us + wait_us(wait.no_route_s):
             fault = fault._replace(cause=Cause.OUTAGE)
         row = breaker.rows.get(task.id)
@@ -211,11 +212,8 @@ class Breakers:
         row.alone = alone
         if of_worker:
             return True
-        if (
-            breaker.screening is not None
-            and fault.cause == Cause.OUTAGE
-            and fault.failure.kind not in _CONNECTION_FAILURES
-        ):
+        may_be_bad_row = fault.cause == Cause.OUTAGE and fault.failure.kind not in _CONNECTION_FAILURES
+        if breaker.screening is not None and may_be_bad_row:
             breaker.screening.failed(task, fault.failure, task.body.changed_us)
             return True
         breaker.screening = None
@@ -305,17 +303,16 @@ class Breakers:
     def _act_on(self, batch: Batch, breaker: _Breaker) -> bool:
         """Act on the state of a breaker, and return whether to keep it."""
         wait = self.wait_of(breaker.shard)
-        if over(batch) or self._stops.stopped(batch) or wait.batch_s is None:
+        if is_over(batch) or self._stops.stopped(batch) or wait.batch_s is None:
             return False
         if self._paused(breaker.shard):
             # A paused batch sends no probes. Drop the breaker, so that the pause does not count towards the outage
             # timeout.
             return False
         timeout_us = wait_us(wait.batch_s)
-        must_stop = breaker.failures > 0 and self._decide_on_failures(
-            batch, breaker, timeout_us, waits_out=wait.until_window_ends
-        )
-        if wait.until_window_ends:
+        waits_out = wait.until_window_ends
+        must_stop = breaker.failures > 0 and self._decide_on_failures(batch, breaker, timeout_us, waits_out=waits_out)
+        if waits_out:
             must_stop = must_stop or self._decide_for_job(batch, breaker, timeout_us)
         else:
             must_stop = must_stop or self._overload_has_lasted(breaker, timeout_us)
@@ -330,30 +327,40 @@ class Breakers:
 
         With `waits_out`, the batch is a job, which an outage does not stop.
         """
-        only_failed_rows = self._only_failed_rows_remain(batch)
         if breaker.fault.cause == Cause.ACCOUNT:
-            all_tried = only_failed_rows and all(row.alone for row in breaker.rows.values())
-            # Calls that began before the credit ran out may still succeed. So only the success of a call that began
-            # after the failures shows that the account works.
-            may_blame = all_tried and not breaker.fault.certain
-            if may_blame and _rows_are_at_fault(batch, breaker, breaker.success_began_us, 1):
-                self._blame(breaker)
-            elif (all_tried or breaker.rejected) and not self._running_tasks(breaker.shard.id):
-                return True
-        elif self._last_rows_seem_at_fault(batch, breaker, timeout_us) and not (
-            waits_out and _is_unreachable(breaker.fault)
-        ):
-            self._blame(breaker)
-        elif not waits_out and (breaker.check is not None or self._outage_has_lasted(breaker, timeout_us)):
-            works = only_failed_rows and self._provider_works(breaker)
-            if works is False:
-                return True
-            if works:
-                self._blame(breaker)
-        if breaker.opened_us:
+            must_stop = self._decide_on_account_error(batch, breaker)
+        else:
+            must_stop = self._decide_on_outage(batch, breaker, timeout_us, waits_out=waits_out)
+        if breaker.opened_us and not must_stop:
             # Set the timer for the next probe.
             self._is_due(breaker.probe_us)
-        return False
+        return must_stop
+
+    def _decide_on_account_error(self, batch: Batch, breaker: _Breaker) -> bool:
+        """Return True if an account error is confirmed, and no call that could still succeed is running."""
+        all_tried = self._only_failed_rows_remain(batch) and all(row.alone for row in breaker.rows.values())
+        # Calls that began before the credit ran out may still succeed. So only the success of a call that began after
+        # the failures shows that the account works.
+        may_blame = all_tried and not breaker.fault.certain
+        if may_blame and _rows_are_at_fault(batch, breaker, breaker.success_began_us, 1):
+            self._blame(breaker)
+            return False
+        return (all_tried or breaker.rejected) and not self._running_tasks(breaker.shard.id)
+
+    def _decide_on_outage(self, batch: Batch, breaker: _Breaker, timeout_us: int, *, waits_out: bool) -> bool:
+        """Return True if an outage has lasted for the timeout, and no check shows that the rows are its cause."""
+        seem_at_fault = self._last_rows_seem_at_fault(batch, breaker, timeout_us)
+        if seem_at_fault and not (waits_out and _is_unreachable(breaker.fault)):
+            self._blame(breaker)
+            return False
+        if waits_out or (breaker.check is None and not self._outage_has_lasted(breaker, timeout_us)):
+            return False
+        if not self._only_failed_rows_remain(batch):
+            return True
+        works = self._provider_works(breaker)
+        if works:
+            self._blame(breaker)
+        return works is False
 
     def _decide_for_job(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
         """Check the model of a job that waits out outages when that is due, and return whether the job has to stop."""
@@ -364,7 +371,7 @@ class Breakers:
             return False
         breaker.was_checked = True
         breaker.passed_check = works
-        if works and breaker.repeats_line:
+        if works and breaker.repeats_row:
             self._blame(breaker)
         elif works:
             self._screen_rows(breaker)
@@ -388,22 +395,22 @@ class Breakers:
 
     def _is_job_check_due(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
         if breaker.screening is not None:
-            # A line that is still running may succeed, and show that the server was only busy.
+            # A row that is still running may succeed, and show that the server was only busy.
             return breaker.screening.needs_probe(batch) and not self._running_tasks(breaker.shard.id)
         if breaker.fault.cause == Cause.ACCOUNT:
             return False
         if not breaker.was_checked and breaker.failures and self._last_rows_seem_at_fault(batch, breaker, timeout_us):
             return True
-        # The bad lines behind a good one do not wait for another whole timeout.
+        # The bad rows behind a good one do not wait for another whole timeout.
         duration_us = min(LAST_ROWS_WAIT_US, timeout_us) if breaker.passed_check else timeout_us
         return self._outage_has_lasted(breaker, duration_us) or self._overload_has_lasted(breaker, duration_us)
 
     def _start_job_check(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> None:
-        """Check a job's model, by repeating an answered line or else with a small request."""
-        # A proxy may have an answered line in its cache, so that line is no evidence before the timeout.
+        """Check a job's model, by repeating an answered row or else with a small request."""
+        # A proxy may have an answered row in its cache, so that row is no evidence before the timeout.
         may_repeat = batch.ended.get(State.SUCCEEDED) and self._outage_has_lasted(breaker, timeout_us)
         task = self._failed_task(breaker) if may_repeat and self._only_failed_rows_remain(batch) else None
-        breaker.repeats_line = task is not None
+        breaker.repeats_row = task is not None
         if task is not None:
             breaker.check = self._probes.check(task)
         else:
@@ -444,9 +451,9 @@ class Breakers:
         return breaker.opened_us > 0 and self._still_fails_at(breaker, breaker.since_us + duration_us)
 
     def _overload_has_lasted(self, breaker: _Breaker, duration_us: int) -> bool:
-        return breaker.overloads >= OPENING_FAILURES and self._still_fails_at(
-            breaker, breaker.overloaded_us + duration_us
-        )
+        if breaker.overloads < OPENING_FAILURES:
+            return False
+        return self._still_fails_at(breaker, breaker.overloaded_us + duration_us)
 
     def _still_fails_at(self, breaker: _Breaker, at_us: int) -> bool:
         """Return whether `at_us` has come, and a call has failed recently."""

@@ -82,21 +82,18 @@ class CapAccount:
         """Return what running rows reserve. `running` counts them by handler."""
         estimates_and_counts = [(estimate, running.get(name, 0)) for name, estimate in self._estimates.items()]
         tokens = sum(estimate.tokens * count for estimate, count in estimates_and_counts)
-        return Spend(
-            tokens=round(tokens),
-            nanocost=round(sum(estimate.nanocost * count for estimate, count in estimates_and_counts)),
-        )
+        nanocost = sum(estimate.nanocost * count for estimate, count in estimates_and_counts)
+        return Spend(tokens=round(tokens), nanocost=round(nanocost))
 
     def rows_allowed(self, cap: Cap, handler: str, running: Mapping[str, int]) -> int:
         """Return how many rows of a handler may start. `running` counts the running rows by handler."""
         if self.spent is None:
             return 0
         own_estimate = self._estimates.get(handler, _Estimate())
-        rows = (
-            MANY
-            if own_estimate.rows >= _RAMP_UP_ROWS
-            else FIRST_CALLS * (own_estimate.rows + 1) - running.get(handler, 0)
-        )
+        if own_estimate.rows >= _RAMP_UP_ROWS:
+            rows = MANY
+        else:
+            rows = FIRST_CALLS * (own_estimate.rows + 1) - running.get(handler, 0)
         for unit in ("tokens", "nanocost"):
             if (limit := getattr(cap, unit)) is None:
                 continue
@@ -118,7 +115,7 @@ class CapAccount:
         return self.rows_allowed(cap, handler, dict.fromkeys((handler, *self._estimates), attempts))
 
 
-def reached(work: str, cap: Cap, spent: Spend) -> str:
+def reached_cap_reason(work: str, cap: Cap, spent: Spend) -> str:
     """Say that the cap of some work has been reached. `work` is its id, or words for it."""
     is_goal = kind_of(work) == "goal"
     if cap.tokens is not None and spent.tokens >= cap.tokens:

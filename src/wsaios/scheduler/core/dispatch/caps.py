@@ -34,7 +34,7 @@ from wsaios.kernel.views import moment
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.account_book import records_of
 from wsaios.scheduler.core.dispatch.account_chain import AccountChain
-from wsaios.scheduler.core.dispatch.cap_account import CapAccount, reached
+from wsaios.scheduler.core.dispatch.cap_account import CapAccount, reached_cap_reason
 from wsaios.scheduler.core.dispatch.online_sizes import OnlineSizes
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.stops import Stops
@@ -64,10 +64,12 @@ class Caps:
     Attributes:
         quotas: By tenant, or by ``*`` for each tenant that is not listed. None exempts a tenant.
         accounts: The usage under each cap that has been checked.
-        above: Checks the accounts of the work that started a task.
+        account_chain: Checks the accounts of the work that started a task.
     """
 
-    def __init__(self, table: TaskTable, stops: Stops, provider_rows: ProviderRows, above: AccountChain) -> None:
+    def __init__(
+        self, table: TaskTable, stops: Stops, provider_rows: ProviderRows, account_chain: AccountChain
+    ) -> None:
         self._table = table
         self._stops = stops
         self._provider_rows = provider_rows
@@ -75,13 +77,13 @@ class Caps:
         self._period_ends_us: int | None = None
         self.quotas: Mapping[str, Cap | None] = {}
         self.accounts: dict[Owner, CapAccount] = {}
-        self.above = above
+        self.account_chain = account_chain
         self._gateway_sizes = OnlineSizes(table)
 
     @property
     def active(self) -> bool:
         """Whether any cap is being checked."""
-        return bool(self.accounts or self.above.book.loaded)
+        return bool(self.accounts or self.account_chain.book.loaded)
 
     def set_quotas(self, quotas: Mapping[str, Cap | None]) -> None:
         """Replace the tenants' quotas. If they have changed, the tenants' usage is loaded again."""
@@ -102,6 +104,7 @@ class Caps:
         shard = window.shard
         reason = Parked.CAP
         if (quota := self._cap_of(shard.tenant)) is not None:
+            # `spent` is None while the usage is being loaded, and nothing may start meanwhile.
             account = self._account(shard.tenant, quota)
             if account.spent is not None and account.meters(shard.handler) and _is_gateway_request(window):
                 left = quota.minus(account.spent + (self._provider_rows.reserved(shard.tenant) or NOTHING))
@@ -128,7 +131,7 @@ class Caps:
         """
         caps = [(owner, cap) for owner in (shard.tenant, shard.batch) if (cap := self._cap_of(owner)) is not None]
         accounts = [self._account(owner, cap) for owner, cap in caps]
-        left = self.above.left(shard)
+        left = self.account_chain.left(shard)
         if left is None:
             return None
         for (owner, cap), account in zip(caps, accounts, strict=True):
@@ -143,13 +146,15 @@ class Caps:
     def record(self, shard: Shard, spend: Spend, *, whole: bool) -> None:
         """Add a row's usage to the accounts of its tenant and its batch.
 
-        An answer from a cache is ignored, because it says nothing about what the next row will use.
+        An answer from a cache is ignored, because it says nothing about what the next row will use. `whole` is as in
+        `CapAccount.add`.
         """
         if not spend.calls:
             return
         for owner in (shard.tenant, shard.batch):
             if (account := self.accounts.get(owner)) is not None:
                 account.add(shard.handler, spend, whole=whole)
+        # A batch's cap cannot work if its model reports no tokens, or has no price under a cap on cost.
         cap = self._cap_of(shard.batch) if shard.handler.startswith(MODEL) and shard.batch in self.accounts else None
         if cap is not None and (not spend.tokens or (cap.nanocost is not None and spend.unpriced)):
             self.accounts[shard.batch].uncounted = UNCOUNTED
@@ -158,7 +163,7 @@ class Caps:
         """Add a call's usage to the accounts of the work above it."""
         if not spend.calls:
             return
-        self.above.record(names, handler, spend, whole=whole)
+        self.account_chain.record(names, handler, spend, whole=whole)
         if self.accounts:
             for name in names:
                 if kind_of(name) == "batch" and (account := self.accounts.get(decode(name, "batch"))) is not None:
@@ -176,7 +181,8 @@ class Caps:
         shard = reservation.shard
         task = self._table.tasks.get(report.task)
         if report.spend is None:
-            self.above.record(list(self._table.lineages.accounts_of(shard)), shard.handler, NOTHING, whole=True)
+            self.account_chain.record(list(self._table.lineages.accounts_of(shard)), shard.handler, NOTHING, whole=True)
+        # A row that has started other work need not report usage itself.
         is_parent = task is not None and task.body.flags & Flag.STARTED_WORK
         if (not is_parent and self._count_silent(shard)) or report.spend is not None:
             return
@@ -200,7 +206,7 @@ class Caps:
 
     def explain(self, window: ShardWindow) -> str:
         """Describe what a window that is parked for a cap waits for."""
-        if (reason := self.above.explain(window.shard)) is not None:
+        if (reason := self.account_chain.explain(window.shard)) is not None:
             return f"{reason}; it waits until that cap is raised"
         tenant = window.shard.tenant
         account = self.accounts.get(tenant)
@@ -327,7 +333,9 @@ class Caps:
 
     def _spending_calls(self, batch: int) -> Counter[str]:
         """Count the running calls of a batch and of the work below it, except those that wait for such work."""
-        return self.above.running(encode(batch, "batch")) if self._has_children(batch) else self._running_calls(batch)
+        if self._has_children(batch):
+            return self.account_chain.running(encode(batch, "batch"))
+        return self._running_calls(batch)
 
     def _check_batch(self, batch_id: int, account: CapAccount) -> None:
         """Stop a batch that has reached its cap. Its running calls finish first, since they are paid for anyway."""
@@ -339,7 +347,7 @@ class Caps:
         elif self._provider_rows.reserved(batch_id) is not None:
             return
         elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._spending_calls(batch_id):
-            self._stops.stop(batch, account.uncounted or Stop("cap", reached("the batch", cap, spent)))
+            self._stops.stop(batch, account.uncounted or Stop("cap", reached_cap_reason("the batch", cap, spent)))
             del self.accounts[batch_id]
 
     def _forget_tenants(self) -> None:

@@ -31,7 +31,7 @@ class DispatchCycle:
 
     Attributes:
         held: No new task may start, for example during a shutdown.
-        first: The quarantined task that all other tasks wait for, or 0.
+        first_suspect: The quarantined task that all other tasks wait for, or 0.
     """
 
     def __init__(
@@ -50,7 +50,7 @@ class DispatchCycle:
         self._arbiter = table.executor.arbiter
         self._is_halted = False
         self.held = False
-        self.first = 0
+        self.first_suspect = 0
         self.pauses = Pauses(table)
         self.stops = Stops(table)
         self.provider_failures = ProviderFailures(table, self.stops, self.pauses.blocks, replay)
@@ -81,8 +81,8 @@ class DispatchCycle:
         executor = self._executor
         self._filler.checks_left = MAX_CHECKS
         self._check_batches()
-        self.first = self.quarantine.run(held=self.held)
-        self._is_halted = self.held or self.first > 0
+        self.first_suspect = self.quarantine.run(held=self.held)
+        self._is_halted = self.held or self.first_suspect > 0
         self._update_suspended()
         if self._is_halted:
             return
@@ -129,11 +129,11 @@ class DispatchCycle:
     def _wake_windows(self) -> list[str]:
         """Unpark the windows whose wait has ended. Return the lanes of those that waited for a key or a limit."""
         parking = self.parking
-        if parking.fills:
+        if parking.fill_deadlines_us:
             parking.end_fills()
         if parking.behind_kept_slots:
             parking.wake_for_kept_slots()
-        lanes = parking.freed_lanes() if parking.promised or parking.freed else []
+        lanes = parking.freed_lanes() if parking.promised or parking.freed_positions else []
         if self._limiters.any:
             lanes += parking.wake_for_limits()
         return lanes
@@ -154,14 +154,12 @@ class DispatchCycle:
         parking = self.parking
         while True:
             vacated_lanes: list[str] = []
-            # `moved` means that other windows may now get a limit's capacity, and `freed` that a key or a stage queue
-            # has room.
-            if not (self._arbiter.needs_wake or parking.freed):
+            if not (self._arbiter.needs_wake or parking.freed_positions):
                 # Killing a process is the last resort, so it waits until nothing else can start.
                 vacated_lanes = self._preemptor.displace() if self._limiters.any else []
                 if not vacated_lanes:
                     return
-            lanes = parking.freed_lanes() if parking.promised or parking.freed else []
+            lanes = parking.freed_lanes() if parking.promised or parking.freed_positions else []
             if self._arbiter.needs_wake:
                 lanes += parking.wake_for_limits()
             if vacated_lanes:
@@ -191,7 +189,7 @@ class DispatchCycle:
             self.caps.next_us() if self.caps.accounts else None,
             self._arbiter.next_us() if self._limiters.any else None,
             self._executor.preemption.next_us(),
-            min(self.parking.fills.values()) if self.parking.fills else None,
+            min(self.parking.fill_deadlines_us.values()) if self.parking.fill_deadlines_us else None,
         )
         earliest_us = None
         for at_us in timers_us:
@@ -205,7 +203,7 @@ class DispatchCycle:
 
     def fills_until_us(self, shard_id: int) -> int | None:
         """Return the latest start time of a shard's partial micro-batch, or None if it is not waiting for rows."""
-        return self.parking.fills.get(shard_id)
+        return self.parking.fill_deadlines_us.get(shard_id)
 
     def may_send(self, batch: int, tenant: str, handler: str) -> bool:
         """Return whether rows of a batch's handler may be sent to the provider's batch API now."""

@@ -154,7 +154,7 @@ class Filters:
     def _rows_under_accounts(self, window: ShardWindow) -> int:
         """Return how many rows the caps of the runs, goals and tasks that started this work allow."""
         accounts = self._table.lineages.accounts_of(window.shard)
-        return self._caps.above.rows_allowed(window, accounts, MANY) if accounts else MANY
+        return self._caps.account_chain.rows_allowed(window, accounts, MANY) if accounts else MANY
 
     def _check_caps(self, window: ShardWindow, rows: int) -> FilterResult:
         """Check the batch's own cap and the tenant's quota."""

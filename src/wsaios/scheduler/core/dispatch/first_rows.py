@@ -101,12 +101,8 @@ class FirstRows:
         for key, series in list(self.series.items()):
             batch_id, handler = key
             batch = self._table.batches.get(batch_id)
-            if (
-                batch is None
-                or key in self._no_longer_judged
-                or batch.ended.get(State.SUCCEEDED)
-                or self._stops.stopped(batch)
-            ):
+            has_success = batch is not None and batch.ended.get(State.SUCCEEDED)
+            if batch is None or has_success or key in self._no_longer_judged or self._stops.stopped(batch):
                 del self.series[key]
             elif series.rows >= FIRST_ROWS and not self.is_running(batch_id, handler):
                 del self.series[key]

@@ -77,11 +77,8 @@ class LaneFiller:
         queue_slots = executor.queue_slots.get(lane, 0)
         # The gateway requests that this task would overtake only because it has waited so long.
         overtaken_requests = overtaken_calls(executor, window, head) if executor.online_windows else None
-        prefetch = (
-            bool(extra_calls or queue_slots)
-            and not overtaken_requests
-            and self._may_prefetch(head, shard, lane, verdict)
-        )
+        can_queue = bool(extra_calls or queue_slots)
+        prefetch = can_queue and not overtaken_requests and self._may_prefetch(head, shard, lane, verdict)
         if not prefetch:
             # The task must begin at once, so the slots that only queue calls are of no use to it.
             extra_calls = 0 if lane in slots.reserved else -queue_slots

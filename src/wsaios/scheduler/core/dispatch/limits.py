@@ -12,7 +12,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 LIMITS: Final = "limit"
 
 
-def unlike(wanted: Iterable[Limit], facts: Iterable[tuple[str, str, Any]]) -> list[Limit]:
+def changed_limits(wanted: Iterable[Limit], facts: Iterable[tuple[str, str, Any]]) -> list[Limit]:
     """Return the limits in `wanted` that differ from the stored ones or are not stored."""
     stored = {key: msgspec.convert(value, Limit) for component, key, value in facts if component == LIMITS}
     return [limit for limit in wanted if limit != stored.get(limit.on, Limit(limit.on))]
@@ -43,7 +43,6 @@ class LimitSettings:
 
     def recover(self, facts: list[tuple[str, str, Any]]) -> None:
         """Load the stored limits and the recorded usage of their rates."""
-        self._table.executor.limit(
-            [msgspec.convert(value, Limit) for component, _, value in facts if component == LIMITS]
-        )
+        stored = [msgspec.convert(value, Limit) for component, _, value in facts if component == LIMITS]
+        self._table.executor.limit(stored)
         self._table.executor.slots.limiters.usage.load(facts)

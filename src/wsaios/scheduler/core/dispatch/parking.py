@@ -24,10 +24,10 @@ class Parking:
 
     Attributes:
         has_new_waiter: A window has begun to wait for what a call holds, so priority inheritance must run again.
-        fills: By shard id, the latest start time of each partial micro-batch that waits for rows.
+        fill_deadlines_us: By shard id, the latest start time of each partial micro-batch that waits for rows.
         promised: By concurrency key, the attempts that are being preempted, and the id of the shard that may use the
             key when they have ended.
-        freed: By lane, the position of the first task whose key or stage queue has room again.
+        freed_positions: By lane, the position of the first task whose key or stage queue has room again.
         behind_kept_slots: The lane and the priority class of each window that is parked for `Parked.KEPT_SLOTS`.
     """
 
@@ -41,9 +41,9 @@ class Parking:
         self._waiting_by_key: dict[Key, list[int]] = {}
         self.has_new_waiter = False
         self.behind_kept_slots: set[tuple[str, int]] = set()
-        self.fills: dict[int, int] = {}
+        self.fill_deadlines_us: dict[int, int] = {}
         self.promised: dict[str, tuple[list[Ref], int]] = {}
-        self.freed: dict[str, tuple[int, int]] = {}
+        self.freed_positions: dict[str, tuple[int, int]] = {}
 
     def admit(self, window: ShardWindow) -> FilterResult:
         """Return the filters' verdict on a window. If it allows no task, park the window."""
@@ -116,7 +116,7 @@ class Parking:
         """Note the window's sort key, so that freed capacity goes to the first task in order, whatever its lane."""
         position = window.position()
         if position is not None:
-            self.freed[window.lane] = min(position, self.freed.get(window.lane, position))
+            self.freed_positions[window.lane] = min(position, self.freed_positions.get(window.lane, position))
 
     def freed_lanes(self) -> list[str]:
         """Return the lanes in which a concurrency key has become free for a waiting task, earliest such task first."""
@@ -127,8 +127,8 @@ class Parking:
                 window = self._executor.windows.get(shard_id)
                 if window is not None:
                     self._prefer_lane(window)
-        freed = self.freed
-        self.freed = {}
+        freed = self.freed_positions
+        self.freed_positions = {}
         open_lanes = set(self._pauses.open_lanes()) if freed else set()
         return [lane for lane in sorted(freed, key=freed.__getitem__) if lane in open_lanes]
 
@@ -148,7 +148,7 @@ class Parking:
 
         While that handler has work, this returns 0 until there is room for at least half a micro-batch.
         """
-        queue = self._table.stage_counts.after(shard)
+        queue = self._table.stage_counts.next_queue(shard)
         if queue is None:
             return MANY
         size = self._executor.handlers[shard.handler].batch_size
@@ -199,7 +199,7 @@ class Parking:
         """Return whether a partial micro-batch should wait for more rows, and if so, park its window."""
         if not window.complete or len(window) >= most * 2 or window.ready(most) >= most:
             return False
-        if not self._table.stage_counts.more_come(window.shard):
+        if not self._table.stage_counts.can_get_more_rows(window.shard):
             return False
         head = window.head()
         if head is None or head.body.cap:
@@ -209,15 +209,15 @@ class Parking:
         if until_us <= self._table.now_us:
             return False
         window.parked = Parked.FILLING_MICRO_BATCH
-        self.fills[window.shard.id] = until_us
+        self.fill_deadlines_us[window.shard.id] = until_us
         self._arbiter.reconsider(window.shard.id)
         return True
 
     def end_fills(self) -> None:
         """Unpark the windows whose micro-batch has waited long enough."""
         now_us = self._table.now_us
-        for shard_id in [shard_id for shard_id, until_us in self.fills.items() if until_us <= now_us]:
-            del self.fills[shard_id]
+        for shard_id in [shard_id for shard_id, until_us in self.fill_deadlines_us.items() if until_us <= now_us]:
+            del self.fill_deadlines_us[shard_id]
             window = self._executor.windows.get(shard_id)
             if window is not None and window.parked is Parked.FILLING_MICRO_BATCH:
                 self._executor.unpark(window)

@@ -14,16 +14,16 @@ class Pauses:
 
     Attributes:
         bulk_held: Why degraded mode holds tasks of the bulk class; empty if it does not.
-        emptied: Scope keys of lanes that still hold tasks which a sweep is about to cancel.
-        stalled: Scope keys of lanes whose next task may be in the ledger, behind tasks being cancelled.
+        cancelling_lanes: Scope keys of lanes that still hold tasks which a sweep is about to cancel.
+        stalled_lanes: Scope keys of lanes whose next task may be in the ledger, behind tasks being cancelled.
     """
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
         self._executor = table.executor
         self.bulk_held = ""
-        self.emptied: frozenset[str] = frozenset()
-        self.stalled: frozenset[str] = frozenset()
+        self.cancelling_lanes: frozenset[str] = frozenset()
+        self.stalled_lanes: frozenset[str] = frozenset()
 
     def allows(self, shard: Shard, lane: str) -> bool:
         """Return whether no pause, batch restriction or degraded mode blocks the shard's tasks."""
@@ -47,16 +47,16 @@ class Pauses:
 
     def halts(self, lane: str) -> bool:
         """Return whether a lane may start no new task."""
-        scopes = self._paused_scopes() | self.stalled
+        scopes = self._paused_scopes() | self.stalled_lanes
         return f"lane:{lane}" in scopes or "all:*" in scopes
 
     def open_lanes(self) -> list[str]:
         """Return the unpaused lanes that have something to start."""
         awake = self._executor.lanes_awake()
-        if not (self._table.paused or self.emptied):
+        if not (self._table.paused or self.cancelling_lanes):
             return awake
         paused = self._paused_scopes()
         return [] if "all:*" in paused else [lane for lane in awake if f"lane:{lane}" not in paused]
 
     def _paused_scopes(self) -> AbstractSet[str]:
-        return self._table.paused | self.emptied if self.emptied else self._table.paused
+        return self._table.paused | self.cancelling_lanes if self.cancelling_lanes else self._table.paused

@@ -106,7 +106,7 @@ class Preemptor:
         # Mark even a cancelled call that is still running, so that it is not chosen again.
         reservation.yield_state.asked_us = table.now_us
         if executor.kinds[lane] == "async":
-            if table.served(ref):
+            if table.tasks_of_call(ref):
                 table.effects.preempts.append(AttemptRef(*ref))
             return
         if task is None or task.fence != fence or task.state != State.RUNNING:

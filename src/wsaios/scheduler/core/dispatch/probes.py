@@ -20,7 +20,7 @@ from wsaios.scheduler.core.dispatch.first_rows import FirstRows, masked
 from wsaios.scheduler.core.dispatch.small_request import small_request
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 
 PROBE_AFTER_ROWS: Final = 50
 FAILING: Final = "failing"
@@ -243,7 +243,7 @@ class Probes:
                 self._end_probing(series)
         for key, series in list(self.series.items()):
             batch = self._batch_of(key)
-            if batch is None or over(batch) or self._stops.stopped(batch) or self._is_obsolete(series):
+            if batch is None or is_over(batch) or self._stops.stopped(batch) or self._is_obsolete(series):
                 del self.series[key]
             elif series.phase == _Phase.DRAINING and series.counts[series.signature] < self._threshold(key):
                 self._end_probing(series)

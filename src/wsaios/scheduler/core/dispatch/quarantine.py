@@ -65,7 +65,7 @@ class Quarantine:
         if held or not (self._awaiting_other_work or self.group or self._executor.suspects):
             return 0
         for ref, until_us in list(self._awaiting_other_work.items()):
-            if not self._table.served(ref) or not self._wake_at(until_us):
+            if not self._table.tasks_of_call(ref) or not self._wake_at(until_us):
                 self._clear_suspicion(ref)
                 del self._awaiting_other_work[ref]
         self.group = [ref for ref in self.group if self._on_trial(ref)]
@@ -93,7 +93,7 @@ class Quarantine:
 
     def _clear_suspicion(self, ref: Ref) -> None:
         """Reset the crash count of a call's tasks, because the process has survived their trial."""
-        for task in self._table.served(ref):
+        for task in self._table.tasks_of_call(ref):
             task.body.deaths = 0
             self._table.touch(task)
 
@@ -130,7 +130,7 @@ class Quarantine:
         """Flag the suspects that are not running alone, so that the next leader does not blame them for a crash."""
         for ref in (*self.group, *self._awaiting_other_work):
             together = len(self.group) > 1 or ref in self._awaiting_other_work
-            for task in self._table.served(ref):
+            for task in self._table.tasks_of_call(ref):
                 task.body.flags = task.body.flags | Flag.GROUPED if together else task.body.flags & ~Flag.GROUPED
                 self._table.touch(task)
 

@@ -61,16 +61,13 @@ class Reordering:
         has_new_time_slice = new_policy and executor.yields.quantum_us() is not None
         for ref in executor.slots:
             reservation = executor.slots.reservation(ref)
-            served = table.served(ref) if reservation is not None and ref == reservation.refs[0] else ()
+            served = table.tasks_of_call(ref) if reservation is not None and ref == reservation.refs[0] else ()
             if reservation is None or not served:
                 continue
             if reservation.yield_state is not None:
                 executor.yields.renew(ref, executor.sort_key(reservation.shard, served[0].body, table.now_us))
-            if (
-                has_new_time_slice
-                and executor.kinds.get(reservation.lane) == "async"
-                and not reservation.released_for & SUSPENDED
-            ):
+            is_coroutine = executor.kinds.get(reservation.lane) == "async"
+            if has_new_time_slice and is_coroutine and not reservation.released_for & SUSPENDED:
                 # A call receives its time slice when it is resumed, so suspend it. Suspended calls need nothing.
                 table.effects.preempts.append(AttemptRef(*ref))
 

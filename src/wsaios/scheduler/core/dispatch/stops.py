@@ -10,8 +10,8 @@ from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Failure
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.task_table import TaskTable, wake_key_waiters
+from wsaios.scheduler.core.state.working_set import is_over
 
 
 class Stops:
@@ -35,7 +35,7 @@ class Stops:
 
     def stop(self, batch: Batch, stop: Stop) -> None:
         """Start no more rows of an unfinished batch, unless it has already stopped. Running rows continue."""
-        if over(batch) or self.stopped(batch):
+        if is_over(batch) or self.stopped(batch):
             return
         table = self._table
         key = f"batch:{batch.id}"
@@ -47,7 +47,7 @@ class Stops:
         if pauses(definition_of(batch.meta), stop):
             table.paused.add(key)
             table.commit.facts.append(("pause", key, "stopped"))
-            free_keys(table)
+            wake_key_waiters(table)
             if LINEAGE in batch.meta:
                 # An empty query forces another step, in which a run that waits for the batch pauses too.
                 table.ask(ById(()), lambda _: None)
@@ -74,7 +74,7 @@ class Stops:
 
     def _is_failing(self, batch_id: int) -> bool:
         batch = self._table.batches.get(batch_id) if batch_id in self.failing else None
-        return batch is not None and STOP in batch.meta and not over(batch)
+        return batch is not None and STOP in batch.meta and not is_over(batch)
 
     def _fail_rows(self, window: ShardWindow, failure: Failure) -> None:
         table = self._table

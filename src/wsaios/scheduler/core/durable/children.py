@@ -16,7 +16,7 @@ from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, Outcome
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import finished
+from wsaios.scheduler.core.state.working_set import is_finished
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.tasks.control import TaskControl
@@ -93,7 +93,7 @@ class Children:
         self._table.visited.append(batch.id)
         lineage = self._lineage_below(request)
         put_lineage(batch.meta, lineage)
-        if finished(batch) and not any(batch.ended.get(state) for state in _REPLAYABLE):
+        if is_finished(batch) and not any(batch.ended.get(state) for state in _REPLAYABLE):
             # There is nothing to replay. Writing the finished batch again makes `Functions.settle` end the step.
             self._table.touch_batch(batch)
         else:

@@ -143,6 +143,7 @@ class Functions:
         self._store.ask(queries, partial(self._replay_from, event))
 
     def _replay_from(self, event: Act, loaded: QueryResult, stored_steps: QueryResult) -> None:
+        """Delete the named step and the later ones if the task can be replayed. `TaskControl` then replies."""
         store = self._store
         task_id = event.scope.number
         name = event.scope.name
@@ -158,7 +159,7 @@ class Functions:
             for key, step in steps.items():
                 if step.started_us >= first_step.started_us:
                     store.put(STEPS, task_id, key, None)
-        self._control.found(event, loaded)
+        self._control.act_on_loaded_task(event, loaded)
 
     def _watch(self, request: ev.WatchStep) -> None:
         self._waits.watch(request)
@@ -173,9 +174,8 @@ class Functions:
         elif task.body.durable is None or not task.body.durable.recorded:
             self._table.reply(event.token, StepPage([], "", self._suspend_after_s(task), PARK_S))
         elif task.body.durable.cleans is not None:
-            self._table.ask(
-                self._store.tasks_query([task.body.durable.cleans.task]), partial(self._read_cancelled, event)
-            )
+            query = self._store.tasks_query([task.body.durable.cleans.task])
+            self._table.ask(query, partial(self._read_cancelled, event))
         else:
             self._read_page(event, task)
 

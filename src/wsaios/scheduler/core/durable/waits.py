@@ -293,14 +293,11 @@ class Waits:
         key = idempotency_record(event.task, event.event, event.key)
         digest = blake2b(msgspec.json.encode(msgspec.json.decode(event.data), order="sorted"), digest_size=16).digest()
         earlier_digest = dict(self._store.records_in(keyed, SIGNALS, event.task, key)).get(key)
+        is_in_this_commit = event.again and any(row.key == event.client_token for row in table.commit.keys)
         if earlier_digest not in {None, digest}:
             reason = f"{event.key!r} was already used to send {event.event!r} to {name} with other data"
             table.reply(event.token, error=InvalidInput("idempotency_key", reason))
-        elif (
-            earlier_digest
-            or sent.keys
-            or (event.again and any(row.key == event.client_token for row in table.commit.keys))
-        ):
+        elif earlier_digest or sent.keys or is_in_this_commit:
             table.reply(event.token, SignalReceipt(awaited=False, waits_for=awaited_events, repeated=True))
         elif task is None and final_state is None:
             table.reply(event.token, error=UnknownTask(name))

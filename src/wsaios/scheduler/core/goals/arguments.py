@@ -16,12 +16,12 @@ _STATE_PREFIX: Final = "bindings"
 class Binder:
     """Finds a value for each required argument of an action.
 
+    An argument gets the value of the strategy's parameter of the same name. Otherwise it gets that field of the
+    previous action's result, or the whole result if it is the only argument left.
+
     If `state` is given, an argument that has no other source gets the value that it had in the action's last successful
     call. The state is shared by all tenants. So it is given only for the optimizer's templates, which are set by the
     scheduler's own program and not by a tenant.
-
-    An argument gets the value of the strategy's parameter of the same name. Otherwise it gets that field of the
-    previous action's result, or the whole result if it is the only argument left.
     """
 
     def __init__(self, state: States | None) -> None:
@@ -39,7 +39,9 @@ class Binder:
         `first` says that the action is the first of its strategy, and so has no previous result to take values from.
         """
         unbound = self.unbound(spec, params)
-        return unbound if first or (self._state is not None and len(unbound) > 1) else []
+        # A previous result can be a template's one unbound argument. For a goal's own strategy it may have any fields.
+        is_ambiguous = self._state is not None and len(unbound) > 1
+        return unbound if first or is_ambiguous else []
 
     def bind(self, spec: HandlerSpec, params: Mapping[str, Any], previous_result: object) -> dict[str, Any]:
         """Return the required arguments that are not parameters, given the previous result. A value may be MISSING."""

@@ -29,7 +29,7 @@ class GoalBudgets:
 
     def recover(self) -> None:
         """Charge the goals with what an earlier release counted only for their unfinished cycles."""
-        for plan in self._plans.of.values():
+        for plan in self._plans.by_goal.values():
             if not plan.accounted:
                 plan.accounted = True
                 self.charge(plan.goal, Spend(tokens=plan.cycle.tokens, nanocost=round(plan.cycle.cost * BILLION)))
@@ -47,7 +47,7 @@ class GoalBudgets:
         goal = account.partition(".")[0]
         if account == goal:
             _add(self.progress.setdefault(goal, Progress()), spend)
-        elif (plan := self._plans.of.get(goal)) is not None and plan.account == account:
+        elif (plan := self._plans.by_goal.get(goal)) is not None and plan.account == account:
             _add(plan.cycle, spend)
         self.unwritten[goal] = None
 
@@ -57,8 +57,8 @@ class GoalBudgets:
             progress = self.progress.setdefault(goal, Progress())
             self._goals.report(goal, progress)
             self._table.commit.facts.append((PROGRESS, goal, msgspec.to_builtins(progress)))
-            if goal in self._plans.of:
-                self._plans.store(self._plans.of[goal])
+            if goal in self._plans.by_goal:
+                self._plans.store(self._plans.by_goal[goal])
         self.unwritten = {}
 
 

@@ -114,9 +114,10 @@ class Candidates:
                 self.notes.append(f"{strategy.name}: the rules leave no value for {name}")
                 return
             if narrowed != space[name]:
-                shown = (
-                    f"{narrowed.choices}" if isinstance(narrowed, Choices) else f"{narrowed.low:g} … {narrowed.high:g}"
-                )
+                if isinstance(narrowed, Choices):
+                    shown = f"{narrowed.choices}"
+                else:
+                    shown = f"{narrowed.low:g} … {narrowed.high:g}"
                 self.notes.append(f"{strategy.name}: the rules narrow {name} to {shown:.200}")
             space[name] = narrowed
         self.feasible.append(replace(strategy, space=space))

@@ -69,9 +69,8 @@ class Decisions:
         elif (to_confirm := _confirmation_trial(tracked, feasible)) is not None:
             self._start(tracked, candidates, *to_confirm)
         elif len(feasible) == 1 and all(dimension.count == 1 for dimension in top_strategy.space.values()):
-            self._start(
-                tracked, candidates, top_strategy, _only_values(top_strategy), "it is the only feasible setting"
-            )
+            why = "it is the only feasible setting"
+            self._start(tracked, candidates, top_strategy, _only_values(top_strategy), why)
         elif suggestion and suggestion.strategy in feasible and feasible[suggestion.strategy].holds(suggestion.params):
             self._start(tracked, candidates, feasible[suggestion.strategy], suggestion.params, suggestion.why)
         elif self._samplers is None:

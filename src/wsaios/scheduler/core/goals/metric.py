@@ -58,12 +58,9 @@ class Metric:
         except WsaiosError as error:
             return None, f"the metric has no value: {error}"
         if value is None:
-            return (
-                None,
-                f"the metric has no value: nothing has set {self._state_key}"
-                if self._state_key
-                else "the metric is null",
-            )
+            if not self._state_key:
+                return None, "the metric is null"
+            return None, f"the metric has no value: nothing has set {self._state_key}"
         if not isinstance(value, int | float) or not abs(value) <= _MAX_VALUE:
             return None, f"the metric must be a number within ±{_MAX_VALUE:g}, not {value!r:.80}"
         return float(value), ""

@@ -93,7 +93,7 @@ class Plans:
     A plan is stored as a fact in the commit that submits its task or run, so a crash neither loses nor repeats it.
 
     Attributes:
-        of: The plan of each goal that has one.
+        by_goal: The plan of each goal that has one.
         workflows: The compiled workflows that strategies name.
     """
 
@@ -114,7 +114,7 @@ class Plans:
         self._state = state
         self.workflows = workflows
         self._listener = listener
-        self.of: dict[str, GoalPlan] = {}
+        self.by_goal: dict[str, GoalPlan] = {}
         self._by_work_id: dict[int, GoalPlan] = {}
         # The effects of the commit under construction, and how many of their finished tasks and runs were processed.
         self._effects: object = None
@@ -124,7 +124,7 @@ class Plans:
         """Resume the plans that the previous leader stored."""
         for component, goal, value in facts:
             if component == _PLAN:
-                plan = self.of[goal] = msgspec.convert(value, GoalPlan)
+                plan = self.by_goal[goal] = msgspec.convert(value, GoalPlan)
                 # The ledger's time may have been set back.
                 plan.begun_us = min(plan.begun_us, self._table.now_us)
                 plan.ended_us = min(plan.ended_us, self._table.now_us)
@@ -135,7 +135,7 @@ class Plans:
                 if plan.run and not self._runs.is_unfinished(plan.run):
                     self._end(plan, _ENDED_UNOBSERVED)
         # A client that owned the ledger for a moment may have cancelled these tasks.
-        if tasks := tuple(sorted(plan.task for plan in self.of.values() if plan.task)):
+        if tasks := tuple(sorted(plan.task for plan in self.by_goal.values() if plan.task)):
             self._table.ask(ById(tasks), partial(self._tasks_found, tasks))
 
     def binder(self, *, own: bool) -> Binder:
@@ -144,7 +144,7 @@ class Plans:
 
     def start(self, plan: GoalPlan) -> None:
         """Submit the first action or the workflow of a new plan."""
-        self.of[plan.goal] = plan
+        self.by_goal[plan.goal] = plan
         plan.accounted = True
         if plan.cycle.workflow:
             self._start_run(plan)
@@ -180,7 +180,7 @@ class Plans:
     def cancel(self, plan: GoalPlan, reason: str) -> None:
         """Cancel the work of a plan, and end the plan as failed."""
         if plan.run:
-            self._runs.end(plan.run, reason)
+            self._runs.cancel(plan.run, reason)
         else:
             self._control.act(Act(None, "cancel", Scope("task", plan.task), reason))
         self._table.lineages.cancelled[plan.account] = plan.begun_us
@@ -189,12 +189,12 @@ class Plans:
 
     def remove(self, plan: GoalPlan) -> None:
         """Delete a plan that has ended."""
-        del self.of[plan.goal]
+        del self.by_goal[plan.goal]
         self._table.commit.facts.append((_PLAN, plan.goal, None))
 
     def note_outage(self, account: str) -> None:
         """Note that a call below the account of a cycle has met an outage."""
-        plan = self.of.get(account.partition(".")[0])
+        plan = self.by_goal.get(account.partition(".")[0])
         if plan is not None and plan.account == account and not (plan.ended_us or plan.cycle.interruption):
             plan.cycle.interruption = "outage"
             self.store(plan)
@@ -217,6 +217,7 @@ class Plans:
                 self._end(self._by_work_id[task_id], _ENDED_UNOBSERVED)
 
     def _start_run(self, plan: GoalPlan) -> None:
+        """Start the plan's workflow with its parameters as the input, or end the plan if that is refused."""
         try:
             compiled = self.workflows.choose(plan.cycle.workflow)
             new = NewRun(compiled.plan, msgspec.json.encode(plan.cycle.params).decode(), plan.tenant, plan.priority)
@@ -230,7 +231,7 @@ class Plans:
         self.store(plan)
 
     def _submit(self, plan: GoalPlan, previous_result: object) -> None:
-        """Submit the plan's current action. `previous_result` is the result of the previous action."""
+        """Submit the plan's current action. The first one has the `previous_result` MISSING."""
         action = plan.actions[plan.at]
         params = plan.cycle.params
         spec = self._table.executor.handlers.get(action)

@@ -58,9 +58,8 @@ class Shares:
 
     def charge(self, goal: Goal, seconds: float) -> None:
         """Add the run time of a cycle to a goal's account."""
-        self._time_per_share[goal.id] = self._time_per_share.get(goal.id, 0.0) + max(seconds, _MIN_CHARGE_S) / share_of(
-            goal
-        )
+        time_per_share = max(seconds, _MIN_CHARGE_S) / share_of(goal)
+        self._time_per_share[goal.id] = self._time_per_share.get(goal.id, 0.0) + time_per_share
 
     def forget(self, goal: str) -> None:
         """Drop a finished goal."""

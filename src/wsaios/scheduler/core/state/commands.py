@@ -17,7 +17,7 @@ from wsaios.kernel.ports.events import RestrictToWork
 from wsaios.kernel.reuse import model_and_server
 from wsaios.kernel.task import Shard
 from wsaios.scheduler.core.state.table_listener import TableListener
-from wsaios.scheduler.core.state.working_set import WorkingSet, over
+from wsaios.scheduler.core.state.working_set import WorkingSet, is_over
 
 _RESTRICTED: Final = "this process is restricted to another batch"
 
@@ -67,11 +67,8 @@ class Commands:
     def record(self, name: str) -> None:
         """Store that a batch or run belongs to a command, which has this scheduler's models."""
         previous = self.work.get(name)
-        work = (
-            CommandWork(self._current_models())
-            if previous is None
-            else CommandWork(previous.models | self._current_models())
-        )
+        earlier_models = {} if previous is None else previous.models
+        work = CommandWork(earlier_models | self._current_models())
         work.interrupted = previous is not None and previous.interrupted
         if work != previous:
             self._store(name, work)
@@ -120,7 +117,8 @@ class Commands:
         if interrupted := next(filter(self.is_interrupted, recorded), None):
             return Held(f"{interrupted} is paused, because its command was interrupted")
         if restriction is None:
-            return next(filter(None, (self._held_for_other_model(name, shard.handler) for name in recorded)), None)
+            reasons = (self._held_for_other_model(name, shard.handler) for name in recorded)
+            return next(filter(None, reasons), None)
         # With `queued`, a command's scheduler also runs the work of clients, but not that of other commands.
         if not restriction.queued:
             return Held(_RESTRICTED) if self._followed_runs.isdisjoint(above) else None
@@ -171,7 +169,7 @@ class Commands:
         if kind_of(name) == "run":
             return self._listener.is_unfinished_run(decode(name, "run"))
         batch = self._table.batches.get(decode(name, "batch"))
-        return batch is not None and not over(batch)
+        return batch is not None and not is_over(batch)
 
     def _record_followed(self) -> None:
         for name in sorted(filter(self._is_unfinished, self._followed_work)):

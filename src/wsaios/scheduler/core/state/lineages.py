@@ -199,9 +199,8 @@ class Lineages:
         task_ids = {decode(work) for work in joined if kind_of(work) == "task"}
         self._flag_follow_ups(joiner, [table.tasks[task_id] for task_id in sorted(task_ids) if task_id in table.tasks])
         if unloaded_ids := sorted(task_id for task_id in task_ids if task_id not in table.tasks):
-            table.ask(
-                ById(tuple(unloaded_ids)), lambda answer: self._flag_follow_ups(joiner, table.adopt(answer.tasks))
-            )
+            query = ById(tuple(unloaded_ids))
+            table.ask(query, lambda answer: self._flag_follow_ups(joiner, table.adopt(answer.tasks)))
 
     def _flag_follow_ups(self, joiner: Lineage, tasks: Iterable[Task]) -> None:
         for task in tasks:

@@ -13,12 +13,12 @@ class StageCounts:
         self._listener = listener
         self._working_set = working_set
 
-    def after(self, shard: Shard) -> Queue | None:
+    def next_queue(self, shard: Shard) -> Queue | None:
         """Return the queue that receives the results of this shard's rows, or None if there is no next stage."""
         batch = self._working_set.batches.get(shard.batch)
         return queue_after(batch.meta, shard.handler) if batch is not None and THEN in batch.meta else None
 
-    def more_come(self, shard: Shard) -> bool:
+    def can_get_more_rows(self, shard: Shard) -> bool:
         """Return whether more rows can arrive in this shard before any leave it, so that it is worth waiting for them.
 
         This is False if the previous stage is blocked because this stage's queue is too full.
@@ -55,7 +55,7 @@ class StageCounts:
 
     def add_incoming(self, shard: Shard, change: int) -> None:
         """Add `change` to the number of running rows that will enter the queue after this shard."""
-        queue = self.after(shard) if shard.batch else None
+        queue = self.next_queue(shard) if shard.batch else None
         if queue is not None:
             self._working_set.touch_batch(self._working_set.batches[shard.batch])
             queue.coming += change

@@ -250,7 +250,7 @@ class WorkingSet:
         """Add the changed batches to the commit and evict the finished ones."""
         for batch in self._touched_batches.values():
             self.commit.batches.append(batch)
-            if finished(batch):
+            if is_finished(batch):
                 self.effects.batches.append(batch)
                 self.batches.pop(batch.id, None)
                 if self.cancelled_batches.pop(batch.id, None) is not None:
@@ -258,7 +258,7 @@ class WorkingSet:
                 if f"batch:{batch.id}" in self.paused:
                     self._clear_pause(batch)
         for batch_id in self.visited:
-            if batch_id not in self._touched_batches and batch_id in self.batches and over(self.batches[batch_id]):
+            if batch_id not in self._touched_batches and batch_id in self.batches and is_over(self.batches[batch_id]):
                 del self.batches[batch_id]
 
     def _clear_pause(self, batch: Batch) -> None:
@@ -280,7 +280,10 @@ class WorkingSet:
         """
         history = task.body.history
         batch_id = self.shards[task.shard].batch
-        if batch_id and task.state == _READY and history[-1][0] == _PENDING:
+        if not batch_id or task.state != _READY:
+            return
+        recorded_state, _, _, _ = history[-1]
+        if recorded_state == _PENDING:
             batch = self.batches.get(batch_id)
             if batch is not None and batch.sealed_us:
                 task.body.reason = None
@@ -304,11 +307,11 @@ def shard_key(shard: Shard) -> tuple[str, str, str, int, str, int, str]:
     )
 
 
-def finished(batch: Batch) -> bool:
+def is_finished(batch: Batch) -> bool:
     """Return whether a batch is sealed and all its rows have finished."""
     return batch.state == BatchState.SEALED and sum(batch.ended.values()) >= batch.rows
 
 
-def over(batch: Batch) -> bool:
+def is_over(batch: Batch) -> bool:
     """Return whether a batch is aborted or finished, so that only a replay can change it."""
-    return batch.state == BatchState.ABORTED or finished(batch)
+    return batch.state == BatchState.ABORTED or is_finished(batch)

@@ -45,9 +45,8 @@ class AwaitedJobs:
 
     def open_jobs(self, batch: Batch) -> frozenset[str]:
         """Return the tokens of the jobs of the tenant's other batches whose results have not been collected."""
-        others = (
-            job for job in self._provider_rows.jobs.values() if job.tenant == batch.tenant and job.batch != batch.id
-        )
+        jobs = self._provider_rows.jobs.values()
+        others = (job for job in jobs if job.tenant == batch.tenant and job.batch != batch.id)
         return frozenset(job.token for job in others if job.settled < job.rows)
 
     def is_waking(self, batch: int) -> bool:

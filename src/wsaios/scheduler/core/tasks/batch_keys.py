@@ -40,6 +40,7 @@ class BatchKeys:
         self._look_up(pair, partial(self._seal, event, pair))
 
     def _seal(self, event: SealKeyedBatch, pair: Pair, key_holder: Batch | None) -> None:
+        """Seal a batch under its key, or discard it if `key_holder` already has that key."""
         table = self._table
         batch = self._batches.staging(event.token, "seal", event.batch)
         if batch is None:

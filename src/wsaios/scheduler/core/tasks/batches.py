@@ -33,7 +33,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState, NewTask, Task
 from wsaios.scheduler.core.dispatch.reorder import Reordering
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.tasks.admission import make, needs_own_call
+from wsaios.scheduler.core.tasks.admission import build_task, needs_own_call
 
 STAGED: Final = "waiting for the rest of its batch to be uploaded"
 _FIRST_RANGE_IDS: Final = 4096
@@ -95,7 +95,7 @@ class Batches:
         if not batch.rows:
             put_stages(batch.meta, new.then)
         new.id = ids[-1]
-        template = make(table, new, batch.id)
+        template = build_task(table, new, batch.id)
         body = template.body
         if needs_own_call(table, new.handler, payloads[0]):
             body.cap = 1
@@ -271,7 +271,8 @@ class Batches:
         while len(taken) < count:
             ids_left = self._ids_left.get(batch.id, 0)
             if not ids_left:
-                length = max(_FIRST_RANGE_IDS, count - len(taken), batch.ranges[-1][1] * 2 if batch.ranges else 0)
+                _, last_length = batch.ranges[-1] if batch.ranges else (0, 0)
+                length = max(_FIRST_RANGE_IDS, count - len(taken), 2 * last_length)
                 new_range = self._table.ids.take(length, self._table.now_us)
                 batch.ranges.append((new_range.first, new_range.length))
                 self._table.id_high = max(self._table.id_high, new_range.last)

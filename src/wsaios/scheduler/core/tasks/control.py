@@ -26,8 +26,8 @@ from wsaios.kernel.ports.ledger import BatchById, ById, EndedAfter, LiveAfter, Q
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
-from wsaios.scheduler.core.state.task_table import TaskTable, free_keys
-from wsaios.scheduler.core.state.working_set import CALLED_OFF, finished
+from wsaios.scheduler.core.state.task_table import TaskTable, wake_key_waiters
+from wsaios.scheduler.core.state.working_set import CALLED_OFF, is_finished
 from wsaios.scheduler.core.tasks.dependencies import Dependencies
 from wsaios.scheduler.core.tasks.stages import DROPPED
 
@@ -151,7 +151,7 @@ class TaskControl:
                 break
         return frozenset(lanes)
 
-    def empties(self, window: ShardWindow) -> bool:
+    def will_cancel(self, window: ShardWindow) -> bool:
         """Return whether a sweep in progress will cancel this window's tasks, so that loading them is pointless.
 
         If a whole batch is being cancelled, also park its window so that it does not block other work.
@@ -275,9 +275,9 @@ class TaskControl:
         if task is not None and task.id not in self._table.ended_now:
             self._act_on_task(event, task)
         else:
-            self._table.ask(ById((event.scope.number,)), partial(self.found, event))
+            self._table.ask(ById((event.scope.number,)), partial(self.act_on_loaded_task, event))
 
-    def found(self, event: Act, answer: QueryResult) -> None:
+    def act_on_loaded_task(self, event: Act, answer: QueryResult) -> None:
         """Apply an operation to one task, given the ledger's answer about it."""
         tasks = self._table.adopt(answer.tasks)
         name = encode(event.scope.number)
@@ -285,7 +285,7 @@ class TaskControl:
             self._act_on_task(event, tasks[0])
         elif answer.outcomes and event.verb == "replay":
             if self._load_missing_batches(answer.outcomes) or self._dependencies.delays_replay(answer.outcomes[0]):
-                self._table.ask(ById((event.scope.number,)), partial(self.found, event))
+                self._table.ask(ById((event.scope.number,)), partial(self.act_on_loaded_task, event))
             else:
                 self._replay_one(event, answer.outcomes[0])
         elif answer.outcomes or event.scope.number in self._table.ended_now:
@@ -295,6 +295,7 @@ class TaskControl:
             self._table.reply(event.token, error=UnknownTask(name))
 
     def _act_on_task(self, event: Act, task: Task) -> None:
+        """Cancel, pause or resume an unfinished task, and reply with its new state or with the error."""
         verb = event.verb
         table = self._table
         state = State(task.state)
@@ -334,11 +335,8 @@ class TaskControl:
         body = task.body
         target = State(body.resume_to or State.READY)
         is_due = task.due_us is None or task.due_us <= table.now_us
-        if (
-            target in {State.PENDING, State.RETRYING}
-            and is_due
-            and not (body.dependencies_left or is_held(body.cascade))
-        ):
+        must_wait = not is_due or body.dependencies_left or is_held(body.cascade)
+        if target in {State.PENDING, State.RETRYING} and not must_wait:
             target = State.READY
         body.resume_to = 0
         if target == State.READY:
@@ -403,7 +401,7 @@ class TaskControl:
                 table.touch_batch(batch)
             table.paused.add(key)
             table.effects.recalls = True
-            free_keys(table)
+            wake_key_waiters(table)
         else:
             table.paused.discard(key)
         value = (event.reason or "paused") if event.verb == "pause" else None
@@ -445,7 +443,7 @@ class TaskControl:
             table.lineages.cancelled[encode(batch.id, "batch")] = batch.created_us
             if event.token is not None:
                 table.lineages.replaced.withdraw(encode(batch.id, "batch"))
-        if event.verb == "cancel" and of_ledger(batch.id) and not finished(batch):
+        if event.verb == "cancel" and of_ledger(batch.id) and not is_finished(batch):
             # Some of its rows may still be in the intake. They are cancelled when they are admitted.
             reason = table.cancelled_batches[batch.id] = event.reason or "cancelled"
             table.commit.facts.append((CALLED_OFF, str(batch.id), reason))

@@ -53,6 +53,7 @@ class KeptAnswers:
             self._table.ask(query, partial(self._answers_loaded, new_ids))
 
     def _answers_loaded(self, task_ids: list[int], answer: QueryResult) -> None:
+        """Give each task that is still ready its kept answer, if it has one. The others may then start."""
         table = self._table
         stored = {int(record.key): record.value for record in answer.records}
         self._being_loaded.difference_update(task_ids)

@@ -110,41 +110,51 @@ class ProviderJobs:
         if not live or batch is None:
             return Admission(None, [], [])
         caps_left = cycle.caps.left(shard)
-        # Once other calls have been paid for, a stop would waste them, so answers without a limit are measured instead.
+        # Under a cap, answers need a token limit. But once an earlier stage or a cheap model has been paid for, a stop
+        # would waste that, so the answers are measured instead.
         is_first_model = job.handler == batch.handler and CASCADE not in batch.meta
         if caps_left and is_first_model and any(rows[index].output_tokens is None for index in live):
             cycle.stops.stop(batch, _NO_LIMIT)
-        if spec is None or not cycle.may_send(job.batch, job.tenant, job.handler) or cycle.caps.above.explain(shard):
+        if (
+            spec is None
+            or not cycle.may_send(job.batch, job.tenant, job.handler)
+            or cycle.caps.account_chain.explain(shard)
+        ):
             self._give_back(rows[index].ref for index in live)
             return Admission(None, [], [])
-        count, total, margin = (
-            (0, NOTHING, 0)
-            if caps_left is None
-            else self._rows_that_fit(job, [rows[index] for index in live], caps_left)
-        )
+        if caps_left is None:
+            # The usage so far is still being loaded, or a cap cannot be enforced.
+            return Admission(None, [], live)
+        count, total, margin = self._rows_that_fit(job, [rows[index] for index in live], caps_left)
         if not count:
             return Admission(None, [], live)
+        sent_rows = [rows[index] for index in live[:count]]
+        has_bounded_answers = bool(caps_left) or sent_rows[0].output_tokens is not None
         job = replace(
             job,
             rows=count,
-            input_tokens=sum(rows[index].input_tokens for index in live[:count]),
-            reserved_tokens=total.tokens - margin if caps_left or rows[live[0]].output_tokens is not None else 0,
+            input_tokens=sum(row.input_tokens for row in sent_rows),
+            reserved_tokens=total.tokens - margin if has_bounded_answers else 0,
             reserved_nanocost=total.nanocost,
             margin_tokens=margin,
             lineage=lineage_in(batch.meta),
-            attachments=max(rows[index].attachments for index in live[:count]),
-            attached_bytes=max(rows[index].attached_bytes for index in live[:count]),
+            attachments=max(row.attachments for row in sent_rows),
+            attached_bytes=max(row.attached_bytes for row in sent_rows),
         )
+        self._store_new_job(job, sent_rows)
+        return Admission(job, live[:count], live[count:])
+
+    def _store_new_job(self, job: pb.Job, rows: Sequence[RowSize]) -> None:
+        """Store a job, and note in the index of answers that it has the requests of these rows."""
         self._update(UpdateJob(job))
-        task_ids = {task_id for task_id, _ in (rows[index].ref for index in live[:count])}
+        task_ids = {task_id for task_id, _ in (row.ref for row in rows)}
         self._provider_rows.job_tasks[job.token] = task_ids
         self._table.commit.entries += [
             IndexEntry(job.batch, task_id, job.handler, job=job.token) for task_id in sorted(task_ids)
         ]
-        return Admission(job, live[:count], live[count:])
 
     def _rows_that_fit(self, job: pb.Job, rows: Sequence[RowSize], caps_left: Sequence[Cap]) -> tuple[int, Spend, int]:
-        """Return how many rows fit into what is `caps_left` of the caps, what they reserve, and its `margin_tokens`."""
+        """Return how many rows fit under the caps, the total that they reserve, and its part for unknown sizes."""
         table = self._table
         total = NOTHING
         margin = 0
@@ -163,11 +173,12 @@ class ProviderJobs:
             # Upper bounds are far too high, so they may take only half of a cap. The rest is for the tenant's other
             # work.
             uses_upper_bound = (input_tokens or output_tokens) and not trusted and (rows_at_provider or count)
-            if any(cap.reached(total + total + already_reserved if uses_upper_bound else total) for cap in caps_left):
+            needed = total + total + already_reserved if uses_upper_bound else total
+            if any(cap.reached(needed) for cap in caps_left):
                 return count, total, margin
             margin += input_tokens + output_tokens
-            input_tokens = input_tokens + row.input_tokens
-            output_tokens = output_tokens + (row.output_tokens or 0)
+            input_tokens += row.input_tokens
+            output_tokens += row.output_tokens or 0
             charge = Charge(job.handler, input_tokens, output_tokens, service_tier=BATCH_TIER)
             nanocost = price.most_nanocost(charge, table.now_us) if price is not None and caps_left else 0
             total += Spend(tokens=input_tokens + output_tokens, nanocost=nanocost)

@@ -434,7 +434,7 @@ class Reports:
         if report.back:
             table.executor.yields.resume(ref, table.now_us)
             return
-        served = table.served(ref)
+        served = table.tasks_of_call(ref)
         if served:
             shard = table.shards[served[0].shard]
             table.executor.yields.suspend(ref, served[0], shard, table.now_us, used_up=report.used_up)

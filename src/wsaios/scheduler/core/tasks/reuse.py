@@ -222,9 +222,8 @@ class Reuse:
         expensive = table.executor.handlers.get(definition.expensive_handler)
         jobs = {token: self._cycle.provider_rows.jobs[token].origin for token in self.awaited.open_jobs(batch)}
         sources = msgspec.convert(batch.meta.get(SOURCES), Sources | None)
-        self._open_look_ups[batch.id] = look_up = LookUp(
-            shard, tasks, self._round, definition, spec, expensive, jobs, sources
-        )
+        look_up = LookUp(shard, tasks, self._round, definition, spec, expensive, jobs, sources)
+        self._open_look_ups[batch.id] = look_up
         table.effects.look_ups.append(look_up)
         self._record_endpoints(spec.fingerprints)
 
@@ -247,7 +246,7 @@ class Reuse:
 
     def _has_room(self, shard: Shard) -> bool:
         """Return whether a reused answer can go on. Many at once would overflow a queue that rejects or drops rows."""
-        queue = self._table.stage_counts.after(shard)
+        queue = self._table.stage_counts.next_queue(shard)
         return queue is None or queue.overflow == "wait" or queue.taken < queue.buffer
 
     def _apply_to_row(self, batch: Batch, look_up: LookUp, task: Task, row: FoundRow) -> None:

@@ -63,7 +63,7 @@ class Spending:
             task.body.spend = (task.body.spend or NOTHING) + spend
             lineage = table.lineages.of(task) if self._has_lineage(task, shard) else NO_LINEAGE
             if is_capped(task.body):
-                self._caps.above.book.charge_own(task, spend)
+                self._caps.account_chain.book.charge_own(task, spend)
         elif reservation is not None and report.freed:
             # Its task was cancelled or paused, but the call was paid for.
             shard = reservation.shard
@@ -103,7 +103,7 @@ class Spending:
             # The subtotals above already count a row for its own batch.
             own_batch = encode(shard.batch, "batch") if shard.batch else ""
             names = [name for name in lineage.charged if name != own_batch]
-            self._caps.above.book.charge(names, spend)
+            self._caps.account_chain.book.charge(names, spend)
             self._caps.record_below(names, shard.handler, spend, whole=whole)
 
     def write(self) -> None:

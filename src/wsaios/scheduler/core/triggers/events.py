@@ -125,6 +125,7 @@ class Events:
             self._accept(request)
 
     def _accept(self, request: Emit) -> None:
+        """Queue a new event. A resend of one that is still in memory gets the same reply as the original."""
         pending = self._by_client_token.get(request.client_token)
         if pending is not None and pending.delivered:
             self._table.reply(request.token, pending.event.id)

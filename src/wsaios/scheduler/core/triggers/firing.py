@@ -12,7 +12,7 @@ from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.trigger import EmittedEvent, Occurrence, PendingFiring, StartWorkflow
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import finished
+from wsaios.scheduler.core.state.working_set import is_finished
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.triggers.launch import Launcher
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
@@ -155,9 +155,8 @@ class Firing:
             hint = f"{MAX_QUEUED_FIRINGS} firings are already queued; emit again later, or pause or remove the trigger"
             raise NotPossible("deliver the event to", f"trigger {full[0].spec.name!r}", "full", hint)
         if tenant_specs := [trigger.spec for trigger in active if trigger.spec.owner]:
-            queued_bytes = sum(
-                other.waiting_bytes for other in self._registry if other.spec.owner == tenant_specs[0].owner
-            )
+            tenant = tenant_specs[0].owner
+            queued_bytes = sum(other.waiting_bytes for other in self._registry if other.spec.owner == tenant)
             if queued_bytes + len(tenant_specs) * len(msgspec.json.encode(event.data)) > MAX_QUEUED_BYTES:
                 hint = f"a tenant's triggers may hold {MAX_QUEUED_BYTES >> 20} MiB of events; emit less data, or later"
                 raise NotPossible("deliver the event to", f"trigger {tenant_specs[0].name!r}", "full", hint)
@@ -187,7 +186,7 @@ class Firing:
         if self._batches:
             for batch_id, name in list(self._batches.items()):
                 batch = self._table.batches.get(batch_id)
-                if batch is None or finished(batch):
+                if batch is None or is_finished(batch):
                     del self._batches[batch_id]
                     started = self._work_finished(name, batch_id, encode(batch_id, _BATCH)) or started
         ended = effects.runs[self._runs_seen :] if self._runs else ()
@@ -309,7 +308,7 @@ class Firing:
         if status.last.startswith(_RUN):
             # This commit records the cancellation in the run's row, so the trigger need not remember it.
             self._untrack(status.last)
-            self._launcher.runs.end(decode(status.last, _RUN), reason)
+            self._launcher.runs.cancel(decode(status.last, _RUN), reason)
             return
         if status.last.startswith(_BATCH):
             # A sweep is stored as a fact until it completes, so the trigger need not remember it.

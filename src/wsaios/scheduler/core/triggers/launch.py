@@ -22,8 +22,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.task import DEFAULT_TENANT, Failure, NewTask
 from wsaios.kernel.trigger import Occurrence, StartBatch, StartTask, StartWorkflow
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.tasks.admission import Admission, make
-from wsaios.scheduler.core.tasks.admission import start as begin
+from wsaios.scheduler.core.tasks.admission import Admission, begin_history, build_task
 from wsaios.scheduler.core.tasks.batches import Batches
 from wsaios.scheduler.core.triggers.plans import PlanCache
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom
@@ -70,6 +69,7 @@ class Launcher:
         trigger_name: str,
         budget: Budget | None,
     ) -> tuple[str, str]:
+        """Submit a trigger's task or batch. Returns and raises as `start`."""
         spec = self._table.executor.handlers.get(start.handler)
         now_us = self._table.now_us
         try:
@@ -102,6 +102,7 @@ class Launcher:
         trigger_name: str,
         budget: Budget | None,
     ) -> tuple[str, str]:
+        """Start a run of a trigger's workflow. Returns as `start`."""
         try:
             compiled = self.plans.choose(start.workflow)
         except UnknownWorkflow as error:
@@ -144,10 +145,10 @@ class Launcher:
         tenant = start.options.get("tenant") or DEFAULT_TENANT
         new = NewTask(start.handler, b"{}", tenant=tenant, id=table.ids.one(table.now_us))
         new.callback = start.options.get("callback") or ""
-        task = make(table, new)
+        task = build_task(table, new)
         task.state = int(State.PENDING)
         task.body.reason = _started_by(trigger_name)
-        begin(task, table.now_us)
+        begin_history(task, table.now_us)
         table.add(task, Payload(task.id, new.codec, new.payload))
         table.close(task, State.FAILED, reason, failure=Failure(type(error).__name__, reason))
         return encode(new.id)

@@ -89,9 +89,8 @@ class PlanCache:
         self._being_loaded.discard(version)
         if any(version in self._catalog.shares(name) for name in self._wanted_names):
             definitions = answer.definitions
-            self._compiled_workflows[version] = (
-                self._compile(version, definitions[0].content) if definitions else _NOT_IN_LEDGER
-            )
+            compiled = self._compile(version, definitions[0].content) if definitions else _NOT_IN_LEDGER
+            self._compiled_workflows[version] = compiled
             self._on_change()
 
     def _compile(self, version: str, content: bytes) -> CompiledWorkflow | str:

@@ -102,6 +102,7 @@ class EventWaits:
             self.matcher.add(live_run.run.id, self._check_buffer(live_run, step_index))
 
     def _check_buffer(self, live_run: LiveRun, step_index: int) -> Search:
+        """Return the search of `check_buffer`."""
         ref = (live_run.run.id, step_index)
         step = live_run.plan.steps[step_index]
         fetched: dict[int, bytes] = {}
@@ -165,6 +166,7 @@ class EventWaits:
             self._queue_for_all_runs(self._signal(event, now_us), now_us)
 
     def _signal(self, event: Signal, arrived_us: int) -> Search:
+        """Return the search that delivers a signal, unless it is a resend, and replies with its recipients' number."""
         if event.again:
             # Check for a duplicate only now, because the original may have been queued ahead of this one.
             answer = yield IdempotencyOf(((SIGNALLED, event.client_token),), self._table.now_us)
@@ -343,9 +345,8 @@ class EventWaits:
             return
         item = next(reversed(buffer), -1) + 1
         buffered_event = buffer[item] = BufferedEvent(event.event, event.step, event.data)
-        self._steps.write_row(
-            live_run, EARLY, StepState.EVENT_RECEIVED, item, data=msgspec.json.encode(buffered_event).decode()
-        )
+        data = msgspec.json.encode(buffered_event).decode()
+        self._steps.write_row(live_run, EARLY, StepState.EVENT_RECEIVED, item, data=data)
         self._acknowledge(event, 0)
 
     def _acknowledge(self, event: Signal, recipient_count: int) -> None:
@@ -353,9 +354,8 @@ class EventWaits:
         token = event.client_token
         if token:
             self._recent_replies[token] = recipient_count
-            table.commit.keys.append(
-                IdempotencyRow(SIGNALLED, token, recipient_count, "", table.now_us + CLIENT_WINDOW_US)
-            )
+            until_us = table.now_us + CLIENT_WINDOW_US
+            table.commit.keys.append(IdempotencyRow(SIGNALLED, token, recipient_count, "", until_us))
         table.reply(event.token, recipient_count)
 
     def _addressed_steps(self, event: Signal, arrived_us: int) -> list[StepRef] | None:
@@ -401,9 +401,8 @@ class EventWaits:
 
     def _timer_is_current(self, until_us: int, run: int, step_index: int) -> bool:
         """Return whether a timer entry is current. The step may have moved on, or be waiting again after a retry."""
-        return (
-            self._timeouts_us.get((run, step_index)) == until_us and self._run_if_waiting((run, step_index)) is not None
-        )
+        ref = (run, step_index)
+        return self._timeouts_us.get(ref) == until_us and self._run_if_waiting(ref) is not None
 
     def _run_if_waiting(self, ref: Any) -> LiveRun | None:
         """Return the step's run if the step is waiting, otherwise None."""

@@ -24,7 +24,7 @@ from wsaios.kernel.ports.events import CapRun
 from wsaios.kernel.ports.ledger import QueryResult, RecordsByKey
 from wsaios.kernel.run import NewRun
 from wsaios.scheduler.core.state.task_table import TaskTable
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 
 
 class RunAccounts:
@@ -103,6 +103,7 @@ class RunAccounts:
         self._table.ask(query, partial(self._change_cap, changed, event))
 
     def _change_cap(self, changed: Callable[[str], None], event: CapRun, answer: QueryResult) -> None:
+        """Store the new cap, unless the run was started without one."""
         name = encode(event.run, "run")
         stored = statement_of(answer.records).terms
         if stored is None or not stored.takes_cap:
@@ -133,7 +134,7 @@ class RunAccounts:
                 continue
             name = encode(batch.id, "batch")
             above = lineage_in(batch.meta).above
-            if above and kind_of(above[-1]) == "run" and not over(batch):
+            if above and kind_of(above[-1]) == "run" and not is_over(batch):
                 runs = (decode(account, "run") for account in above if kind_of(account) == "run")
                 reasons.update(dict.fromkeys(runs, (name, f"{name} has stopped: {stop}")))
         return reasons

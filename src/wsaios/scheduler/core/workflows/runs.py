@@ -66,8 +66,9 @@ class Runs:
     ) -> None:
         """Create the manager. With `serves=False` it only accepts runs, and the next leader executes them.
 
-        `event_listener` receives emitted events for waiting steps, and `matcher` evaluates their filters. `some_held`
-        is true while some recovered runs are paused or stopping and may not have applied that to their tasks.
+        `event_listener` receives emitted events for waiting steps, and `matcher` evaluates their filters.
+        `has_stopped_recovered_runs` is true while some recovered runs are paused or stopping, and may not have applied
+        that to their tasks.
         """
         self._table = table
         self._control = control
@@ -85,7 +86,7 @@ class Runs:
         # The previous leader's runs that are not in `_live_runs` yet, or cannot be read.
         self._recovered: dict[int, Run] = {}
         self._repeats = RepeatedRuns(table, self.can_continue)
-        self.some_held = False
+        self.has_stopped_recovered_runs = False
         # For each run that is being loaded, the requests that wait for that.
         self._deferred_requests: dict[int, list[Act | Signal]] = {}
         # For each run that cannot be read, the reason.
@@ -107,7 +108,7 @@ class Runs:
         self._recovered = {run.id: run for run in runs}
         if self._executes_runs:
             self._repeats.recover(runs)
-        self.some_held = any(run.stopping or run.state == RunState.PAUSED for run in runs)
+        self.has_stopped_recovered_runs = any(run.stopping or run.state == RunState.PAUSED for run in runs)
         self._deferred_requests.update((run.id, []) for run in runs)
 
     def start(self, event: StartRun) -> None:
@@ -215,7 +216,7 @@ class Runs:
         if run.id not in self._live_runs or (terms is not None and terms.started_work):
             self._table.lineages.cancelled[encode(run.id, "run")] = run.created_us
 
-    def end(self, run_id: int, reason: str) -> None:
+    def cancel(self, run_id: int, reason: str) -> None:
         """Cancel an unfinished run in the current commit."""
         run = self._recovered.get(run_id)
         live_run = self._live_runs.get(run_id)
@@ -244,7 +245,7 @@ class Runs:
             and run_id in self._unreadable
             and self._recovered[run_id].state != RunState.CANCELLING
         ):
-            self.end(run_id, event.reason)
+            self.cancel(run_id, event.reason)
             self._table.reply(event.token, int(RunState.CANCELLING))
         elif live_run is None:
             self._look_up_run(event)
@@ -329,7 +330,7 @@ class Runs:
                 self._steps.record_outcome(live_run, end.outcome, end.result)
             if end.handler == WORKFLOW_HANDLER:
                 # A child run has the id of the task that waits for it.
-                self.end(end.outcome.id, f"its step in {encode(run_id, 'run')} has ended")
+                self.cancel(end.outcome.id, f"its step in {encode(run_id, 'run')} has ended")
 
     def _update_requeued(self) -> None:
         """Cancel or pause requeued tasks, and tasks at a new stage, if their run is now stopping or paused."""
@@ -446,13 +447,13 @@ class Runs:
         compiled = self._compiled_workflows.get(plan.version)
         if compiled is None:
             self._new_definitions[plan.version] = StoredDefinition(plan.version, plan.name, table.now_us, plan.content)
-        table.reply(
-            event.token, self._create(event.run, idempotency_keys, client_tokens, compiled or CompiledWorkflow(plan))
-        )
+        run_id = self._create(event.run, idempotency_keys, client_tokens, compiled or CompiledWorkflow(plan))
+        table.reply(event.token, run_id)
 
     def _create(
         self, new: NewRun, idempotency_keys: list[Pair], client_tokens: list[Pair], compiled: CompiledWorkflow
     ) -> int:
+        """Store a new run with its keys, start it if this core executes runs, and return its id."""
         table = self._table
         run_id = new.child_of or self._new_run_id()
         table.active.workflows = True
@@ -516,9 +517,8 @@ class Runs:
                 self._steps.offer(live_run, step_index)
             # A crash may have come between the commit of a pause or resume and the commit that applies it to the tasks.
             pause_or_resume = self._pause if live_run.paused else self._resume
-            self._steps.for_each_task(
-                live_run.live_tasks(), partial(pause_or_resume, reason=_pause_reason(live_run.run))
-            )
+            reason = _pause_reason(run)
+            self._steps.for_each_task(live_run.live_tasks(), partial(pause_or_resume, reason=reason))
             update_risky_tasks(self._steps, self._control, live_run)
             for step_index, _ in waiting:
                 self._waits.check_buffer(live_run, step_index)
@@ -560,6 +560,7 @@ class Runs:
         self._table.ask(StepsOf(run.id, -1, -1, _ALL_ROWS), steps_found)
 
     def _loaded(self, run: Run, compiled: CompiledWorkflow | str, rows: list[StepRow]) -> None:
+        """Continue a recovered run, or set it aside if it is unreadable. Then apply the requests that waited."""
         if isinstance(compiled, str):
             self._set_aside_unreadable(run, rows, compiled)
         else:
@@ -569,7 +570,7 @@ class Runs:
                 self._set_aside_unreadable(run, rows, f"its steps cannot be read: {type(error).__name__}: {error}")
             else:
                 del self._recovered[run.id]
-                self.some_held = self.some_held and bool(self._recovered)
+                self.has_stopped_recovered_runs = self.has_stopped_recovered_runs and bool(self._recovered)
         for event in self._deferred_requests.pop(run.id, ()):
             self._handle(event)
 

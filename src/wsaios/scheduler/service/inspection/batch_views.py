@@ -28,7 +28,7 @@ from wsaios.kernel.stage import THEN, queues
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch, BatchState
 from wsaios.kernel.views import BatchView, moment
-from wsaios.scheduler.core.state.working_set import over
+from wsaios.scheduler.core.state.working_set import is_over
 
 ID_COLUMN: Final = "id_column"
 """The key of the id column's name in a view's `meta`, and in the stored `meta` of an upload from release 0.2.0."""
@@ -68,13 +68,13 @@ def batch_view(batch: Batch, paused: Collection[str] = ()) -> BatchView:
         keep=batch.keep,
         meta=meta if definition.id_column is None else meta | {ID_COLUMN: definition.id_column},
         then=tuple(msgspec.structs.replace(queue) for queue in queues(batch.meta)),
-        paused=f"batch:{batch.id}" in paused and not over(batch),
+        paused=f"batch:{batch.id}" in paused and not is_over(batch),
         # Viewers may not read what a batch asks, just as they may not read a task's arguments.
         definition=msgspec.structs.replace(changeable_part(definition), reuse=definition.reuse),
         stopped=stop_of(batch.meta),
         reused=batch.meta.get(REUSED, 0),
         stores_columns=definition.renders,
-        provider_batches=provider_batch_views(batch.meta, finished=over(batch)),
+        provider_batches=provider_batch_views(batch.meta, finished=is_over(batch)),
         cascade=_cascade_view(batch, definition),
         parent=lineage_in(batch.meta).parent,
         model_versions=versions_in(batch.meta),
@@ -86,7 +86,7 @@ def _cascade_view(batch: Batch, definition: BatchDefinition) -> CascadeView | No
         return None
     recall = definition.recall or {}
     promise = CascadeView(definition.cheap_model, definition.agreement, definition.confidence, recall=recall)
-    return view_of(promise, cascade_of(batch.meta), finished=over(batch))
+    return view_of(promise, cascade_of(batch.meta), finished=is_over(batch))
 
 
 def prompt_start(batch: Batch) -> str | None:

@@ -106,7 +106,7 @@ def _missing_for(core: Core, view: TaskView, lane: str) -> Blocker | None:
 
 
 def _describe_quarantine(core: Core, task: Task) -> str:
-    running_alone = core.cycle.first
+    running_alone = core.cycle.first_suspect
     trial = f"{TRIAL_US // 1_000_000} s"
     alone_us = core.cycle.quarantine.alone_us(task) if running_alone in {0, task.id} else None
     if alone_us is not None:
@@ -196,7 +196,7 @@ def paused_names(keys: Sequence[str]) -> list[str]:
 
 def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | None:
     """Return what blocks the task or its shard, if that is quarantine, a limit, a full buffer or its batch."""
-    if core.cycle.first or task.id in core.executor.suspects:
+    if core.cycle.first_suspect or task.id in core.executor.suspects:
         return Blocker("alone", _describe_quarantine(core, task))
     window = core.executor.windows.get(view.shard.id)
     if window is None:
@@ -207,7 +207,7 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | Non
         calls = ((task_id, slots.reservation((task_id, fence))) for task_id, fence in slots)
         holders = [task_id for task_id, call in calls if call is not None and call.key == key]
         return Blocker("limit", f"concurrency key {key!r} is at its limit{_held_by(holders)}", "concurrency_key", key)
-    queue = core.table.stage_counts.after(view.shard) if window.parked is Parked.NEXT_STAGE_FULL else None
+    queue = core.table.stage_counts.next_queue(view.shard) if window.parked is Parked.NEXT_STAGE_FULL else None
     if queue is not None:
         rows = amount(queue.taken + queue.coming, "row")
         missing = "" if queue.handler in core.executor.handlers else " (not registered)"

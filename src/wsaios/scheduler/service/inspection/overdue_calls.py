@@ -24,7 +24,7 @@ def cancelled_threads(core: Core) -> dict[str, list[str]]:
     for call in _reservations(core, core.executor.slots):
         handler = call.shard.handler
         # Look for calls without a running task. Skip models, because a probe is such a call too.
-        if call.overdue or call.released_for or handler.startswith(MODEL) or core.table.served(call.refs[0]):
+        if call.overdue or call.released_for or handler.startswith(MODEL) or core.table.tasks_of_call(call.refs[0]):
             continue
         # The kind of a handler that only remote workers have is unknown.
         spec = core.executor.handlers.get(handler)
