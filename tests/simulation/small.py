@@ -39,7 +39,7 @@ class SmallExecutor(Executor):
         super().__init__(ordering)
         self._rows = rows
 
-    def room(self) -> int:
+    def window_capacity(self) -> int:
         return max(4, self._rows * 6 // (len(self.windows) or 1))
 
 
