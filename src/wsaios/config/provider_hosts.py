@@ -1,6 +1,7 @@
 """Recognize the servers of providers and clouds by their addresses."""
 
 import re
+from ipaddress import ip_address
 from typing import Final, Literal
 from urllib.parse import urlsplit
 
@@ -27,6 +28,15 @@ def is_providers_own(base_url: str) -> bool:
         return True
     # Other providers, such as DeepSeek, offer Anthropic's API under this path.
     return "anthropic" in urlsplit(base_url).path.split("/")
+
+
+def is_on_own_network(base_url: str) -> bool:
+    """Return whether the host is a private IP address, or a name without a dot, such as ``localhost``."""
+    host = _host(base_url)
+    try:
+        return not ip_address(host).is_global
+    except ValueError:
+        return "." not in host
 
 
 def _host(base_url: str) -> str:

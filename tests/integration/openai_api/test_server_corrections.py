@@ -10,6 +10,8 @@ from tests.integration.openai_api.responses_requests import TOOL, both_ways, res
 from tests.integration.service.helpers import ok
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
+from wsaios.config.health import HealthConfig
+from wsaios.inference.openai.context_window import may_ask
 
 CHAT = "/chat/completions"
 RESPONSES = "/responses"
@@ -28,6 +30,9 @@ context_window = 1000
 [models.both]
 model = "m"
 endpoints = [{{ base_url = "{llama}" }}, {{ base_url = "{vllm}", weight = 0 }}]
+[models.asleep]
+base_url = "{asleep}"
+health = {{ check = "none" }}
 [models.away]
 base_url = "{away}"
 [models.local]
@@ -45,9 +50,10 @@ def provider():
 def server(tmp_path_factory, provider):
     folder = tmp_path_factory.mktemp("corrections")
     urls = {name: provider.url(name) for name in ("llama", "vllm", "ollama", "published", "router")}
+    asleep = provider.url("asleep")
     tables = [f'[models.{name}]\nmodel = "m"\nbase_url = "{url}"\n' for name, url in urls.items()]
     with refusing_url() as away:
-        (folder / "wsaios.toml").write_text("".join(tables) + OTHER_MODELS.format(away=away, **urls))
+        (folder / "wsaios.toml").write_text("".join(tables) + OTHER_MODELS.format(away=away, asleep=asleep, **urls))
         with Served(folder, env=ENV) as served:
             yield served
     assert not has_crash(served.output), served.output
@@ -130,3 +136,25 @@ def test_models_show_the_context_window_of_their_servers_or_their_settings(gatew
     assert listed["vllm"]["max_model_len"] == 32768
     assert listed["away"] == {"id": "away", "object": "model", "created": 0, "owned_by": "wsaios"}
     assert ok(gateway.get("/models/llama")) == listed["llama"]
+
+
+def test_listing_the_models_does_not_wake_a_server_whose_health_check_is_off(gateway, provider):
+    ok(gateway.get("/models"))
+    assert "vllm" in provider.look_ups
+    assert "asleep" not in provider.look_ups
+
+
+@pytest.mark.parametrize(
+    "base_url, check, is_asked",
+    [
+        ("https://gpu.example.com/v1", None, False),
+        ("https://gpu.example.com/v1", "tcp", False),
+        ("https://gpu.example.com/v1", "http", True),
+        ("https://api.openai.com/v1", "http", False),
+        ("http://vllm:8000/v1", None, True),
+        ("http://10.0.0.5:8000/v1", None, True),
+        ("http://[::1]:8000/v1", None, True),
+    ],
+)
+def test_a_hosted_server_is_asked_for_its_context_window_only_if_it_has_an_http_check(base_url, check, is_asked):
+    assert may_ask(base_url, check and HealthConfig(check)) is is_asked

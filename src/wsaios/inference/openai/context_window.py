@@ -5,7 +5,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from wsaios.config.provider_hosts import is_providers_own
+from wsaios.config.health import HealthConfig
+from wsaios.config.provider_hosts import is_on_own_network, is_providers_own
 from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.server_software import context_window_in
 from wsaios.kernel.errors import ModelUnavailable
@@ -15,11 +16,22 @@ _TIMEOUT_S: Final = 1.0
 """A client waits for the list of all models, so a frozen server must not delay it for long."""
 
 
+def may_ask(base_url: str, health: HealthConfig | None) -> bool:
+    """Return whether a server may be asked while nobody uses its model. `health` is None if no setting decides.
+
+    Any request wakes a hosted server that has scaled to zero, and its owner pays for that time.
+    """
+    if is_providers_own(base_url):
+        return False
+    return is_on_own_network(base_url) if health is None else health.check == "http"
+
+
 class ContextWindow:
     """Keeps what each server has last said. `servers` returns them, or raises `ModelUnavailable`."""
 
-    def __init__(self, servers: Callable[[], Sequence[Server]]) -> None:
+    def __init__(self, servers: Callable[[], Sequence[Server]], health: HealthConfig | None) -> None:
         self._servers = servers
+        self._health = health
         self._tokens: dict[tuple[str, str], int] = {}
         self._fresh_until_s = 0.0
         self._lock = asyncio.Lock()
@@ -36,7 +48,7 @@ class ContextWindow:
         from wsaios.inference.openai.client import HttpClient  # noqa: PLC0415  # aiohttp is slow to import
 
         try:
-            servers = [server for server in self._servers() if not is_providers_own(server.base_url)]
+            servers = [server for server in self._servers() if may_ask(server.base_url, self._health)]
         except ModelUnavailable:
             return
         client = HttpClient(_TIMEOUT_S, lambda _: None)

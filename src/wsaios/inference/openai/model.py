@@ -79,12 +79,13 @@ class OpenAiModel(Backend, Instance):
         self._cut_prompts = CutPrompts(name, warn, compares=any(map(may_cut, self.endpoints)))
         self._responses = ResponsesApi(warn, configured=config.responses_api)
         self._servers: list[Server] = []
-        self._context_window = ContextWindow(lambda: self._servers or self.servers())
         self._client: HttpClient
         self._streams: CountedStreams
         self._forwarder: Forwarder
         self._failover: Failover
-        self._health = config.health or HealthConfig("http" if len(self.endpoints) > 1 else "none")
+        health = config.health or (HealthConfig("http") if len(self.endpoints) > 1 else None)
+        self._health = health or HealthConfig("none")
+        self._context_window = ContextWindow(lambda: self._servers or self.servers(), health)
         self._checking: asyncio.Task[None] | None = None
 
     @property
