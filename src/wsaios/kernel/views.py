@@ -38,8 +38,7 @@ class Status(msgspec.Struct, frozen=True):
         truncated: Whether a model's result, in any pipeline stage, was cut off or has an unknown finish reason.
         thinking: What the model wrote before its latest answer.
         parent: The id of the task, workflow run or goal that started it.
-        name: The path of its function if it is a task of Django, and otherwise `handler`. It is empty in the answer of
-            a scheduler of release 0.6.0 or earlier.
+        name: The path of its function if it is a task of Django, and otherwise `handler`.
     """
 
     id: str

@@ -97,7 +97,7 @@ class Operations(ABC):
 
         Raises:
             Forbidden: the key for a service has a role below submitter.
-            WrongVersion: the scheduler is of release 0.2.0 or older.
+            WrongVersion: the scheduler's release is too old for this operation.
         """
         encoded = await self._send(requests.ArgumentsOf(number_of(task_id)))
         arguments: dict[str, Any] | None = msgspec.json.decode(encoded)
@@ -115,7 +115,7 @@ class Operations(ABC):
 
         Raises:
             Forbidden: the key for a service has a role below submitter.
-            WrongVersion: the scheduler is of release 0.2.0 or older.
+            WrongVersion: the scheduler's release is too old for this operation.
         """
         return await self._send(requests.TaskLogs(number_of(task_id)))
 
