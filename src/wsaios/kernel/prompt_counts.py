@@ -6,6 +6,9 @@ conclusion.
 
 Whole prompts share a count too, by chance or because a text was split by tokens. So a difference in length is clear
 only if the bytes per token of the batch's other prompts do not explain it.
+
+The shared count must be near a multiple of 512, or at least 2,000. The lengths must differ by 300 bytes, and by 5 % or
+20 % respectively. A prompt that is twice as long as another needs no further evidence.
 """
 
 from typing import Final, NamedTuple

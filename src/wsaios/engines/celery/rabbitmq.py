@@ -1,4 +1,10 @@
-"""A lane on RabbitMQ. Reports go through a fanout exchange, to each scheduler's queue and to a queue of recent ones."""
+"""A lane on RabbitMQ. Reports go through a fanout exchange, to each scheduler's queue and to a queue of recent ones.
+
+- The queue ``wsaios.<lane>.<worker>`` holds the calls for one worker. It is deleted 60 s after the worker is gone.
+- The fanout exchange and queue ``wsaios.<lane>.reports`` hold the heartbeats and outcomes of the last 20 s, from which
+  a new leader learns of the workers. They are never deleted, but their messages expire.
+- The queue ``wsaios.<lane>.reports.<id>`` holds the same for the current leader, and is deleted when it disconnects.
+"""
 
 import secrets
 import threading

@@ -1,4 +1,8 @@
-"""Put Anthropic's cache markers after the system text, and after the part that a request shares with earlier ones."""
+"""Put Anthropic's cache markers after the system text, and after the part that a request shares with earlier ones.
+
+To place a marker, a message may be divided into two text blocks. That never happens in a gateway request or in a
+request with tools, because the next request of that conversation must have the same blocks.
+"""
 
 from collections.abc import Iterable, Iterator
 from typing import Any

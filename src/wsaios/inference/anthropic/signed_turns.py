@@ -2,6 +2,8 @@
 
 A chat message has one text and a list of calls. Its field ``thinking_blocks`` holds the rest: the thinking, entries of
 the type ``position`` if the blocks had an unusual order, and an ``instruction`` if we added one before the turn.
+
+As long as a client only adds messages to a conversation, its earlier messages are translated in the same way each time.
 """
 
 import hashlib

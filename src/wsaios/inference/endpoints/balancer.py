@@ -1,4 +1,7 @@
-"""Choose among the endpoints of a model by weight, with a circuit breaker for each."""
+"""Choose among the endpoints of a model by weight, with a circuit breaker for each.
+
+A call *hangs* if it times out or gets status 504, or if its caller leaves after a long silence; see `failover`.
+"""
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractContextManager

@@ -2,6 +2,11 @@
 
 Sources: the openai and openrouter packages, and the model profiles of Pydantic AI. Claude needs only its cache marker
 here, when a router offers it. The rules of Anthropic's own API are in `anthropic/rules.py`.
+
+While a deployment's model is unknown, its rules are learned. If the server refuses ``max_tokens``, or a parameter that
+needs reasoning to be off, the request is sent again in the other form. If it refuses a field that was added or renamed,
+the request is sent again as the user wrote it. Once an answer has been billed for a cache write, later requests get
+breakpoints.
 """
 
 import re

@@ -1,6 +1,12 @@
 """Send a name such as ``anthropic:NAME`` as it is written, if a gateway lacks the backend that it implies.
 
 Those are the two *readings* of the name; see `config.model_prefixes`. The gateway's first answers decide between them.
+
+The second reading is tried if no call has succeeded yet, and one of these happens:
+
+- The server lacks the route or the model.
+- The server wants a key that is not set, or refuses the declaration's own key in Anthropic's header.
+- The declaration or the request has something that Anthropic's API lacks, such as ``seed``.
 """
 
 import asyncio

@@ -1,4 +1,8 @@
-"""Check whether a provider's batch needs direct calls for its first rows, and whether its model takes them."""
+"""Check whether a provider's batch needs direct calls for its first rows, and whether its model takes them.
+
+A batch of 100 rows or more starts with direct calls, three rows at a time, if it has a token limit and its model may
+reason. That includes any model whose name is not known.
+"""
 
 import re
 from collections.abc import Iterable

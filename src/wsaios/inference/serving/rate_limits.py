@@ -1,4 +1,8 @@
-"""Turn a model's requests and tokens per minute into the limit of its handler, which the scheduler enforces."""
+"""Turn a model's requests and tokens per minute into the limit of its handler, which the scheduler enforces.
+
+Before a call, the average tokens of recent rows count against the limit. That count is corrected when the answer
+arrives.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final

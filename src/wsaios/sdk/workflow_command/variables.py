@@ -1,4 +1,13 @@
-"""Compare the environment variables of two commands whose Python steps would share a process."""
+"""Compare the environment variables of two commands whose Python steps would share a process.
+
+The variables of a terminal or a service manager, which include editors, pagers and PATH, count only if a step's file
+has their name in quotes. PATH counts like any other variable if such a file starts programs, or if the run has given up
+the ledger.
+
+A command imports the modules of another command's run only when that run continues in its process. A variable that only
+one run's modules add makes no run wait for a busy one, unless it selects a server, key or database. A run that has
+given up the ledger joins a busy one from which it differs only in such variables, and that one is warned.
+"""
 
 import os
 import re

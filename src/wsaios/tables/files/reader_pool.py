@@ -1,4 +1,8 @@
-"""Read many documents in several processes."""
+"""Read many documents in several processes.
+
+There is one process for each core. Large files are parsed one at a time, to bound the memory. If no process can be
+started, the caller's own process reads the files.
+"""
 
 import math
 from collections import deque

@@ -1,4 +1,7 @@
-"""Selection of the next strategy from a list of templates. A *template* is a dict with a list of actions to run."""
+"""Selection of the next strategy from a list of templates. A *template* is a dict with a list of actions to run.
+
+Every tenth cycle of a goal without a metric tries a template that has failed, if there is one; see `retry`.
+"""
 
 import hashlib
 import math

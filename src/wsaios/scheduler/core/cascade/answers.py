@@ -2,6 +2,9 @@
 
 Two texts agree even if they differ in case or in surrounding space. So that a batch's results are uniform, a cascade
 keeps *spellings*: for each such text, the way in which the expensive model writes it.
+
+If the expensive model has not given a row's answer yet, that row finishes only after the rows that go to the expensive
+model, which may still supply its spelling.
 """
 
 from math import fsum, isfinite

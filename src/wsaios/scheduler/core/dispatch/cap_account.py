@@ -1,4 +1,7 @@
-"""What has been spent against one cap, and how many more rows may start under it."""
+"""What has been spent against one cap, and how many more rows may start under it.
+
+At first no average usage is known, so only two rows run. Each answer then allows two more rows to run at a time.
+"""
 
 from collections.abc import Mapping
 from math import ceil

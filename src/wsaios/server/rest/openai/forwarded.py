@@ -1,4 +1,7 @@
-"""Read a stream from the leader, for the caller of a standby."""
+"""Read a stream from the leader, for the caller of a standby.
+
+Each second, a standby checks that the service at the leader's address is the one that recorded that address.
+"""
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

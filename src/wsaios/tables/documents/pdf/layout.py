@@ -1,4 +1,9 @@
-"""Correct the text of a page by the positions of its words."""
+"""Correct the text of a page by the positions of its words.
+
+A page is read in the order in which it was drawn. If that would join two numbers, tear a row apart or hide an empty
+cell before a filled one, its words are placed by their position instead. Values that are printed or typed onto a
+template keep their rows.
+"""
 
 import heapq
 import re

@@ -1,4 +1,9 @@
-"""A sliding-window rate counter that never exceeds its limit."""
+"""A sliding-window rate counter that never exceeds its limit.
+
+A call is dispatched with the commit that stores its charge. A call that waits for a process of a pool is charged when
+it begins. If the scheduler dies before the commit after that, the next one counts the call from the time at which the
+rate was last stored.
+"""
 
 from typing import Final
 

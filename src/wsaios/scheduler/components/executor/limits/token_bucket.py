@@ -1,4 +1,9 @@
-"""A token bucket rate counter, which refills evenly up to its burst size."""
+"""A token bucket rate counter, which refills evenly up to its burst size.
+
+After a restart or a change of the rate, a bucket whose calls used more tokens than it held owes at most the tokens that
+it gains in one period. Calls that are running while the rate changes may get no refund for an unused cost. A window
+that replaces a bucket counts only the tokens that were missing from the bucket as used.
+"""
 
 from bisect import bisect_right
 from operator import itemgetter
