@@ -4,7 +4,8 @@ import importlib
 import inspect
 
 
-def collect(modules):
+def collect(modules: list[str]) -> list[dict[str, str]]:
+    """Return the name and the first paragraph of the docstring of each public function and class."""
     docs = []
     for module in modules:
         for name, value in sorted(vars(importlib.import_module(module)).items()):
@@ -13,15 +14,17 @@ def collect(modules):
     return docs
 
 
-def pairs(docs, vectors, threshold):
+def pairs(docs: list[dict[str, str]], vectors: list[list[float]], threshold: float) -> list[tuple[float, str, str]]:
+    """Return the score and the names of each two different docstrings that are similar, the most similar first."""
     close = []
     for i, vector in enumerate(vectors):
         for j in range(i):
             score = sum(a * b for a, b in zip(vector, vectors[j], strict=True))
             if score >= threshold and docs[i]["text"] != docs[j]["text"]:
-                close.append([round(score, 3), docs[j]["name"], docs[i]["name"]])
+                close.append((round(score, 3), docs[j]["name"], docs[i]["name"]))
     return sorted(close, reverse=True)
 
 
-def report(pairs):
+def report(pairs: list[tuple[float, str, str]]) -> list[str]:
+    """Return a line for each of the first three pairs."""
     return [f"{score:.2f}  {first} ~ {second}" for score, first, second in pairs[:3]]

@@ -1,0 +1,41 @@
+"""The hand-written reference begins its pages with examples, which the command line and Python accept."""
+
+import ast
+import shlex
+
+import pytest
+import typer
+
+from tests.acceptance.docs.documents import DOCS, blocks, name
+from tests.acceptance.docs.following import commands
+from wsaios.cli.root import app
+
+GENERATED = {"api.md", "cli.md", "configuration.md", "errors.md"}
+NOTHING_TO_WRITE = {"bounds.md", "dashboard.md", "deployment.md", "glossary.md", "releases.md"}
+PAGES = [page for page in sorted((DOCS / "reference").glob("*.md")) if page.name not in GENERATED]
+BLOCKS = [block for page in PAGES for block in blocks(page)]
+LAST_LINE_OF_INTRODUCTION = 12
+
+
+def test_a_page_about_something_that_users_write_begins_with_an_example():
+    pages = [page for page in PAGES if page.name not in NOTHING_TO_WRITE]
+    with_example = {block.document for block in BLOCKS if block.line <= LAST_LINE_OF_INTRODUCTION}
+    assert [name(page) for page in pages if page not in with_example] == []
+
+
+def test_the_command_line_accepts_each_command():
+    root = typer.main.get_command(app)
+    typed = [command for block in BLOCKS if block.language == "console" for command, _ in commands(block.text)]
+    ours = [command for command in typed if command.startswith("wsaios ")]
+    assert ours
+    for text in ours:
+        command = root
+        words = shlex.split(text.replace("\\\n", " "))[1:]
+        while hasattr(command, "commands"):
+            command = command.commands[words.pop(0)]
+        command.make_context("wsaios", words)
+
+
+@pytest.mark.parametrize("block", [block for block in BLOCKS if block.language == "python"], ids=lambda b: b.place)
+def test_each_python_example_compiles(block):
+    assert compile(block.text, block.place, "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT | ast.PyCF_ONLY_AST).body
