@@ -228,6 +228,13 @@ def test_an_error_of_the_server_keeps_its_status_and_its_message(http, provider,
     assert response.headers["request-id"].startswith("req_")
 
 
+@pytest.mark.parametrize("message, advice", [("image input is not supported", "false"), ("out of memory", None)])
+def test_clients_are_told_not_to_repeat_an_input_that_llama_cpp_cannot_read(http, provider, streamed, message, advice):
+    provider.script = lambda _: error(500, message)
+    response = http.post("/messages", json=request(stream=streamed))
+    assert (response.status_code, response.headers.get("x-should-retry")) == (500, advice)
+
+
 def test_a_stream_that_breaks_off_ends_with_an_error_event(http, provider):
     provider.script = lambda _: events({"choices": [{"index": 0, "delta": {"content": "Ha"}}]})
     streamed_events = events_in(http.post("/messages", json=request(stream=True)))

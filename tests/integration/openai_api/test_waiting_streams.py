@@ -66,14 +66,28 @@ def check_comments_and_answer(server, free):
         assert list(lines)[-1] == "data: [DONE]"
 
 
+def check_pings_and_message(server, free):
+    body = {"model": "single", "max_tokens": 9, "stream": True, "messages": [{"role": "user", "content": "hi"}]}
+    with server.http.stream("POST", f"{server.url}/v1/messages", json=body) as response:
+        lines = filter(None, response.iter_lines())
+        assert (response.status_code, next(lines), next(lines)) == (200, "event: ping", 'data: {"type":"ping"}')
+        free()
+        assert list(lines)[-1] == 'data: {"type":"message_stop"}'
+
+
+def test_a_waiting_stream_of_the_messages_api_gets_pings(server, occupy):
+    check_pings_and_message(server, occupy())
+
+
 def test_a_waiting_stream_gets_headers_and_comments_and_then_its_answer(server, occupy):
     check_comments_and_answer(server, occupy())
 
 
 @pytest.mark.slow
-def test_a_standby_keeps_a_waiting_stream_alive_too(server, occupy):
+@pytest.mark.parametrize("check", [check_comments_and_answer, check_pings_and_message])
+def test_a_standby_keeps_a_waiting_stream_alive_too(server, occupy, check):
     with Served(server.folder, *HANDLER, "--standby", env=ENV) as standby:
-        check_comments_and_answer(standby, occupy())
+        check(standby, occupy())
 
 
 def test_the_official_client_skips_the_comments(client, occupy):

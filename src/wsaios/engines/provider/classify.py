@@ -198,7 +198,12 @@ def blames_input(error: BaseException) -> bool:
 
 def cannot_read_input(error: BaseException) -> bool:
     """Return whether a model's server has refused, with status 500, an input that another server may read."""
-    return isinstance(error, ErrorResponse) and _refuses_input(error.status_code, str(error.body))
+    return isinstance(error, ErrorResponse) and refuses_input(error.status_code, str(error.body))
+
+
+def refuses_input(status: int, text: str) -> bool:
+    """Return what `cannot_read_input` does, for the status and the text of a response."""
+    return status == _SERVER_ERROR and _UNREADABLE_INPUT.search(text) is not None
 
 
 def exceeds_context(text: str) -> bool:
@@ -235,7 +240,7 @@ def _classify_response(error: BaseException, response: Response) -> ProviderErro
 def _cause(error: BaseException, response: Response) -> Cause | None:
     rejected = response.status >= _ERRORS_FROM
     text = f"{response.body} {error}" if rejected else response.body
-    if _refuses_input(response.status, text):
+    if refuses_input(response.status, text):
         return Cause.REQUEST
     patterns = _BY_TEXT if rejected else (*_BY_TEXT, *_IN_STREAM)
     cause = (
@@ -246,10 +251,6 @@ def _cause(error: BaseException, response: Response) -> Cause | None:
     )
     final = rejected and response.headers.get("x-should-retry", "").lower() == "false"
     return Cause.REQUEST if final and cause != Cause.ACCOUNT else cause
-
-
-def _refuses_input(status: int, text: str) -> bool:
-    return status == _SERVER_ERROR and _UNREADABLE_INPUT.search(text) is not None
 
 
 def _is_from_model_client(error: BaseException) -> bool:

@@ -6,6 +6,7 @@ from typing import Any, Final, Literal
 import msgspec
 from starlette.responses import Response
 
+from wsaios.engines.provider.classify import refuses_input
 from wsaios.server.rest.openai import errors as openai_errors
 
 _TYPES: Final = {
@@ -54,5 +55,8 @@ def translated_error(response: Response) -> Response:
         # A proxy between a standby and its leader may have answered.
         message = bytes(response.body).decode(errors="replace")
     headers = {name: value for name, value in response.headers.items() if not name.startswith("content-")}
+    if refuses_input(response.status_code, str(message)):
+        # Anthropic's clients would repeat the request, because of its status 500.
+        headers["x-should-retry"] = "false"
     body = msgspec.json.encode(error_of(response.status_code, message))
     return Response(body, response.status_code, headers, "application/json")

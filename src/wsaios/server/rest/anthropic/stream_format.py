@@ -19,6 +19,9 @@ _PING: Final = b'event: ping\ndata: {"type":"ping"}\n\n'
 class MessagesFormat:
     """The `StreamFormat` of one answer. On a standby, the last chunk is the end of the leader's chat stream."""
 
+    # Coding agents give up on a stream without events, and a comment is none.
+    keep_alive = _PING
+
     def __init__(self, answer: Answer) -> None:
         self._answer = answer
         self._has_ended = False

@@ -40,6 +40,7 @@ class ForwardedStream:
     """One stream and its format. Its chunks are whole events, including the one that ends the stream."""
 
     def __init__(self, call: Call, online: OnlineCall, stream_format: StreamFormat) -> None:
+        self.keep_alive = stream_format.keep_alive
         self._call = call
         self._online = online
         self._format = stream_format

@@ -216,7 +216,7 @@ class _ChunkStream(Response):
                 if chunks and not has_begun:
                     has_begun = True
                     self._held.release()
-                data = self._format.events(chunks) if chunks else event_stream.KEEP_ALIVE
+                data = self._format.events(chunks) if chunks else self._format.keep_alive
                 await send({"type": "http.response.body", "body": data, "more_body": True})
                 chunks = await anext(self._rest, None)
         except WsaiosError as error:

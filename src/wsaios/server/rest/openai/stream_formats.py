@@ -5,6 +5,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from wsaios.inference.formats.responses_api.events import failure_events
+from wsaios.server.rest.event_stream import KEEP_ALIVE
 
 
 class _Event(msgspec.Struct):
@@ -17,7 +18,9 @@ _EVENT: Final = msgspec.json.Decoder(_Event)
 
 
 class StreamFormat(Protocol):
-    """Writes one stream."""
+    """Writes one stream. `keep_alive` is what it sends while no chunk comes."""
+
+    keep_alive: bytes
 
     def events(self, chunks: list[bytes]) -> bytes:
         """Return the events for one or more chunks."""
@@ -31,6 +34,8 @@ class StreamFormat(Protocol):
 
 class ChatFormat:
     """The events of the chat and completions APIs, which have no names."""
+
+    keep_alive = KEEP_ALIVE
 
     def events(self, chunks: list[bytes]) -> bytes:
         """Return an event for each JSON chunk. There must be at least one."""
@@ -47,6 +52,8 @@ class ChatFormat:
 
 class ResponsesFormat:
     """The events of one stream of the Responses API, which are named and numbered. The last chunk ends it."""
+
+    keep_alive = KEEP_ALIVE
 
     def __init__(self) -> None:
         self._sent = 0
