@@ -57,7 +57,7 @@ def _made(spread: int, rng: random.Random) -> list[Task]:
 
 def _push(executor: Executor, shard: Shard, tasks: list[Task], first: int) -> None:
     """Enqueue tasks as admission does: assign an id, a time and a sort key, then offer each to the executor."""
-    sort_key, offer = executor.place, executor.offer
+    sort_key, offer = executor.sort_key, executor.offer
     for number, task in enumerate(tasks, first):
         body = task.body
         body.accepted_us = _START_US + number

@@ -86,8 +86,8 @@ class Recovery:
         last_error: LedgerUnavailable | None = None
         # Back off also when the ledger opens but then rejects every commit.
         first_s = _REBUILD_WAITS_S[min(self._failures, len(_REBUILD_WAITS_S)) - 1]
-        second_s = _REBUILD_WAITS_S[1]
-        for count, wait_s in enumerate(chain((first_s, second_s), repeat(_LONGEST_WAIT_S))):
+        waits_s = chain([first_s], _REBUILD_WAITS_S[1:2], repeat(_LONGEST_WAIT_S))
+        for count, wait_s in enumerate(waits_s):
             if last_error is not None and stopping():
                 break
             await asyncio.sleep(wait_s)

@@ -139,7 +139,7 @@ def test_cancel_running_ends_what_runs_and_starts_anew_in_one_commit() -> None:
 
 def test_cancel_running_ends_what_is_not_in_memory_also_over_a_death(monkeypatch: pytest.MonkeyPatch) -> None:
     alarm = Alarm((LaneSpec("default", 1), HandlerSpec("echo", "default")))
-    monkeypatch.setattr(type(alarm.core.executor), "room", lambda _: 4)
+    monkeypatch.setattr(type(alarm.core.executor), "window_capacity", lambda _: 4)
     alarm.put(OnEvent("first"), "block", start=StartTask("echo", {"number": -1}))
     alarm.emit("first")
     alarm.put(
